@@ -112,11 +112,16 @@ impl Server {
     }
 
     fn word(&self, word: &str) -> String {
-        let mut stream = self.connect().unwrap();
-        stream.write_all(word.as_bytes()).unwrap();
+        self.try_word(word).unwrap()
+    }
+
+    /// The same of a server that may have no room for one more connection yet.
+    fn try_word(&self, word: &str) -> io::Result<String> {
+        let mut stream = self.connect()?;
+        stream.write_all(word.as_bytes())?;
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        stream.read_to_string(&mut answer)?;
+        Ok(answer)
     }
 
     fn client(&mut self) -> Client {
@@ -125,7 +130,8 @@ impl Server {
 
     /// A client of a server that may go looking for a leader just when it comes.
     fn try_to_be_client(&mut self) -> io::Result<Client> {
-        self.wait_until(|server| server.word("srvr").contains("Mode: "));
+        let serves = |answer: String| answer.contains("Mode: ");
+        self.wait_until(|server| server.try_word("srvr").is_ok_and(serves));
         Client::try_to_connect(self.connect()?)
     }
 
