@@ -4,12 +4,13 @@
 //! directory whose server would be taken for one of those that went on from there.
 //!
 //! The file is a tar archive, compressed by gzip, with the snapshots, logs and epochs in ZooKeeper's formats: every tool that reads those
-//! can do without this one. A running server adds to its last log, begins new files and removes old ones. It takes things back only when
-//! it follows another leader, and then its lineage changes. So the copy is one of a single moment if no file is missing afterwards and
-//! the small ones are the same; else it is made again.
+//! can do without this one. A running server adds to its last log, begins new files, and removes old ones unless somebody reads them. It takes
+//! things back only when it follows another leader, and then its lineage changes. So the copy is one of a single moment if no file is missing
+//! afterwards and the small ones are the same; else it is made again.
 
 use super::disk::{Disk, temporary};
 use super::format::scan;
+use super::readers::Lock;
 use super::recovery::{examine, pending_replacement};
 use super::{DataDir, Layout, StorageError, ZooKeeperCodec};
 use flate2::read::GzDecoder;
@@ -91,16 +92,6 @@ impl Files {
         })
     }
 
-    /// Without those that a server removes first: the newest snapshot, and the logs that it needs.
-    fn newest(mut self) -> Self {
-        let older = self.snapshots.len().saturating_sub(1);
-        self.snapshots.drain(..older);
-        let newest = self.snapshots.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let needed = self.logs.iter().rposition(|(first, _)| *first <= newest);
-        self.logs.drain(..needed.unwrap_or(0));
-        self
-    }
-
     /// Whether the directory has only gone on since.
     fn are_still_in(&self, later: &Self) -> bool {
         let is_there = |files: &[(Zxid, PathBuf)], all: &[(Zxid, PathBuf)]| {
@@ -164,14 +155,7 @@ pub fn backup(layout: &Layout, file: &Path) -> Result<Extent, BackupError> {
     }
     let mut tries = 1..TRIES;
     loop {
-        // Where much is written, the oldest files go before they are copied.
-        let is_first = tries.start == 1;
-        let choose = if is_first {
-            |files| files
-        } else {
-            Files::newest
-        };
-        match copy(layout, file, choose) {
+        match copy(layout, file) {
             Ok(Some(extent)) => return Ok(extent),
             // A file may have gone in between.
             Ok(None) | Err(_) if tries.next().is_some() => sleep(PAUSE),
@@ -186,16 +170,13 @@ pub fn backup(layout: &Layout, file: &Path) -> Result<Extent, BackupError> {
     }
 }
 
-/// One try, with those of the files that are chosen.
-fn copy(
-    layout: &Layout,
-    file: &Path,
-    choose: fn(Files) -> Files,
-) -> Result<Option<Extent>, BackupError> {
+/// One try.
+fn copy(layout: &Layout, file: &Path) -> Result<Option<Extent>, BackupError> {
     if pending_replacement(layout)?.is_some() {
         return Ok(None);
     }
-    let files = choose(Files::of(layout)?);
+    let _lock = Lock::to_read(layout);
+    let files = Files::of(layout)?;
     let disk = Disk::default().shared();
     let copied = files.copy(layout, &disk, file);
     // What is wrong with files that went meanwhile is no fault of the directory.
@@ -417,23 +398,4 @@ fn tree_at(history: &History<ZooKeeper>, to: Zxid) -> Result<(Tree, Zxid), Backu
         return Err(BackupError::Refused(problem));
     }
     Ok((tree, last))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_second_try_leaves_out_what_a_server_removes_first() {
-        let named = |zxids: &[u64]| zxids.iter().map(|at| (Zxid(*at), PathBuf::new())).collect();
-        let files = Files {
-            small: Vec::new(),
-            snapshots: named(&[0, 5, 9]),
-            logs: named(&[1, 4, 8, 11]),
-        };
-        let Files {
-            snapshots, logs, ..
-        } = files.newest();
-        assert_eq!((snapshots, logs), (named(&[9]), named(&[8, 11])));
-    }
 }

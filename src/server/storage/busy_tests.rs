@@ -1,8 +1,12 @@
 //! Looking at a directory while a server works on it: what it writes meanwhile is no damage.
 
+use super::disk::Disk;
+use super::purge::purge;
+use super::readers::Lock;
 use super::recovery::examine;
 use super::tests::{Numbers, Op, Plain, Script, all, layout, open, scratch, write};
 use super::*;
+use std::fs;
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use types::persistent::Vector;
@@ -69,4 +73,39 @@ fn a_log_that_grows_while_it_is_read_lacks_nothing() {
     assert_eq!(all(&found.storage.history).len(), 3);
     let found = examine(&layout, &busy).unwrap();
     assert_eq!(all(&found.storage.history).len(), 5);
+}
+
+#[test]
+fn what_somebody_reads_is_removed_when_that_is_done() {
+    let dir = scratch();
+    let layout = layout(&dir);
+    for dir in [layout.snapshots(), layout.logs()] {
+        fs::create_dir_all(dir).unwrap();
+    }
+    for zxid in 1..=layout.retain as u64 + 1 {
+        fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+        fs::write(layout.log(Zxid(zxid)), "").unwrap();
+    }
+    let left_by_purge = || {
+        purge(&layout, &Disk::default()).unwrap();
+        [layout.snapshot(Zxid(1)), layout.log(Zxid(1))].map(|file| file.exists())
+    };
+    let reader = Lock::to_read(&layout);
+    assert_eq!(left_by_purge(), [true; 2]);
+    drop(reader);
+    assert_eq!(left_by_purge(), [false; 2]);
+}
+
+#[test]
+fn a_large_file_that_is_removed_stays_whole_under_its_other_names() {
+    const LENGTH: u64 = 10 << 20;
+    let dir = scratch();
+    let (kept, removed) = (dir.path().join("kept"), dir.path().join("removed"));
+    fs::File::create(&kept).unwrap().set_len(LENGTH).unwrap();
+    for link in [fs::hard_link, std::os::unix::fs::symlink] {
+        link(&kept, &removed).unwrap();
+        Disk::default().remove_large(&removed).unwrap();
+        assert!(!removed.exists());
+        assert_eq!(kept.metadata().unwrap().len(), LENGTH);
+    }
 }

@@ -15,6 +15,7 @@ use super::faults::Faults;
 use super::place::{Place, leads_to};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::MetadataExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -284,7 +285,12 @@ impl Disk {
     /// until that is done. So the file goes piece by piece, under a name that recovery ignores, and which the next start removes.
     pub(super) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
         self.check_place(path)?;
-        let length = path.metadata().map_or(0, |file| file.len());
+        // What has another name, as in a backup by links, must stay whole there.
+        let own = path
+            .symlink_metadata()
+            .ok()
+            .filter(|file| file.nlink() == 1);
+        let length = own.map_or(0, |file| file.len());
         if length <= FREED {
             return self.remove(path);
         }

@@ -34,6 +34,7 @@ mod pairing;
 mod place;
 mod purge;
 mod reach;
+mod readers;
 mod recovery;
 mod save;
 mod sealed;

@@ -6,6 +6,7 @@
 //! Departs from ZooKeeper: D40 in `spec/deviations.toml`.
 
 use super::disk::Disk;
+use super::readers::Lock;
 use super::{Layout, StorageError};
 use std::time::Duration;
 
@@ -20,8 +21,16 @@ pub enum Purge {
     Never,
 }
 
-/// Removes all but the newest snapshots, and the log files that none of those needs.
+/// Removes all but the newest snapshots, and the log files that none of those needs; nothing while somebody reads them.
 pub(super) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+    let Some(_lock) = Lock::to_purge(layout) else {
+        let dir = layout.snapshots();
+        tracing::warn!(
+            "old snapshots and logs stay for now: {} is locked, as by a backup",
+            dir.display()
+        );
+        return Ok(());
+    };
     let mut snapshots = layout.list_snapshots()?;
     let Some(oldest) = snapshots.len().checked_sub(layout.retain) else {
         return Ok(());
