@@ -1,14 +1,17 @@
 //! Servers of one kind on this machine, alone or as an ensemble. What it must never do: leave a process or a directory behind.
 
 use super::client::Client;
+use super::etcd;
+use super::load::{Clients, Load};
+use super::program::{Kind, Program};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::error::Error;
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Child;
 use std::time::{Duration, Instant};
+use std::{fmt, fs};
 use support::free_port;
 use tempfile::TempDir;
 
@@ -19,120 +22,115 @@ const ANSWER: Duration = Duration::from_millis(200);
 /// Linux counts the time of processes in these.
 const TICK: Duration = Duration::from_millis(10);
 
-/// A server that takes a `zoo.cfg`.
-pub struct Program {
-    name: String,
-    path: PathBuf,
-    arguments: Vec<String>,
-    /// Whether the servers encrypt what they say to each other.
-    encrypted: bool,
+/// Which servers an ensemble has.
+#[derive(Clone, Copy, clap::Args)]
+pub struct Shape {
+    /// Servers with a vote
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..100))]
+    voters: u8,
+    /// Servers without
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..100))]
+    observers: u8,
+    /// Where the servers speak with each other: at an address of this machine beside 127.0.0.1 the datagrams are as small as in a network
+    #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
+    peers_at: Ipv4Addr,
 }
 
-impl Program {
-    pub fn name(&self) -> &str {
-        &self.name
-    }
+impl Shape {
+    /// A server that stands alone.
+    pub const ALONE: Self = Self {
+        voters: 1,
+        observers: 0,
+        peers_at: Ipv4Addr::LOCALHOST,
+    };
+}
 
-    pub fn keepright(name: &str, path: PathBuf) -> Self {
-        Self {
-            name: name.to_owned(),
-            path,
-            arguments: vec!["server".to_owned(), "--config".to_owned()],
-            encrypted: false,
-        }
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Voters: {}, observers: {}", self.voters, self.observers)
     }
+}
 
-    /// The same, with a key of the ensemble.
-    pub fn encrypted(self) -> Self {
-        Self {
-            name: format!("{}, encrypted", self.name),
-            encrypted: true,
-            ..self
-        }
-    }
-
-    pub fn zookeeper(class_path: &str) -> Self {
-        let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
-        let arguments = ["-Xmx1g", "-cp", class_path, main];
-        Self {
-            name: "ZooKeeper 3.9.5".to_owned(),
-            path: "java".into(),
-            arguments: arguments.map(str::to_owned).into(),
-            encrypted: false,
-        }
-    }
+/// One server of an ensemble.
+pub struct Member {
+    pub id: u8,
+    pub votes: bool,
+    pub home: PathBuf,
+    pub clients: SocketAddr,
+    pub peers: SocketAddr,
+    pub elections: u16,
 }
 
 pub struct Ensemble {
     program: Program,
-    ports: Vec<u16>,
+    members: Vec<Member>,
     processes: Vec<Child>,
-    dir: TempDir,
+    _dir: TempDir,
 }
 
 impl Ensemble {
-    /// Starts so many servers and waits until each serves clients. One stands alone.
-    pub fn start(
-        program: Program,
-        size: usize,
-        peers_at: Ipv4Addr,
-    ) -> Result<Self, Box<dyn Error>> {
+    /// Starts the servers and waits until each serves clients.
+    pub fn start(program: Program, shape: Shape) -> Result<Self, Box<dyn Error>> {
         let dir = tempfile::tempdir()?;
-        let ports: Vec<u16> = (0..size).map(|_| free_port()).collect();
-        let sids = if size == 1 { 0..0 } else { 0..size };
-        let mut members: String = sids
-            .map(|place| {
-                let (peers, elections) = (free_port(), free_port());
-                format!("server.{}={peers_at}:{peers}:{elections}\n", place + 1)
-            })
-            .collect();
-        if program.encrypted {
-            let file = dir.path().join("ensemble.key");
-            let mut keygen = Command::new(&program.path);
-            if !keygen.arg("keygen").arg(&file).status()?.success() {
-                return Err("there is no key".into());
-            }
-            members += &format!("ensembleKeyFile={}\n", file.display());
-        }
+        let member = |id| Member {
+            id,
+            votes: id <= shape.voters,
+            home: dir.path().join(format!("server-{id}")),
+            clients: (Ipv4Addr::LOCALHOST, free_port()).into(),
+            peers: (shape.peers_at, free_port()).into(),
+            elections: free_port(),
+        };
+        let members: Vec<_> = (1..=shape.voters + shape.observers).map(member).collect();
+        program.configure(dir.path(), &members)?;
         let mut ensemble = Self {
             program,
-            ports: ports.clone(),
+            members,
             processes: Vec::new(),
-            dir,
+            _dir: dir,
         };
-        for (sid, port) in (1..).zip(&ports) {
-            let home = ensemble.dir.path().join(format!("server-{sid}"));
-            fs::create_dir(&home)?;
-            fs::write(home.join("myid"), format!("{sid}\n"))?;
-            let keys = "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false";
-            let data_dir = home.display();
-            let lines = format!("{keys}\ndataDir={data_dir}\nclientPort={port}\n{members}");
-            fs::write(home.join("zoo.cfg"), lines)?;
-            ensemble.processes.push(spawn(&ensemble.program, &home)?);
-        }
-        ensemble.wait()?;
+        ensemble.run()?;
         Ok(ensemble)
     }
 
-    fn wait(&mut self) -> Result<(), Box<dyn Error>> {
+    /// An ensemble of each.
+    pub fn start_all(programs: Vec<Program>, shape: Shape) -> Result<Vec<Self>, Box<dyn Error>> {
+        let start = |program| Self::start(program, shape);
+        programs.into_iter().map(start).collect()
+    }
+
+    /// Starts the processes. Returns how long it takes until each serves clients.
+    fn run(&mut self) -> Result<Duration, Box<dyn Error>> {
         let begun = Instant::now();
-        for (number, address) in self.addresses().into_iter().enumerate() {
-            while !serves(address) {
-                let ended = self.processes[number].try_wait()?;
-                if ended.is_some() || begun.elapsed() > PATIENCE {
-                    let home = self.dir.path().join(format!("server-{}", number + 1));
-                    let log = fs::read_to_string(home.join("log"))?;
-                    let (name, sid) = (&self.program.name, number + 1);
-                    return Err(format!("{name}: server {sid} does not serve:\n{log}").into());
+        for member in &self.members {
+            self.processes.push(self.program.spawn(member)?);
+        }
+        for (member, process) in self.members.iter().zip(&mut self.processes) {
+            while !serves(self.program.kind, member.clients) {
+                if process.try_wait()?.is_some() || begun.elapsed() > PATIENCE {
+                    let log = fs::read_to_string(member.home.join("log"))?;
+                    let (name, id) = (self.program.name(), member.id);
+                    return Err(format!("{name}: server {id} does not serve:\n{log}").into());
                 }
                 std::thread::sleep(Duration::from_millis(2));
             }
         }
-        Ok(())
+        Ok(begun.elapsed())
     }
 
     pub fn name(&self) -> &str {
-        &self.program.name
+        self.program.name()
+    }
+
+    /// Starts clients, spread over the servers.
+    pub fn put_under(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
+        Ok(match self.program.kind {
+            Kind::Plain | Kind::Encrypted => Box::new(load.start(&self.addresses())?),
+            Kind::Etcd => Box::new(etcd::start(&load.plan, &self.addresses())?),
+        })
+    }
+
+    pub fn pids(&self) -> impl Iterator<Item = u32> {
+        self.processes.iter().map(Child::id)
     }
 
     /// Stops the servers in order and starts them again. Returns how long it takes until each serves clients.
@@ -141,13 +139,8 @@ impl Ensemble {
             kill(Pid::from_raw(process.id().try_into()?), Signal::SIGTERM)?;
             process.wait()?;
         }
-        let begun = Instant::now();
-        for (place, process) in self.processes.iter_mut().enumerate() {
-            let home = self.dir.path().join(format!("server-{}", place + 1));
-            *process = spawn(&self.program, &home)?;
-        }
-        self.wait()?;
-        Ok(begun.elapsed())
+        self.processes.clear();
+        self.run()
     }
 
     /// The memory that the servers have, in bytes.
@@ -164,10 +157,7 @@ impl Ensemble {
 
     /// Where clients connect.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        let ports = self.ports.iter();
-        ports
-            .map(|port| (Ipv4Addr::LOCALHOST, *port).into())
-            .collect()
+        self.members.iter().map(|member| member.clients).collect()
     }
 
     /// How long the servers have had a processor, all together.
@@ -195,17 +185,10 @@ impl Drop for Ensemble {
     }
 }
 
-fn spawn(program: &Program, home: &Path) -> Result<Child, Box<dyn Error>> {
-    let log = fs::File::create(home.join("log"))?;
-    let mut command = Command::new(&program.path);
-    command.args(&program.arguments).arg(home.join("zoo.cfg"));
-    command.env_remove("RUST_LOG").stdin(Stdio::null());
-    command.stdout(log.try_clone()?).stderr(log);
-    let spawned = command.spawn();
-    spawned.map_err(|error| format!("{}: {error}", program.path.display()).into())
-}
-
-/// Whether a client gets a session.
-fn serves(address: SocketAddr) -> bool {
-    Client::connect_within(address, ANSWER).is_ok()
+/// Whether a client gets a session. etcd has none: it lets requests wait until it has a leader.
+fn serves(kind: Kind, address: SocketAddr) -> bool {
+    match kind {
+        Kind::Plain | Kind::Encrypted => Client::connect_within(address, ANSWER).is_ok(),
+        Kind::Etcd => std::net::TcpStream::connect(address).is_ok(),
+    }
 }

@@ -2,12 +2,13 @@
 
 use super::Others;
 use super::client::{Client, create, set};
-use super::ensemble::{Ensemble, Program};
+use super::ensemble::{Ensemble, Shape};
+use super::program::Program;
 use clap::Parser;
 use jute::Request;
 use std::error::Error;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -141,7 +142,7 @@ fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration>
 }
 
 fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error>> {
-    let mut server = Ensemble::start(program, 1, Ipv4Addr::LOCALHOST)?;
+    let mut server = Ensemble::start(program, Shape::ALONE)?;
     let address = server.addresses()[0];
     let begun = Instant::now();
     fill(address, options)?;

@@ -1,65 +1,95 @@
-//! Clients that write as fast as they are answered, with many requests on the way: those of `keepright bench`.
+//! Clients that ask as fast as they are answered: those of `keepright bench`. What it must never do: count a request that was not done.
 
+use hdrhistogram::Histogram;
 use members::Endpoint;
 use server::dial::Dialer;
 use server::load::{Plan, Running, Target};
-use std::io;
+use std::error::Error;
+use std::fmt;
 use std::net::SocketAddr;
+use std::str::FromStr;
 
-/// What clients do.
-#[derive(Clone, clap::Args)]
+/// The size of a value unless another one is named, in bytes.
+const USUAL: usize = 100;
+/// The kinds of load: the name, how many requests in a hundred read, and whether the others create.
+const KINDS: [(&str, u8, bool); 4] = [
+    ("set", 0, false),
+    ("get", 100, false),
+    ("mix", 90, false),
+    ("create", 0, true),
+];
+
+/// What clients do, written as `set:16x100` or `set:16x100:1000`: the kind, clients times requests on the way, and bytes.
+#[derive(Clone)]
 pub struct Load {
-    /// Clients, spread over the servers
-    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u16).range(1..))]
-    clients: u16,
-    /// Requests that a client has on the way
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..))]
-    pipeline: u16,
-    /// What a client writes each time, in bytes
-    #[arg(long, default_value_t = 100)]
-    bytes: usize,
+    name: String,
+    pub plan: Plan,
 }
 
-impl std::fmt::Display for Load {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self {
-            clients,
-            pipeline,
-            bytes,
-        } = self;
-        write!(
-            f,
-            "{clients} clients with {pipeline} writes of {bytes} bytes on the way each"
-        )
-    }
+/// Clients at work.
+pub trait Clients {
+    /// How many requests were answered until now.
+    fn answered(&self) -> u64;
+    /// Ends them, and says how long their requests took, in microseconds. It is an error if one was not done.
+    fn stop(self: Box<Self>) -> Result<Histogram<u64>, Box<dyn Error>>;
 }
 
 impl Load {
-    /// So many clients with so many writes of this size on the way.
-    pub fn new(clients: u16, pipeline: u16, bytes: usize) -> Self {
-        Self {
-            clients,
-            pipeline,
-            bytes,
-        }
-    }
-
-    pub fn start(&self, servers: &[SocketAddr]) -> io::Result<Running> {
+    /// Starts clients of ZooKeeper's protocol.
+    pub fn start(&self, servers: &[SocketAddr]) -> Result<Running, Box<dyn Error>> {
         let places = servers.iter().map(|address| Endpoint {
             host: address.ip().to_string(),
             port: address.port(),
         });
-        let plan = Plan {
-            clients: self.clients,
-            outstanding: self.pipeline,
-            reads: 0,
-            size: self.bytes,
-            rate: None,
-        };
-        plan.start(&Target::new(
-            places.collect(),
-            String::new(),
-            Dialer::default(),
-        )?)
+        let target = Target::new(places.collect(), String::new(), Dialer::default())?;
+        Ok(self.plan.start(&target)?)
+    }
+}
+
+impl Clients for Running {
+    fn answered(&self) -> u64 {
+        Running::answered(self)
+    }
+
+    fn stop(self: Box<Self>) -> Result<Histogram<u64>, Box<dyn Error>> {
+        let figures = Running::stop(*self)?;
+        match figures.refused + figures.lost {
+            0 => Ok(figures.reads + figures.writes),
+            _ => Err(format!("requests were not done: {:?}", figures.problem).into()),
+        }
+    }
+}
+
+impl FromStr for Load {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let plan = plan(text).ok_or(
+            "write set:16x100, or with bytes set:16x100:1000; get, mix and create are kinds, too",
+        )?;
+        let name = text.to_owned();
+        Ok(Self { name, plan })
+    }
+}
+
+fn plan(text: &str) -> Option<Plan> {
+    let mut parts = text.splitn(3, ':');
+    let kind = parts.next()?;
+    let (_, reads, creates) = KINDS.into_iter().find(|(name, ..)| *name == kind)?;
+    let (clients, outstanding) = parts.next()?.split_once('x')?;
+    let count = |text: &str| text.parse().ok().filter(|count| *count > 0);
+    Some(Plan {
+        clients: count(clients)?,
+        outstanding: count(outstanding)?,
+        reads,
+        creates,
+        size: parts.next().map_or(Ok(USUAL), str::parse).ok()?,
+        rate: None,
+    })
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
     }
 }

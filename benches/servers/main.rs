@@ -1,6 +1,6 @@
-//! This build beside other servers: other builds, Apache ZooKeeper.
+//! This build beside other servers: other builds, Apache ZooKeeper, etcd.
 //!
-//!     cargo bench -p keepright --bench servers -- writes [SERVER...] [--zookeeper] ...   # writes of an ensemble, and what they cost
+//!     cargo bench -p keepright --bench servers -- requests [SERVER...] [--zookeeper] ...   # reads and writes of an ensemble, and what they cost
 //!     cargo bench -p keepright --bench servers -- neighbours [SERVER...] [--zookeeper] ...   # small writes beside large ones
 //!     cargo bench -p keepright --bench servers -- growth [SERVER...] [--zookeeper] ...   # one server with many znodes
 //!
@@ -9,18 +9,23 @@
 
 #![allow(clippy::disallowed_macros)] // A bench has a reader.
 
+mod calls;
+mod chart;
 mod client;
 mod ensemble;
+mod etcd;
 mod growth;
 mod load;
 mod neighbours;
-mod writes;
+mod program;
+mod requests;
+mod rounds;
 
 use clap::{Parser, Subcommand};
-use ensemble::Program;
+use program::Program;
 use std::error::Error;
 use std::path::PathBuf;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 /// Compare this build with other servers
 #[derive(Parser)]
@@ -34,7 +39,7 @@ struct Options {
 
 #[derive(Subcommand)]
 enum What {
-    Writes(writes::Options),
+    Requests(requests::Options),
     Neighbours(neighbours::Options),
     Growth(growth::Options),
 }
@@ -45,9 +50,9 @@ struct Others {
     /// Other builds of keepright, beside this one; paths begin at the top of the repository
     #[arg(value_name = "SERVER")]
     builds: Vec<PathBuf>,
-    /// Apache ZooKeeper 3.9.5 as well
-    #[arg(long)]
-    zookeeper: bool,
+    /// Apache ZooKeeper as well: 3.9, or with `--zookeeper=3.9,3.8` both
+    #[arg(long, num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "3.9")]
+    zookeeper: Vec<String>,
 }
 
 impl Others {
@@ -59,17 +64,8 @@ impl Others {
         programs.extend(builds.map(|path| {
             Program::keepright(&path.display().to_string(), support::root().join(path))
         }));
-        if self.zookeeper {
-            let script = support::root().join("tests/zookeeper/classpath.sh");
-            let output = Command::new(script)
-                .arg("3.9")
-                .stderr(std::process::Stdio::inherit())
-                .output()?;
-            if !output.status.success() {
-                return Err("ZooKeeper cannot be had: see above".into());
-            }
-            let class_path = String::from_utf8(output.stdout)?;
-            programs.push(Program::zookeeper(class_path.trim_end()));
+        for version in &self.zookeeper {
+            programs.push(Program::zookeeper(version)?);
         }
         Ok(programs)
     }
@@ -82,12 +78,12 @@ fn this_build() -> Program {
 fn main() -> ExitCode {
     let options = Options::parse();
     let done = match (options.what, options.bench) {
-        (Some(What::Writes(options)), _) => writes::compare(&options),
+        (Some(What::Requests(options)), _) => requests::compare(&options),
         (Some(What::Neighbours(options)), _) => neighbours::compare(&options),
         (Some(What::Growth(options)), _) => growth::compare(&options),
-        (None, true) => Err("say what to compare: writes, neighbours or growth (--help)".into()),
+        (None, true) => Err("say what to compare: requests, neighbours or growth (--help)".into()),
         // Without cargo bench it is a test of itself.
-        (None, false) => writes::try_out()
+        (None, false) => requests::try_out()
             .and_then(|()| neighbours::try_out())
             .and_then(|()| growth::try_out()),
     };

@@ -31,6 +31,7 @@ const XID: i32 = 1;
 /// What a client asks for.
 pub(super) struct Requests {
     pub(super) reads: u8,
+    pub(super) creates: bool,
     pub(super) size: usize,
     pub(super) outstanding: usize,
     /// When the first is due, and the time between two; `None` if each answer makes room for the next.
@@ -59,28 +60,31 @@ impl Client {
     pub(super) fn new(target: Target, number: usize, requests: Requests) -> Self {
         let path = format!("{}/{}-{number}", target.root, target.name);
         let data = vec![b'x'; requests.size];
-        let create = Request::Create {
-            path: path.clone(),
+        let create = |path, mode| Request::Create {
+            path,
             data: data.clone().into(),
             acl: znode::acl::open_unsafe().to_vec(),
-            mode: CreateMode::Ephemeral,
+            mode,
             with_stat: false,
         };
         let read = Request::GetData {
             path: path.clone(),
             watch: false,
         };
-        let write = Request::SetData {
-            path,
-            data: data.into(),
-            version: -1,
+        let write = match requests.creates {
+            true => create(format!("{path}-"), CreateMode::PersistentSequential),
+            false => Request::SetData {
+                path: path.clone(),
+                data: data.clone().into(),
+                version: -1,
+            },
         };
         Self {
             next_place: number,
             target,
             session: Held::none(),
             stream: None,
-            create: encode_request(XID, &create),
+            create: encode_request(XID, &create(path, CreateMode::Ephemeral)),
             read: encode_request(XID, &read),
             write: encode_request(XID, &write),
             turn: 0,

@@ -1,7 +1,7 @@
 //! Clients that ask for as much as they are told to, and measure how long the answers take.
 //!
 //! Spec: `spec/6-server.md`, "Tools". `keepright bench` and the benchmarks of this repository use it. It speaks ZooKeeper's protocol
-//! alone, and so measures ZooKeeper as well. What it must never do: count what was not answered, or leave a znode behind: each client has
+//! alone, and so measures ZooKeeper as well. What it must never do: count what was not answered, or leave a znode behind unasked: each client has
 //! one of its own, which goes with its session.
 
 mod client;
@@ -35,6 +35,8 @@ pub struct Plan {
     pub outstanding: u16,
     /// How many requests in a hundred are reads; the others write.
     pub reads: u8,
+    /// Whether each write creates a znode, which stays: for ensembles that are thrown away.
+    pub creates: bool,
     /// The data of a znode, in bytes.
     pub size: usize,
     /// Requests of all clients in a second, whether answers come or not; `None` if each answer makes room for the next request.
@@ -133,6 +135,7 @@ impl Plan {
     fn client(&self, target: &Target, number: usize, clients: usize) -> Client {
         let requests = Requests {
             reads: self.reads.min(100),
+            creates: self.creates,
             size: self.size,
             outstanding: self.outstanding.max(1).into(),
             // The clients share the rate, and take turns.

@@ -97,6 +97,7 @@ fn measure(options: &Options) -> Result<Figures, String> {
         clients: options.clients,
         outstanding: options.outstanding,
         reads: options.reads,
+        creates: false,
         size: options.size as usize,
         rate: options.rate,
     };

@@ -1,0 +1,161 @@
+//! The servers that are compared, and how each is configured. What it must never do: turn off the flushes of one of them.
+
+use super::ensemble::Member;
+use std::error::Error;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// A server.
+pub struct Program {
+    name: String,
+    path: PathBuf,
+    /// What stands before the name of the configuration.
+    arguments: Vec<String>,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// It takes a `zoo.cfg`.
+    Plain,
+    /// The same with a key, by which the servers encrypt what they say to each other.
+    Encrypted,
+    Etcd,
+}
+
+impl Program {
+    fn new(name: String, path: PathBuf, arguments: &[&str], kind: Kind) -> Self {
+        let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
+        Self {
+            name,
+            path,
+            arguments,
+            kind,
+        }
+    }
+
+    pub fn keepright(name: &str, path: PathBuf) -> Self {
+        Self::new(name.to_owned(), path, &["server", "--config"], Kind::Plain)
+    }
+
+    /// The same, with a key of the ensemble.
+    pub fn encrypted(self) -> Self {
+        Self {
+            name: format!("{}, encrypted", self.name),
+            kind: Kind::Encrypted,
+            ..self
+        }
+    }
+
+    /// Apache ZooKeeper 3.8 or 3.9, which is installed if it is missing.
+    pub fn zookeeper(version: &str) -> Result<Self, Box<dyn Error>> {
+        let script = support::root().join("tests/zookeeper/classpath.sh");
+        let class_path = first_line(Command::new(script).arg(version))?;
+        let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+        let arguments = ["-Xmx1g", "-cp", &class_path, main];
+        Ok(Self::new(
+            format!("ZooKeeper {version}"),
+            "java".into(),
+            &arguments,
+            Kind::Plain,
+        ))
+    }
+
+    /// The etcd that is installed.
+    pub fn etcd() -> Result<Self, Box<dyn Error>> {
+        let name = first_line(Command::new("etcd").arg("--version"))?.replace(" Version:", "");
+        Ok(Self::new(
+            name,
+            "etcd".into(),
+            &["--config-file"],
+            Kind::Etcd,
+        ))
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Writes into the home of each member what it needs to start, and into `dir` what they share.
+    pub fn configure(&self, dir: &Path, members: &[Member]) -> Result<(), Box<dyn Error>> {
+        let key = dir.join("ensemble.key");
+        if self.kind == Kind::Encrypted {
+            first_line(Command::new(&self.path).arg("keygen").arg(&key))?;
+        }
+        for own in members {
+            let text = match self.kind {
+                Kind::Plain => zoo_cfg(own, members),
+                Kind::Encrypted => format!(
+                    "{}ensembleKeyFile={}\n",
+                    zoo_cfg(own, members),
+                    key.display()
+                ),
+                Kind::Etcd => etcd_yaml(own, members),
+            };
+            fs::create_dir(&own.home)?;
+            fs::write(own.home.join("myid"), format!("{}\n", own.id))?;
+            fs::write(own.home.join("server.cfg"), text)?;
+        }
+        Ok(())
+    }
+
+    /// Starts a member. What it says goes to the file `log` in its home.
+    pub fn spawn(&self, member: &Member) -> Result<std::process::Child, Box<dyn Error>> {
+        let log = fs::File::create(member.home.join("log"))?;
+        let mut command = Command::new(&self.path);
+        command
+            .args(&self.arguments)
+            .arg(member.home.join("server.cfg"));
+        command.env_remove("RUST_LOG").stdin(Stdio::null());
+        let spawned = command.stdout(log.try_clone()?).stderr(log).spawn();
+        spawned.map_err(|error| format!("{}: {error}", self.path.display()).into())
+    }
+}
+
+fn zoo_cfg(own: &Member, members: &[Member]) -> String {
+    let keys =
+        "tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false";
+    let (dir, port) = (own.home.display(), own.clients.port());
+    let mut text = format!("{keys}\ndataDir={dir}\nclientPort={port}\n");
+    for member in members.iter().filter(|_| members.len() > 1) {
+        let role = if member.votes {
+            "participant"
+        } else {
+            "observer"
+        };
+        text += &format!(
+            "server.{}={}:{}:{role}\n",
+            member.id, member.peers, member.elections
+        );
+    }
+    text
+}
+
+fn etcd_yaml(own: &Member, members: &[Member]) -> String {
+    let all = members
+        .iter()
+        .map(|member| format!("s{}=http://{}", member.id, member.peers));
+    [
+        format!("name: s{}", own.id),
+        format!("data-dir: {}", own.home.join("data").display()),
+        format!("listen-client-urls: http://{}", own.clients),
+        format!("advertise-client-urls: http://{}", own.clients),
+        format!("listen-peer-urls: http://{}", own.peers),
+        format!("initial-advertise-peer-urls: http://{}", own.peers),
+        format!("initial-cluster: {}", all.collect::<Vec<_>>().join(",")),
+        // Else each slow request is logged.
+        "logger: zap\nlog-level: error".to_owned(),
+    ]
+    .join("\n")
+}
+
+/// What a command says first, if it succeeds.
+fn first_line(command: &mut Command) -> Result<String, Box<dyn Error>> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.map_err(|error| format!("{command:?}: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("{command:?} fails: see above").into());
+    }
+    Ok(String::from_utf8(output.stdout)?.lines().take(1).collect())
+}
