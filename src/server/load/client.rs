@@ -25,6 +25,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 const CONNECT: Duration = Duration::from_secs(3);
 /// The pause before another server is tried.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Room for answers, in bytes. With less, each would take a call of its own, and the client would measure itself.
+const ROOM: usize = 32 << 10;
 /// Answers come in the order of the requests, so all have the same number.
 const XID: i32 = 1;
 
@@ -202,6 +204,7 @@ impl Client {
             if !ends {
                 is_sending |= self.ask(&mut waiting);
             }
+            received.reserve(ROOM);
             let is_late = heard + SILENCE;
             let wake = self
                 .due
