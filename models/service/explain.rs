@@ -293,7 +293,7 @@ fn server_line(id: ServerId, server: &Server) -> String {
         BelievedRole::Leading => "LEADING".to_owned(),
     };
     let paths = server.service.iter().flat_map(|service| {
-        let own = |path: &&str| !path.starts_with("/zookeeper") && *path != "/";
+        let own = |path: &String| !path.starts_with("/zookeeper") && path != "/";
         let described = service.tree().walk().map(|(path, _)| path);
         described.filter(own).collect::<Vec<_>>()
     });

@@ -239,8 +239,8 @@ impl Writer {
 
     /// A message: a record with its length, four bytes, before it. See [`Self::into_message`].
     pub fn message() -> Self {
-        /// Most replies fit, which have little more than a stat.
-        const ROOM: usize = 128;
+        /// Most replies fit, which have a stat and some data.
+        const ROOM: usize = 256;
         let mut bytes = Vec::with_capacity(ROOM);
         bytes.extend_from_slice(&[0; 4]);
         Self { bytes }

@@ -112,7 +112,7 @@ pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Re
     }
 
     for (path, node) in tree.walk() {
-        stream.writer.string(if path == "/" { "" } else { path });
+        stream.writer.string(if path == "/" { "" } else { &path });
         let number = numbers.get(node.acl).copied().unwrap_or(OPEN_ACL);
         write_node(&node, number, &mut stream.writer);
         stream.flush_if_full()?;

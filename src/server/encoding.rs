@@ -5,7 +5,7 @@
 use postcard::ser_flavors::Flavor;
 use service::PeerMsg;
 use types::ServerId;
-use zab::Message;
+use zab::{Difference, Message};
 
 /// What is encoded at once, in bytes. Only what does not fit is left to another thread.
 const AT_ONCE: usize = 1 << 20;
@@ -84,6 +84,17 @@ impl Encoding {
 
 /// The bytes of a message, or `None` if there are too many.
 pub fn at_once(message: &PeerMsg) -> postcard::Result<Option<Vec<u8>>> {
+    // Before the first of a million siblings is written, all are sorted.
+    let step = match message {
+        PeerMsg::Zab(Message::Sync { step, .. }) => Some(step),
+        PeerMsg::Zab(Message::AckEpoch { newer, .. }) => newer.as_deref(),
+        _ => None,
+    };
+    if let Some(Difference::Snap { snapshot, .. }) = step
+        && snapshot.state.approximate_data_size() > AT_ONCE as u64
+    {
+        return Ok(None);
+    }
     let room = Bounded(Vec::with_capacity(ROOM));
     match postcard::serialize_with_flavor(message, room) {
         Ok(bytes) => Ok(Some(bytes)),

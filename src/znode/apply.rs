@@ -250,12 +250,15 @@ impl Tree {
     /// it did not list, as with logs of old servers, which listed none.
     fn close_session(&mut self, header: Header, listed: &[String], events: &mut Events) {
         self.sessions.remove(&header.session);
-        let is_own = |tree: &Self, path: &str| {
-            tree.node(path)
-                .is_some_and(|node| node.is_ephemeral() && node.ephemeral_owner == header.session)
-        };
-        for path in listed.iter().chain(&self.ephemerals(header.session)) {
-            if is_own(self, path) {
+        self.delete_ephemerals(header, listed, events);
+        self.delete_ephemerals(header, &self.ephemerals(header.session), events);
+    }
+
+    /// Deletes those of these znodes that the session of the transaction owns.
+    fn delete_ephemerals(&mut self, header: Header, paths: &[String], events: &mut Events) {
+        let is_own = |node: Node<'_>| node.is_ephemeral() && node.ephemeral_owner == header.session;
+        for path in paths {
+            if self.node(path).is_some_and(is_own) {
                 // It is there and an ephemeral has no children, so this cannot fail.
                 let _ = self.delete(header.zxid, path, events);
             }

@@ -13,7 +13,7 @@ use super::{Node, pieces};
 pub const VERSION: i32 = 2;
 
 /// The part of the sum that is the znode at `path`.
-pub(super) fn of_node(path: &str, node: &Node<'_>) -> u64 {
+pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
     if path.starts_with("/zookeeper/") {
         return 0;
     }
@@ -38,11 +38,11 @@ pub(super) fn of_node(path: &str, node: &Node<'_>) -> u64 {
     let parts = [path.as_bytes(), &node.data, &stat];
     if node.data.len() <= SHORT {
         // The sum of one short piece takes half as long as that of three.
-        return pieces::join(&parts, crc32fast::hash).into();
+        return pieces::join(&parts, crc32fast::hash);
     }
     let mut crc = crc32fast::Hasher::new();
     parts.iter().for_each(|part| crc.update(part));
-    crc.finalize().into()
+    crc.finalize()
 }
 
 #[cfg(test)]

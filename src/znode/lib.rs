@@ -7,6 +7,7 @@
 
 pub mod acl;
 mod apply;
+mod beside;
 mod data;
 pub mod digest;
 pub mod error;
@@ -23,6 +24,7 @@ mod rebuild;
 pub mod stat;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod tree;
 pub mod txn;
 

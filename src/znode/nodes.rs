@@ -4,6 +4,9 @@
 //! prefixes. So the key is a number, and lies in the map's own nodes: half of it is a hash of the parent's path, half one of the
 //! name. Siblings are neighbours, so a list of children is a range, and no znode keeps a set of names.
 //!
+//! Where there are very many siblings they are numbered. So the last digits of a name are not hashed but added: the next one goes where the
+//! last one went, which the processor has at hand, and a list of them is nearly in order.
+//!
 //! Two paths may have the same hash, by chance (among a million siblings about a hundred pairs do) or because somebody has looked for
 //! them. So the path decides in the end: only one of them is in the first map, and the others are in a second one.
 //!
@@ -16,6 +19,9 @@ use foldhash::quality::FixedState;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 use types::persistent::OrdMap;
+
+/// So many digits at the end of a name are added to its hash.
+const DIGITS: usize = 4;
 
 /// Every znode of a tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,10 +57,10 @@ impl Nodes {
         all.sort_by_key(|(hash, _)| *hash);
         let alike = all.chunk_by_mut(|(one, _), (other, _)| one == other);
         for some in alike.filter(|some| some.len() > 1) {
-            some.sort_unstable_by(|(_, one), (_, other)| one.path_bytes().cmp(other.path_bytes()));
-            let twice = some.windows(2).find(|two| two[0].1.is_at(two[1].1.path()));
+            some.sort_by_cached_key(|(_, znode)| znode.path());
+            let twice = some.windows(2).find(|two| two[0].1.is_at(&two[1].1.path()));
             if let Some([(_, znode), ..]) = twice {
-                return Err(znode.path().to_owned());
+                return Err(znode.path());
             }
         }
         // Where a full leaf of the map is split, nothing comes into its first half any more if all come in order. So every other one
@@ -103,7 +109,7 @@ impl Nodes {
         let Some(first) = self.first.get_mut(&hash) else {
             return;
         };
-        let later = match before.path_bytes() < first.path_bytes() {
+        let later = match before.path() < first.path() {
             true => std::mem::replace(first, before),
             false => before,
         };
@@ -126,15 +132,15 @@ impl Nodes {
     }
 
     /// The children of a path, in no order that means anything; and those of other paths with the same hash, if there are any.
-    pub(super) fn below(&self, parent: &str) -> impl Iterator<Item = &Znode> {
+    pub(super) fn below(&self, parent: &str) -> impl Iterator<Item = &Znode> + use<'_> {
         let start = below(parent);
         let is_below = move |hash: u64| hash >> 32 == start >> 32;
         // To look for the end of a range, too, would take as long as to find its beginning.
         let first = self.first.range(start..);
         let first = first.take_while(move |(hash, _)| is_below(**hash));
-        let others = (!self.others.is_empty()).then(|| self.others.iter());
+        let others = (!self.others.is_empty()).then(|| self.others.range((start, Arc::from(""))..));
         let others = others.into_iter().flatten();
-        let others = others.filter(move |((hash, _), _)| is_below(*hash));
+        let others = others.take_while(move |((hash, _), _)| is_below(*hash));
         let others = others.map(|(_, znode)| znode);
         first.map(|(_, znode)| znode).chain(others)
     }
@@ -148,34 +154,49 @@ pub(super) fn hash(path: &str) -> u64 {
 
 /// The same of a name below a path, of which [`below`] is known.
 pub(super) fn hash_below(below: u64, name: &str) -> u64 {
-    below | half(name)
+    let digits = name
+        .bytes()
+        .rev()
+        .take(DIGITS)
+        .take_while(u8::is_ascii_digit)
+        .count();
+    let (stem, digits) = name.split_at(name.len() - digits);
+    // With a 1 before it: 7 is another name than 07.
+    let number = digits
+        .bytes()
+        .fold(1, |number, digit| number * 10 + u32::from(digit - b'0'));
+    below | u64::from(half(stem).wrapping_add(number))
 }
 
 /// The least hash that a child of a path can have.
 pub(super) fn below(parent: &str) -> u64 {
-    half(parent) << 32
+    u64::from(half(parent)) << 32
 }
 
-fn half(part: &str) -> u64 {
-    FixedState::default().hash_one(part) >> 32
+fn half(part: &str) -> u32 {
+    (FixedState::default().hash_one(part) >> 32) as u32
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::packed::Beside;
+    use crate::beside::Beside;
     use crate::{Node, acl};
     use std::collections::BTreeMap;
 
     fn znode(path: &str) -> Znode {
-        Znode::new(path, &Node::initial(), &Beside::new(acl::open_unsafe()))
+        Znode::new(
+            path,
+            &Node::initial(),
+            &Beside::new(path::prefix_and_name(path).0, acl::open_unsafe()),
+        )
     }
 
     /// Paths with one parent and one hash, least first. Among so many names there are some.
     fn alike() -> Vec<String> {
         let mut by_hash = BTreeMap::<u64, Vec<String>>::new();
         for number in 0..300_000 {
-            let path = format!("/a/{number:06}");
+            let path = format!("/a/{number:06}x");
             by_hash.entry(hash(&path)).or_default().push(path);
         }
         let pairs = by_hash.into_values().filter(|paths| paths.len() > 1);
@@ -203,7 +224,7 @@ mod tests {
         for (gone, left) in [(one, other), (other, one)] {
             let mut nodes = nodes.clone();
             for path in [one, other] {
-                assert_eq!(nodes.get(path).map(Znode::path), Some(&**path));
+                assert_eq!(nodes.get(path).map(Znode::path), Some(path.clone()));
                 assert_eq!(nodes.get_mut(path).map(|node| node.is_at(path)), Some(true));
             }
             assert_eq!(nodes.remove(gone), Some(znode(gone)));
@@ -221,7 +242,7 @@ mod tests {
         let nodes = Nodes::of(paths.map(|path| (hash(path), znode(path))).into());
         let nodes = nodes.expect("each comes once");
         let below = |path| {
-            let mut paths: Vec<&str> = nodes.below(path).map(Znode::path).collect();
+            let mut paths: Vec<String> = nodes.below(path).map(Znode::path).collect();
             paths.sort_unstable();
             paths
         };
@@ -229,6 +250,12 @@ mod tests {
         assert_eq!(below("/a"), ["/a/b", "/a/c"]);
         assert_eq!(below("/a/b"), ["/a/b/c", "/a/b/d"]);
         assert!(below("/b").is_empty());
+    }
+
+    #[test]
+    fn numbered_siblings_follow_each_other() {
+        assert_eq!(hash("/a/lock-0000001999") + 1, hash("/a/lock-0000002000"));
+        assert_ne!(hash("/a/7"), hash("/a/07"));
     }
 
     #[test]

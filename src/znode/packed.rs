@@ -5,9 +5,10 @@
 //! | bytes | |
 //! | --- | --- |
 //! | 8 + 8 | how many trees share it, and the length of all that follows ([`ThinArc`]) |
-//! | 8 | [`Beside`]: what it shares with other znodes |
+//! | 8 | [`Beside`]: its ACL and the path of its parent, which it shares with its siblings |
 //! | 1 | the kind of its data, and which groups of numbers follow |
-//! | 1 and more | the length of its path, and the path |
+//! | 4 | its part of the [digest], which is taken out again with the next change |
+//! | 1 and more | the length of its name, and the name |
 //! | about 11 | its numbers: when it was created, and the groups in which anything is not as it was then |
 //! | the rest | its data, if they are short |
 //!
@@ -18,13 +19,13 @@
 //!
 //! What it must never do: pack two equal znodes differently. They are compared and hashed as they are.
 
+use super::beside::Beside;
 use super::data::DataRef;
 use super::node::{Node, Numbers};
-use super::{AclList, SessionId, pieces};
+use super::{SessionId, digest, pieces};
 use bytes::Bytes;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 use triomphe::ThinArc;
 use types::Zxid;
 
@@ -47,43 +48,12 @@ const PERMITTED: u8 = 32;
 
 /// A znode with its path. A clone shares it.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Znode(ThinArc<Arc<Beside>, u8>);
-
-/// What znodes share: the same for all that have one ACL and short data.
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct Beside {
-    acl: AclList,
-    /// Those of one znode, if they are long.
-    data: Option<Bytes>,
-}
-
-impl Beside {
-    /// For all znodes with this ACL.
-    pub(super) fn new(acl: AclList) -> Arc<Self> {
-        Arc::new(Self { acl, data: None })
-    }
-
-    /// The same with the data of a znode.
-    fn with(self: &Arc<Self>, data: Option<Bytes>) -> Arc<Self> {
-        let is_same = match (&data, &self.data) {
-            (None, None) => true,
-            // To compare a megabyte would take as long as to copy it.
-            (Some(one), Some(other)) => std::ptr::eq(&one[..], &other[..]),
-            (None, Some(_)) | (Some(_), None) => false,
-        };
-        match is_same {
-            true => self.clone(),
-            false => Arc::new(Self {
-                acl: self.acl.clone(),
-                data,
-            }),
-        }
-    }
-}
+pub(super) struct Znode(ThinArc<Beside, u8>);
 
 impl Znode {
-    /// Packs a znode, whose ACL is that of `beside`.
-    pub(super) fn new(path: &str, node: &Node<'_>, beside: &Arc<Beside>) -> Self {
+    /// Packs a znode, whose parent and ACL are those of `beside`.
+    pub(super) fn new(path: &str, node: &Node<'_>, beside: &Beside) -> Self {
+        let name = &path.as_bytes()[beside.prefix().len()..];
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),
             data if data.len() <= SHORT => (WITHIN, data.bytes(), None),
@@ -91,11 +61,12 @@ impl Znode {
             DataRef::Shared(data) => (BESIDE, &[][..], Some(data.clone())),
         };
         let mut digits = Digits::default();
-        digits.put(path.len() as u64);
-        let before_path = digits.length;
+        digits.put(name.len() as u64);
+        let before_name = digits.length;
         let groups = digits.put_all(&node.numbers);
-        let (length, numbers) = digits.bytes[..digits.length].split_at(before_path);
-        let parts = [&[kind | groups], length, path.as_bytes(), numbers, within];
+        let (length, numbers) = digits.bytes[..digits.length].split_at(before_name);
+        let [a, b, c, d] = digest::of_node(path, node).to_le_bytes();
+        let parts = [&[kind | groups, a, b, c, d], length, name, numbers, within];
         pieces::join(&parts, |bytes| {
             Self(ThinArc::from_header_and_slice(beside.with(long), bytes))
         })
@@ -103,11 +74,11 @@ impl Znode {
 
     /// Whether this is the znode at `path`.
     pub(super) fn is_at(&self, path: &str) -> bool {
-        self.path_bytes() == path.as_bytes()
+        path.as_bytes().strip_prefix(self.beside().prefix()) == Some(self.name())
     }
 
-    /// The path; what is only to be compared need not be a string.
-    pub(super) fn path_bytes(&self) -> &[u8] {
+    /// The end of its path; what is only to be compared need not be a string.
+    pub(super) fn name(&self) -> &[u8] {
         self.parts().1
     }
 
@@ -116,12 +87,17 @@ impl Znode {
         self.0.slice[0]
     }
 
-    pub(super) fn path(&self) -> &str {
+    pub(super) fn path(&self) -> String {
         // It was a string when it was packed.
-        std::str::from_utf8(self.path_bytes()).unwrap_or_default()
+        String::from_utf8([self.beside().prefix(), self.name()].concat()).unwrap_or_default()
     }
 
-    pub(super) fn beside(&self) -> &Arc<Beside> {
+    /// Its part of the digest of the tree.
+    pub(super) fn digest(&self) -> u64 {
+        u32::from_le_bytes([1, 2, 3, 4].map(|at| self.0.slice[at])).into()
+    }
+
+    pub(super) fn beside(&self) -> &Beside {
         &self.0.header.header
     }
 
@@ -130,12 +106,12 @@ impl Znode {
         let beside = self.beside();
         let numbers = take_all(kind, &mut rest);
         Node {
-            data: match &beside.data {
+            data: match beside.data() {
                 _ if kind & KIND == NULL => DataRef::Null,
                 Some(data) => DataRef::Shared(data),
                 None => DataRef::Bytes(rest),
             },
-            acl: &beside.acl,
+            acl: beside.acl(),
             numbers,
         }
     }
@@ -145,23 +121,19 @@ impl Znode {
         self.first_byte() & PARENT != 0
     }
 
-    /// Its name, if it is a child of the znode at `parent`.
-    pub(super) fn name_below(&self, parent: &str) -> Option<&str> {
+    /// Whether it is a child of the znode at `parent`.
+    pub(super) fn is_below(&self, parent: &str) -> bool {
         let parent = if parent == "/" { "" } else { parent };
-        let name = self.path_bytes().strip_prefix(parent.as_bytes())?;
-        let name = name.strip_prefix(b"/")?;
-        match name.is_empty() || name.contains(&b'/') {
-            true => None,
-            false => std::str::from_utf8(name).ok(),
-        }
+        self.beside().prefix().strip_suffix(b"/") == Some(parent.as_bytes())
+            && !self.name().is_empty()
     }
 
-    /// The first byte, the path, and what comes after it.
+    /// The first byte, the name, and what comes after it.
     fn parts(&self) -> (u8, &[u8], &[u8]) {
-        let mut rest = &self.0.slice[1..];
+        let mut rest = &self.0.slice[1 + size_of::<u32>()..];
         let length = take(&mut rest) as usize;
-        let (path, rest) = rest.split_at(length);
-        (self.first_byte(), path, rest)
+        let (name, rest) = rest.split_at(length);
+        (self.first_byte(), name, rest)
     }
 }
 
@@ -309,11 +281,11 @@ mod tests {
                 None => vec![DataRef::Null],
                 Some(bytes) => vec![DataRef::Bytes(bytes), DataRef::Shared(bytes)],
             };
-            let beside = Beside::new(acl.clone());
+            let beside = Beside::new("/", acl.clone());
             let packed = all.iter().map(|data| {
                 let node = Node { data: *data, acl: &acl, numbers };
                 let znode = Znode::new(&path, &node, &beside);
-                assert_eq!((znode.path(), znode.node()), (&*path, node));
+                assert_eq!((znode.path(), znode.node()), (path.clone(), node));
                 znode
             });
             let packed: Vec<Znode> = packed.collect();
@@ -329,11 +301,14 @@ mod tests {
             data: DataRef::Shared(&data),
             ..Node::initial()
         };
-        let first = Znode::new("/a", &node, &Beside::new(acl));
+        let first = Znode::new("/a", &node, &Beside::new("/", acl));
         node = first.node();
         node.num_children = 1;
         let second = Znode::new("/a", &node, first.beside());
         assert_eq!(second.node().data.as_ptr(), data.as_ptr());
-        assert!(Arc::ptr_eq(first.beside(), second.beside()));
+        assert!(std::ptr::eq(
+            first.beside().prefix(),
+            second.beside().prefix()
+        ));
     }
 }

@@ -48,6 +48,9 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     if path.ends_with('/') {
         return Err(PathError::TrailingSlash);
     }
+    if is_plain(path.as_bytes()) {
+        return Ok(());
+    }
     let mut at = 1;
     for name in path[1..].split('/') {
         if name.is_empty() {
@@ -71,6 +74,15 @@ pub fn validate(path: &str) -> Result<(), PathError> {
 /// name, so it may be empty, `.` or `..` before.
 pub fn validate_sequential(path: &str) -> Result<(), PathError> {
     validate(&format!("{path}1"))
+}
+
+/// Whether all after the first slash is printable ASCII, and no name is empty or begins with a dot. Without branches, so that many bytes are
+/// looked at together.
+fn is_plain(path: &[u8]) -> bool {
+    let pairs = path.iter().zip(&path[1..]);
+    pairs.fold(true, |plain, (before, byte)| {
+        plain & matches!(byte, b' '..=b'~') & !((*before == b'/') & matches!(byte, b'/' | b'.'))
+    })
 }
 
 const fn is_forbidden(unit: u16) -> bool {
@@ -99,6 +111,11 @@ pub(super) fn split(path: &str) -> (&str, &str) {
         Some(0) => path.split_at(1),
         Some(slash) => (&path[..slash], &path[slash + 1..]),
     }
+}
+
+/// The path up to and with its last slash, which siblings have in common; and the last name.
+pub(super) fn prefix_and_name(path: &str) -> (&str, &str) {
+    path.split_at(last_slash(path).map_or(0, |slash| slash + 1))
 }
 
 /// Names are short: what `str::rfind` does first, to be fast in a long text, takes longer than this.

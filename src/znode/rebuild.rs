@@ -3,11 +3,11 @@
 //! Spec: `spec/6-server.md`, "Snapshots". What it must never do: make a tree that transactions could
 //! not have made, such as a znode without a parent, whatever the parts say.
 
-use super::node::{Node, Numbers};
+use super::beside::Beside;
+use super::node::Node;
 use super::nodes::{self, Nodes};
 use super::packed::Znode;
-use super::{AclList, Data, SessionId, Tree, path};
-use serde::{Deserialize, Serialize};
+use super::{SessionId, Tree, path};
 use thiserror::Error;
 use types::Zxid;
 
@@ -36,6 +36,8 @@ pub struct TreeBuilder {
     nodes: Vec<(u64, Znode)>,
     /// Those that came one after the other: most often all that a parent has.
     siblings: Vec<Siblings>,
+    /// What the last znode and those above it share with their siblings, which come after all that is below them.
+    above: Vec<Beside>,
 }
 
 /// Some children of one parent.
@@ -84,6 +86,7 @@ impl TreeBuilder {
             tree,
             nodes: Vec::new(),
             siblings: Vec::new(),
+            above: Vec::new(),
         }
     }
 
@@ -116,7 +119,17 @@ impl TreeBuilder {
             }
         };
         node.num_children = 0;
-        let znode = self.tree.register(path, &node);
+        let (prefix, _) = path::prefix_and_name(path);
+        let above = self
+            .above
+            .partition_point(|beside| beside.prefix().len() < prefix.len());
+        let shared = self
+            .above
+            .drain(above..)
+            .next()
+            .filter(|beside| beside.is_for(prefix, node.acl));
+        let znode = self.tree.register(path, &node, shared);
+        self.above.push(znode.beside().clone());
         self.nodes.push((hash, znode));
         Ok(())
     }
@@ -153,47 +166,5 @@ impl TreeBuilder {
             true => Ok(tree),
             false => Err(BuildError::NoRoot),
         }
-    }
-}
-
-/// A tree as it is serialized: the parts that the rest follows from.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Parts {
-    last_zxid: Zxid,
-    sessions: Vec<(SessionId, i32)>,
-    nodes: Vec<(String, (Data, AclList, Numbers))>,
-}
-
-impl From<Tree> for Parts {
-    fn from(tree: Tree) -> Self {
-        let parts = |node: Node<'_>| (node.data.into(), node.acl.clone(), node.numbers);
-        Self {
-            last_zxid: tree.last_zxid,
-            sessions: tree.sessions.iter().map(|(id, ms)| (*id, *ms)).collect(),
-            nodes: tree
-                .walk()
-                .map(|(path, node)| (path.to_owned(), parts(node)))
-                .collect(),
-        }
-    }
-}
-
-impl TryFrom<Parts> for Tree {
-    type Error = BuildError;
-
-    fn try_from(parts: Parts) -> Result<Self, BuildError> {
-        let mut builder = TreeBuilder::new(parts.last_zxid);
-        for (session, timeout_ms) in parts.sessions {
-            builder.session(session, timeout_ms);
-        }
-        for (path, (data, acl, numbers)) in &parts.nodes {
-            let node = Node {
-                data: data.into(),
-                acl,
-                numbers: *numbers,
-            };
-            builder.node(path, node)?;
-        }
-        builder.finish()
     }
 }

@@ -3,7 +3,8 @@
 
 mod naive;
 
-use super::packed::{Beside, Znode};
+use super::beside::Beside;
+use super::packed::Znode;
 use super::*;
 use naive::Naive;
 use proptest::prelude::*;
@@ -256,7 +257,7 @@ fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made
             // Each znode on its own is that of the point or of the later one.
             for which in 0..8u32 {
                 let mut builder = TreeBuilder::new(zxid(at));
-                let mut names: Vec<&str> = tree
+                let mut names: Vec<String> = tree
                     .walk()
                     .chain(later.walk())
                     .map(|(path, _)| path)
@@ -265,7 +266,7 @@ fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made
                 names.dedup();
                 // Parents are written before their children, with the names of these.
                 let mut sources: BTreeMap<&str, &Tree> = BTreeMap::new();
-                for (number, path) in (0..).zip(names) {
+                for (number, path) in (0..).zip(&names) {
                     let above = path::parent(path).map(|parent| sources.get(parent).copied());
                     let source = match above {
                         Some(None) => continue,
@@ -330,33 +331,54 @@ fn children_of_another_path_with_the_same_hash_are_not_listed() {
     let impostor = Znode::new(
         "/other/child",
         &Node::initial(),
-        &Beside::new(acl::open_unsafe()),
+        &Beside::new("/other/", acl::open_unsafe()),
     );
     tree.nodes.insert(nodes::hash("/zookeeper/child"), impostor);
     assert_eq!(tree.children("/zookeeper").unwrap(), ["config", "quota"]);
     assert_eq!(tree.descendants("/zookeeper"), Some(2));
 }
 
-/// What a server needs beside the names and the data of its znodes decides how many it can have: about 60 bytes for each that
-/// was never changed, in whatever way the tree came to be. Half of that is for finding it and sharing it.
+/// What a server needs beside the names and the data of its znodes decides how many it can have. That does not depend on how long the path
+/// of their parent is, in whatever way the tree came to be; and to send the tree, or to take it, needs no second copy of it.
 #[test]
-fn a_znode_takes_few_bytes_beside_its_path_and_data() {
+fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     const COUNT: u32 = 50_000;
+    const NAME: usize = 10;
     let (mut tree, mut read) = (Tree::default(), Tree::default());
-    let per_znode = |tree: &Tree, live: i64| {
-        (live - tree.approximate_data_size() as i64) as f64 / f64::from(COUNT)
-    };
+    let parent = format!("/{}", "a".repeat(100));
     let grown = allocation_counter::measure(|| {
-        create(&mut tree, 1, "/a");
+        create(&mut tree, 1, &parent);
         for number in 0..COUNT {
-            create(&mut tree, number + 2, &format!("/a/{number:010}"));
+            create(&mut tree, number + 2, &format!("{parent}/{number:0NAME$}"));
         }
     });
-    let bytes = postcard::to_stdvec(&tree).unwrap();
+    let mut bytes = postcard::to_stdvec(&tree).unwrap();
+    let sent =
+        allocation_counter::measure(|| assert!(postcard::to_slice(&tree, &mut bytes).is_ok()));
     let loaded = allocation_counter::measure(|| read = postcard::from_bytes(&bytes).unwrap());
-    let beside = [grown, loaded].map(|all| per_znode(&tree, all.bytes_current));
-    assert!(beside[0] < 68.0 && beside[1] < 62.0, "{beside:?}");
     assert_eq!(read, tree);
+    let own = (NAME + tree.node(&parent).unwrap().data.len()) as i64;
+    let beside = [grown, loaded].map(|all| all.bytes_current / i64::from(COUNT) - own);
+    let most = [sent, loaded].map(|all| all.bytes_max / u64::from(COUNT));
+    assert!(beside[0] < 85 && beside[1] < 65, "{beside:?}");
+    assert!(most[0] < 50 && most[1] < 110, "{most:?}");
+}
+
+#[test]
+fn two_trees_share_a_znode_only_if_it_is_the_same_in_both() {
+    let [mut one, mut other] = [Tree::default(), Tree::default()];
+    for tree in [&mut one, &mut other] {
+        create(tree, 1, "/same");
+        create(tree, 2, "/other");
+    }
+    // That is not in the digest.
+    other.replace_acl("/other", &acl::read_unsafe());
+    let before = one.clone();
+    let shared = ["/same", "/other"].map(|path| {
+        one.share_with(&other, path);
+        one.node(path).unwrap().data.as_ptr() == other.node(path).unwrap().data.as_ptr()
+    });
+    assert_eq!((shared, one), ([true, false], before));
 }
 
 /// What a random run does; which paths and versions follow from the state.
@@ -503,7 +525,7 @@ fn assert_same(tree: &Tree, naive: &Naive) {
         let expected = naive.ephemerals(session);
         assert_eq!(tree.ephemerals(SessionId(session)), expected, "{session}");
     }
-    let mut parents_first: Vec<&str> = tree.walk().map(|(path, _)| path).collect();
+    let mut parents_first: Vec<String> = tree.walk().map(|(path, _)| path).collect();
     for path in &parents_first {
         let at = |p: &str| parents_first.iter().position(|other| *other == p);
         assert!(path::parent(path).is_none_or(|parent| at(parent) < at(path)));

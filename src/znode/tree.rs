@@ -4,17 +4,16 @@
 //! so that two trees that applied the same ones are equal and hash equally; or recurse along a path,
 //! whose depth a client chooses.
 //!
-//! All znodes stand in one map ([`Nodes`]), each in one piece of memory ([`Znode`]). Nested maps of children would need no
-//! whole paths, but drop, compare and hash recursively, along paths as deep as a client likes.
+//! All znodes stand in one map ([`Nodes`]), each in one piece of memory ([`Znode`]). Nested maps of children would
+//! drop, compare and hash recursively, along paths as deep as a client likes.
 
 use super::acl::{self, AclList};
+use super::beside::Beside;
 use super::data::DataRef;
 use super::node::Node;
 use super::nodes::{self, Nodes};
-use super::packed::{Beside, Znode};
-use super::rebuild::Parts;
-use super::{Lifetime, SessionId, Stat, digest, names, path, quota};
-use serde::{Deserialize, Serialize};
+use super::packed::Znode;
+use super::{Lifetime, SessionId, Stat, names, path, quota};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::Zxid;
@@ -24,12 +23,14 @@ use types::persistent::{OrdMap, OrdSet};
 /// read.
 const TOGETHER: usize = 16;
 
+/// So many siblings are asked whether they have the ACL of a new znode.
+const ASKED: usize = 4;
+
 /// The znode that shows the members of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
 
 /// The state of the service at one transaction. A clone costs O(1) and shares everything.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Parts", into = "Parts")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
     pub(super) last_zxid: Zxid,
     pub(super) sessions: OrdMap<SessionId, i32>,
@@ -43,7 +44,7 @@ pub struct Tree {
     pub(super) acls: OrdMap<AclList, Users>,
     /// The lengths of all paths and data.
     pub(super) data_size: u64,
-    /// The sum over all znodes: see [`digest`].
+    /// The sum over all znodes: see [`crate::digest`].
     digest: u64,
 }
 
@@ -51,7 +52,7 @@ pub struct Tree {
 #[derive(Clone, Debug)]
 pub(super) struct Users {
     pub(super) count: u64,
-    share: Arc<Beside>,
+    share: AclList,
 }
 
 /// What they share follows from the ACL.
@@ -119,15 +120,10 @@ impl Tree {
 
     /// The names of the children of the znode at `path`, sorted.
     pub fn children(&self, path: &str) -> Option<Vec<String>> {
-        let node = self.nodes.get(path)?;
-        let children: Vec<&Znode> = self.below(node).collect();
-        let mut names = Vec::with_capacity(children.len());
-        for some in children.chunks(TOGETHER) {
-            let first_bytes = some.iter().map(|child| child.first_byte());
-            std::hint::black_box(first_bytes.fold(0, |all, byte| all ^ byte));
-            names.extend(some.iter().filter_map(|child| child.name_below(path)));
-        }
-        Some(names::sorted(&names))
+        let children = self.sorted_children(self.nodes.get(path)?).into_iter();
+        // Each was a string when it was packed.
+        let name = |child: &Znode| str::from_utf8(child.name()).unwrap_or_default().to_owned();
+        Some(children.map(name).collect())
     }
 
     /// The sessions that are open, each with its timeout in milliseconds.
@@ -215,28 +211,47 @@ impl Tree {
     }
 
     /// Every znode with its path; parents before children, siblings by name.
-    pub fn walk(&self) -> impl Iterator<Item = (&str, Node<'_>)> {
+    pub fn walk(&self) -> impl Iterator<Item = (String, Node<'_>)> {
         let mut ahead: Vec<&Znode> = self.nodes.get("/").into_iter().collect();
         std::iter::from_fn(move || {
             let node = ahead.pop()?;
-            let before = ahead.len();
-            ahead.extend(self.unsorted_children(node));
-            ahead[before..].sort_unstable_by(|one, other| other.path_bytes().cmp(one.path_bytes()));
+            ahead.extend(self.sorted_children(node).into_iter().rev());
             Some((node.path(), node.node()))
         })
     }
 
     /// The children of a znode, in an order that nobody may see.
-    fn unsorted_children<'a>(&'a self, node: &'a Znode) -> impl Iterator<Item = &'a Znode> {
+    fn unsorted_children(&self, node: &Znode) -> Vec<&Znode> {
+        if !node.was_parent() {
+            return Vec::new();
+        }
         let path = node.path();
-        self.below(node)
-            .filter(move |child| child.name_below(path).is_some())
+        // Among them are those of other paths with the same hash, if there are any.
+        let below: Vec<&Znode> = self.nodes.below(&path).collect();
+        let mut children = Vec::with_capacity(below.len());
+        for some in below.chunks(TOGETHER) {
+            let first_bytes = some.iter().map(|child| child.first_byte());
+            std::hint::black_box(first_bytes.fold(0, |all, byte| all ^ byte));
+            children.extend(some.iter().filter(|child| child.is_below(&path)));
+        }
+        children
     }
 
-    /// The same, and those of other paths with the same hash, if there are any.
-    fn below<'a>(&'a self, node: &'a Znode) -> impl Iterator<Item = &'a Znode> {
-        let children = node.was_parent().then(|| self.nodes.below(node.path()));
-        children.into_iter().flatten()
+    /// The same by name.
+    fn sorted_children(&self, node: &Znode) -> Vec<&Znode> {
+        let mut children = self.unsorted_children(node);
+        names::sort(&mut children, Znode::name);
+        children
+    }
+
+    /// Keeps the znode at `path` once for both trees, if it is the same in both. Nothing changes that could be seen.
+    pub fn share_with(&mut self, other: &Self, path: &str) {
+        if let (Some(own), Some(theirs)) = (self.nodes.get_mut(path), other.nodes.get(path))
+            && own.digest() == theirs.digest()
+            && own == theirs
+        {
+            own.clone_from(theirs);
+        }
     }
 
     /// A tree without even a root.
@@ -286,19 +301,19 @@ impl Tree {
         change: impl FnOnce(&mut Node<'_>) -> R,
     ) -> Option<(R, i64)> {
         let place = self.nodes.get_mut(path)?;
-        let old = place.clone();
-        let before = old.node();
+        let before = place.node();
         let mut after = Node {
             data: data.unwrap_or(before.data),
             ..before
         };
         let result = change(&mut after);
-        *place = Znode::new(path, &after, old.beside());
+        let new = Znode::new(path, &after, place.beside());
         self.digest = self
             .digest
-            .wrapping_sub(digest::of_node(path, &before))
-            .wrapping_add(digest::of_node(path, &after));
+            .wrapping_sub(place.digest())
+            .wrapping_add(new.digest());
         let (before, after) = (before.data.len(), after.data.len());
+        *place = new;
         self.data_size = self.data_size - before as u64 + after as u64;
         Some((result, after as i64 - before as i64))
     }
@@ -317,13 +332,17 @@ impl Tree {
                 change(parent);
             });
         }
-        let znode = self.register(path, node);
+        let znode = self.register(path, node, self.beside_sibling(path, node.acl));
         self.nodes.insert(nodes::hash(path), znode);
     }
 
-    /// Packs a new znode, and counts it wherever the tree keeps more of it than itself.
-    pub(super) fn register(&mut self, path: &str, node: &Node<'_>) -> Znode {
-        self.digest = self.digest.wrapping_add(digest::of_node(path, node));
+    /// Packs a new znode, and counts it wherever the tree keeps more of it than itself. `shared` is what it has in common with a sibling.
+    pub(super) fn register(
+        &mut self,
+        path: &str,
+        node: &Node<'_>,
+        shared: Option<Beside>,
+    ) -> Znode {
         self.data_size += (path.len() + node.data.len()) as u64;
         if node.lifetime() != Lifetime::Persistent {
             let paths = self.owned.entry(node.ephemeral_owner).or_default();
@@ -332,7 +351,26 @@ impl Tree {
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.insert(limited.into());
         }
-        Znode::new(path, node, &self.intern(node.acl))
+        let znode = self.pack(path, node, shared);
+        self.digest = self.digest.wrapping_add(znode.digest());
+        znode
+    }
+
+    /// Packs a znode, which is one more user of its ACL.
+    fn pack(&mut self, path: &str, node: &Node<'_>, shared: Option<Beside>) -> Znode {
+        let acl = self.intern(node.acl);
+        let beside = shared.unwrap_or_else(|| Beside::new(path::prefix_and_name(path).0, acl));
+        Znode::new(path, node, &beside)
+    }
+
+    /// What a znode with this ACL can share with a sibling, if one is at hand.
+    fn beside_sibling(&self, path: &str, acl: &AclList) -> Option<Beside> {
+        let (prefix, _) = path::prefix_and_name(path);
+        let siblings = self.nodes.below(path::parent(path)?).take(ASKED);
+        siblings
+            .map(Znode::beside)
+            .find(|beside| beside.is_for(prefix, acl))
+            .cloned()
     }
 
     /// Changes the data of a znode, if it is there, and nothing else.
@@ -345,10 +383,14 @@ impl Tree {
         let Some(before) = self.nodes.get(path).cloned() else {
             return;
         };
-        let share = self.intern(acl);
+        let node = Node {
+            acl,
+            ..before.node()
+        };
+        let after = self.pack(path, &node, self.beside_sibling(path, acl));
         self.release(before.node().acl);
         if let Some(znode) = self.nodes.get_mut(path) {
-            *znode = Znode::new(path, &before.node(), &share); // It is not in the digest.
+            *znode = after; // It is not in the digest.
         }
     }
 
@@ -360,7 +402,7 @@ impl Tree {
     ) -> Option<R> {
         let znode = self.nodes.remove(path)?;
         let node = znode.node();
-        self.digest = self.digest.wrapping_sub(digest::of_node(path, &node));
+        self.digest = self.digest.wrapping_sub(znode.digest());
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.remove(limited);
         }
@@ -379,12 +421,12 @@ impl Tree {
     }
 
     /// What the znodes with this ACL share, for one more of them.
-    fn intern(&mut self, acl: &AclList) -> Arc<Beside> {
+    fn intern(&mut self, acl: &AclList) -> AclList {
         if let Some(users) = self.acls.get_mut(acl) {
             users.count += 1;
             return users.share.clone();
         }
-        let share = Beside::new(acl.clone());
+        let share = acl.clone();
         let users = Users {
             count: 1,
             share: share.clone(),

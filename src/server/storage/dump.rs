@@ -92,7 +92,7 @@ fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>
             show(json!({"kind": "session", "session": session, "timeout_ms": timeout_ms}))?;
         }
         for (path, node) in tree.walk() {
-            show(znode(path, &node))?;
+            show(znode(&path, &node))?;
         }
         break;
     }

@@ -69,7 +69,7 @@ fn with_znodes(bench: &mut Bench, paths: &[&str]) -> Client {
 /// Every path of the tree but ZooKeeper's own.
 fn paths(bench: &Bench) -> Vec<String> {
     let tree = bench.service(1).tree().walk();
-    let paths = tree.map(|(path, _)| path.to_owned());
+    let paths = tree.map(|(path, _)| path);
     paths
         .filter(|path| !path.starts_with("/zookeeper"))
         .collect()
