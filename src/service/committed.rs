@@ -36,6 +36,7 @@ impl Service {
         if let Some(before) = before {
             self.tree = before;
         }
+        self.share_with_proposed(&events);
         self.applied = zxid;
         self.clock.on_applied(txn, &self.tree);
         if env.config.digests {
@@ -52,6 +53,15 @@ impl Service {
         self.follow_session(env, txn);
         self.answer(env, zxid, txn, outcome);
         self.resign(zxid);
+    }
+
+    /// A leader has applied the transaction once before, to the tree that it judges by. It would keep each znode twice.
+    fn share_with_proposed(&mut self, events: &[TreeEvent]) {
+        if let Some(Rank::Leader(leading)) = self.period.as_ref().map(|period| &period.rank) {
+            for event in events {
+                self.tree.share_with(leading.tree(), &event.path);
+            }
+        }
     }
 
     /// Whether no client has come yet, and none was served.

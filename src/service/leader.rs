@@ -144,6 +144,11 @@ impl Leading {
         self.proposed
     }
 
+    /// The tree after everything that has been proposed.
+    pub(super) fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
     /// A server's tree differs since a transaction.
     pub fn on_differs(&mut self, from: ServerId, zxid: Zxid) {
         match zxid.epoch() >= self.began {

@@ -198,3 +198,19 @@ fn a_new_leader_shows_the_members_of_the_ensemble_once_and_a_watch_tells_of_anot
         assert_eq!(node.version, -1, "as ZooKeeper has it");
     }
 }
+
+#[test]
+fn a_leader_keeps_a_znode_once_though_it_has_two_trees() {
+    let mut bench = Bench::new(1);
+    let client = bench.connect(1, 0);
+    bench
+        .ask(&client, 1, create("/a", CreateMode::Persistent))
+        .unwrap();
+    bench.ask(&client, 2, set("/a", "data", -1)).unwrap();
+    let service = bench.service(1);
+    let Some(Rank::Leader(leading)) = service.period.as_ref().map(|period| &period.rank) else {
+        panic!("it leads");
+    };
+    let place = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
+    assert_eq!(place(service.tree()), place(leading.tree()));
+}
