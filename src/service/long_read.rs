@@ -4,12 +4,12 @@
 //! answer while this one serves others. What it must never do: say anything else than an answer that is made at once.
 
 use super::answer;
-use super::listing;
 use super::write::Read;
+use super::{listing, visible};
 use jute::{KeeperList, KeeperRead, Reply};
 use serde::{Serialize, Serializer};
 use types::Zxid;
-use znode::{Identities, SessionId, Tree};
+use znode::{Identities, Perms, SessionId, Stat, Tree, acl};
 
 /// A list takes long if its answer has more bytes than this.
 const LONG: usize = 64 << 10;
@@ -27,6 +27,14 @@ pub struct LongRead {
     auth: Identities,
     path: String,
     asked: Asked,
+}
+
+/// Lists of children with the same version are the same, whoever has asked and when.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListVersion {
+    path: String,
+    stat: Stat,
+    with_stat: bool,
 }
 
 /// What a read wants to know of a znode.
@@ -105,6 +113,19 @@ impl LongRead {
         }
     }
 
+    /// The version of the answer, if that is a list of names which this client may read.
+    pub fn version(&self) -> Option<ListVersion> {
+        let Asked::Names { with_stat } = self.asked else {
+            return None;
+        };
+        let node = visible::node(&self.tree, &self.path)?;
+        acl::permits(node.acl, Perms::READ, &self.auth).then(|| ListVersion {
+            path: self.path.clone(),
+            stat: node.stat(),
+            with_stat,
+        })
+    }
+
     /// About how many bytes the answer will have.
     pub fn size(&self) -> usize {
         match self.asked {
@@ -137,6 +158,33 @@ mod tests {
                 .expect("it has a parent");
         }
         builder.finish().expect("a tree")
+    }
+
+    #[test]
+    fn a_list_has_a_version_only_for_who_may_read_it() {
+        let mut builder = TreeBuilder::new(Zxid(1));
+        let acl = &acl::nobody();
+        builder
+            .node(
+                "/",
+                Node {
+                    acl,
+                    ..Node::initial()
+                },
+            )
+            .expect("a path");
+        let tree = builder.finish().expect("a tree");
+        let version = |scheme, asked| {
+            let auth = [znode::AuthId::new(scheme, "bob")].into();
+            LongRead::new((SessionId(1), 1, Zxid(1)), &tree, &auth, (asked, "/")).version()
+        };
+        let names = |with_stat| Asked::Names { with_stat };
+        assert_ne!(
+            version("super", names(true)),
+            version("super", names(false))
+        );
+        assert_eq!(version("digest", names(true)), None);
+        assert_eq!(version("super", Asked::Count), None);
     }
 
     #[test]

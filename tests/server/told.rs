@@ -66,6 +66,34 @@ fn what_is_told_after_a_long_list_waits_for_it() {
 }
 
 #[test]
+fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_end() {
+    // The end of such a session waits for no disk.
+    let mut server = Server::start("localSessionsEnabled=true");
+    let mut client = server.client();
+    let creates = (0..5_000).map(|n| create(&format!("/{n}"), b""));
+    let made = client.ask(&Request::Multi(creates.collect()));
+    assert!(made.result.is_ok());
+    let list = Request::GetChildren {
+        path: "/".to_owned(),
+        watch: false,
+        with_stat: false,
+    };
+    let first = client.ask(&list);
+    let elsewhere = client.ask(&create("/0/a", b""));
+    let again = client.ask(&list);
+    assert_eq!((again.zxid, &again.result), (elsewhere.zxid, &first.result));
+    assert!(client.ask(&create("/a", b"")).result.is_ok());
+    let both = [
+        encode_request(8, &list),
+        encode_request(9, &Request::CloseSession),
+    ];
+    client.stream.write_all(&both.concat()).unwrap();
+    let listed = client.receive(&list).result;
+    assert!(matches!(listed, Ok(Response::Children(names)) if names.len() == 5_002));
+    assert_eq!(client.receive(&Request::CloseSession).xid, 9);
+}
+
+#[test]
 fn a_server_says_what_it_is_doing_when_it_is_asked_by_sigquit_and_goes_on() {
     let mut server = Server::start("");
     let mut client = server.client();

@@ -27,6 +27,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -448,12 +449,13 @@ impl Connection<'_> {
         const PROBLEM: &str = "it does not take its answers";
         let mut bytes = Vec::new();
         loop {
-            let later = self.handle.take(&mut bytes);
-            let closes = self.handle.closes.get();
-            if let Some(read) = later {
+            if let Some(read) = self.handle.take(&mut bytes) {
                 bytes = self.make(read).await?;
             }
-            if bytes.is_empty() && !closes {
+            if bytes.is_empty() {
+                if self.handle.closes.get() {
+                    return writer.shutdown().await;
+                }
                 self.handle.answered.notified().await;
                 continue;
             }
@@ -469,9 +471,6 @@ impl Connection<'_> {
             }
             // TLS keeps what it has encrypted until it is told to let go.
             self.patiently(writer.flush(), PROBLEM).await?;
-            if closes {
-                return writer.shutdown().await;
-            }
         }
     }
 
@@ -480,14 +479,8 @@ impl Connection<'_> {
         let (session, expected) = (read.session, read.size());
         // Nobody closes it.
         let _turn = self.port.long_reads.acquire().await;
-        let made = spawn_blocking(move || {
-            let reply = read.answer();
-            let message = jute::encode_reply(&reply);
-            // To drop thousands of names takes time as well, so they stay here.
-            let result = reply.result.map(|_| Response::Empty);
-            (message, Reply { result, ..reply })
-        });
-        let (message, reply) = made.await?;
+        let lists = Arc::clone(&self.port.lists);
+        let (message, reply) = spawn_blocking(move || lists.answer(&read)).await?;
         let server = &mut self.port.stats.borrow_mut();
         self.handle.on_reply(server, session, &reply, message.len());
         // Now it is known how large it is.

@@ -15,6 +15,7 @@ mod digest_md5;
 mod figures;
 pub mod frames;
 mod listings;
+mod lists;
 mod mask;
 mod notices;
 mod operation;
@@ -47,6 +48,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use throttle::{Arrival, Throttle};
@@ -120,6 +122,7 @@ pub struct ClientPort {
     waiting: Rc<()>,
     /// One for each processor: who makes an answer that takes long has it.
     long_reads: Semaphore,
+    lists: Arc<lists::Lists>,
     throttle: RefCell<Throttle>,
     notices: Notices,
     mask: TraceMask,
@@ -186,6 +189,7 @@ impl ClientPort {
             large_requests: Semaphore::new(throttling.large_requests),
             waiting: Rc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
+            lists: Arc::default(),
             throttle: RefCell::new(throttle),
             notices: Notices::default(),
             mask: TraceMask::default(),
@@ -435,7 +439,9 @@ impl ClientPort {
     /// A client has taken so many bytes of what it was sent.
     fn on_taken(&self, id: ConnectionId, bytes: usize) {
         self.turns.borrow_mut().on_taken(id, bytes);
-        self.requested.notify_one();
+        if self.has_requests() {
+            self.requested.notify_one();
+        }
     }
 
     /// Says what is wrong with a client, unless the like was said of its address a moment ago.
