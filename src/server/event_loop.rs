@@ -47,8 +47,8 @@ pub trait Surroundings {
     fn set_reached(&mut self, peers: ServerSet);
     /// Tells a client something.
     fn tell(&mut self, client: ConnectionId, output: ClientOutput);
-    /// Has a save written after those before it. When it is durable, the actor is to be told by [`Input::Saved`].
-    fn save(&mut self, save: Save<ZooKeeper>);
+    /// Has the saves of a turn written after those before them. When they are durable, the actor is to be told by [`Input::Saved`].
+    fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
     /// From now on these are the servers to speak with.
     fn speak_with(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
     /// The actor says how it has reacted to an input. The log is told of that anyway.
@@ -83,7 +83,7 @@ pub struct EventLoop<S> {
     /// `None` only within a step.
     state: Option<State>,
     journal: Option<Journal>,
-    /// What the journal must hold before the log writer gets it.
+    /// The saves of this turn: the log writer gets them together, when the journal has what brought them about.
     held: Vec<Save<ZooKeeper>>,
     saves: Saves,
     timers: Timers<Timer>,
@@ -199,11 +199,13 @@ impl<S: Surroundings> EventLoop<S> {
 
     /// Nothing here waits for a save: the actor itself withholds what must.
     fn carry_out(&mut self, out: Out<Replica>, repeats: bool, input: &str) {
-        let now = self.around.now();
+        // A read needs no look at the clock.
+        let mut looked = None;
+        let mut now = |around: &S| *looked.get_or_insert_with(|| around.now());
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
-                    self.send_to_peer(now, to, &message, repeats);
+                    self.send_to_peer(now(&self.around), to, &message, repeats);
                 }
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
@@ -219,15 +221,9 @@ impl<S: Surroundings> EventLoop<S> {
                     _,
                     Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_),
                 ) => {} // Inputs: the actor says none.
-                Command::SetTimer(timer, range) => self.set_timer(now, timer, range),
+                Command::SetTimer(timer, range) => self.set_timer(now(&self.around), timer, range),
                 Command::CancelTimer(timer) => self.timers.cancel(&timer),
-                Command::Save(storage) => {
-                    let save = self.saves.next(storage);
-                    match self.journal {
-                        Some(_) => self.held.push(save),
-                        None => self.around.save(save),
-                    }
-                }
+                Command::Save(storage) => self.held.push(self.saves.next(storage)),
                 Command::ChooseRandom(..) => {} // The actor makes no choices.
             }
         }
@@ -364,8 +360,8 @@ impl<S: Surroundings> EventLoop<S> {
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
-        for save in self.held.drain(..) {
-            self.around.save(save);
+        if !self.held.is_empty() {
+            self.around.save(self.held.split_off(0));
         }
         self.follow_members();
         if let Some(state) = &self.state {

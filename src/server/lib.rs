@@ -31,6 +31,7 @@ pub mod rehearsal;
 mod repair;
 mod resend;
 pub mod runtime;
+mod signals;
 mod silence;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;

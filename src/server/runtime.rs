@@ -9,6 +9,7 @@ use super::channel::{Channels, Identity, Random, system_random};
 use super::client::{ClientPort, ConnectionId, Door, Start, Status, StatusRequest};
 use super::clock::Clock;
 use super::config::Config;
+use super::encoding::Encoded;
 use super::event_loop::{EventLoop, Surroundings};
 use super::flushes::Flushes;
 use super::http;
@@ -16,6 +17,7 @@ use super::journal::Journal;
 use super::memory;
 use super::metrics::Progress;
 use super::peers::{PeerEvent, PeerSockets};
+use super::signals::{Asked, Signals};
 use super::storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
 use super::supervisor;
 use super::traces::{Traces, Writes};
@@ -29,14 +31,15 @@ use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
 use types::quorum::ServerSet;
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, Zxid};
 use zab::{Reaction, Zab};
 use znode::acl::Schemes;
 
@@ -124,20 +127,13 @@ async fn serve(
     traces: Option<Rc<Traces>>,
 ) -> Result<(), RunError> {
     // Before anything else, so that a signal is never lost.
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut quit = signal(SignalKind::quit())?;
-    let mut hangup = signal(SignalKind::hangup())?;
-    // Whoever sends these to a Java server does not want it to end. That somebody listens is enough.
-    let _unheeded = [
-        signal(SignalKind::user_defined1())?,
-        signal(SignalKind::user_defined2())?,
-        signal(SignalKind::alarm())?,
-    ];
-    let (word_sender, mut words) = mpsc::unbounded_channel();
-    let (log_sender, mut log_events) = mpsc::unbounded_channel();
-    let (peer_sender, mut peer_events) = mpsc::unbounded_channel();
-    let (encoded_sender, mut encoded) = mpsc::unbounded_channel();
+    let mut signals = Signals::listen()?;
+    let (sender, events) = mpsc::unbounded_channel();
+    let (word_sender, words) = mpsc::unbounded_channel();
+    let (log_sender, log_events) = mpsc::unbounded_channel();
+    let (peer_sender, peer_events) = mpsc::unbounded_channel();
+    pass_on(words, sender.clone(), Event::Word);
+    pass_on(peer_events, sender.clone(), Event::Peer);
     let sockets = PeerSockets::open(&config, peer_sender)
         .await
         .map_err(RunError::Socket)?;
@@ -189,8 +185,9 @@ async fn serve(
         progress: Progress::new(Instant::now()),
         writes: traces.map(Writes::new),
         start,
+        audited: config.audit.then_some(storage.history.last_zxid()),
+        events: sender.clone(),
     };
-    let mut audited = config.audit.then_some(storage.history.last_zxid());
     let seed = u64::from_ne_bytes(random()?);
     let mut server = Server::start(replica, journal, storage, transport, seed, machine);
     server.set_end(end);
@@ -200,29 +197,66 @@ async fn serve(
     // Beside the loop: a name may take long to be found.
     spawn_local(http::open(Rc::clone(&port), config.monitoring.clone()));
     spawn_local(supervisor::tell(Rc::clone(&port)));
-    if audited.is_some() {
+    // As a task like the connections: else the runtime would ask the system for news whenever one of them hands over to it.
+    let mut working = spawn_local(work(config, server, log_events, events));
+    loop {
+        tokio::select! {
+            ended = &mut working => return ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
+            asked = signals.next() => match asked {
+                Asked::Stop => drop(sender.send(Event::Stop)),
+                Asked::Report => drop(sender.send(Event::Report)),
+                Asked::Reload => on_hangup(),
+            },
+        }
+    }
+}
+
+/// What happens seldom. It has one queue, because each turn looks at each queue.
+enum Event {
+    Word(StatusRequest),
+    Peer(PeerEvent),
+    Encoded(Encoded),
+    Report,
+    Stop,
+}
+
+fn pass_on<T: 'static>(
+    mut from: mpsc::UnboundedReceiver<T>,
+    to: mpsc::UnboundedSender<Event>,
+    event: fn(T) -> Event,
+) {
+    spawn_local(async move {
+        while let Some(next) = from.recv().await
+            && to.send(event(next)).is_ok()
+        {}
+    });
+}
+
+/// Takes turn after turn, until the server is to stop.
+async fn work(
+    config: Config,
+    mut server: Server,
+    mut log_events: mpsc::UnboundedReceiver<(Instant, LogEvent)>,
+    mut events: mpsc::UnboundedReceiver<Event>,
+) -> Result<(), RunError> {
+    if config.audit {
         audit::on_server("serverStart");
     }
+    let port = Rc::clone(&server.around.port);
+    let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
     // A request may take long. So between two turns of clients everybody else may have as much time, and what was answered goes out.
     let mut others_until = Instant::now();
     loop {
-        server.end_turn();
-        server.around.sockets.flush();
-        if let Some(audited) = &mut audited {
-            let applied = server.state().service().applied();
-            audit::on_applied(&server.state().zab().storage().history, *audited, applied);
-            *audited = applied.max(*audited);
-        }
-        for encoding in server.edge.take_encodings() {
-            let sender = encoded_sender.clone();
-            // The loop is gone only when the server stops.
-            spawn_blocking(move || drop(sender.send(encoding.run())));
-        }
+        end_turn(&mut server);
         let rests = port.has_requests() && Instant::now() < others_until;
         if rests {
             yield_now().await;
         }
         let deadline = server.deadline().into();
+        // To set it costs a call to the system, and most deadlines are put off before they come: it may ring for nothing.
+        if deadline < alarm.deadline() {
+            alarm.as_mut().reset(deadline);
+        }
         tokio::select! {
             () = server.around.sockets.readable() => on_datagrams(&mut server),
             () = port.requests(), if !rests => {
@@ -232,7 +266,6 @@ async fn serve(
             }
             // It is ready when nobody else is.
             () = yield_now(), if rests => others_until = Instant::now(),
-            Some(word) = words.recv() => on_word(&server, word),
             event = log_events.recv() => match event {
                 Some((at, LogEvent::Saved(count))) => {
                     if let Some(took) = server.around.flushes.on_saved(at, count) {
@@ -243,18 +276,23 @@ async fn serve(
                 Some((_, LogEvent::Failed(error))) => return Err(error.into()),
                 None => return Err(RunError::LogWriterGone),
             },
-            Some(event) = peer_events.recv() => on_peer_event(&mut server, event),
-            Some(encoded) = encoded.recv() => server.on_encoded(encoded),
-            () = tokio::time::sleep_until(deadline) => server.on_timers(),
-            _ = quit.recv() => tracing::info!("asked by SIGQUIT:\n{}", port.report(&status(&server))),
-            _ = hangup.recv() => on_hangup(),
-            _ = terminate.recv() => break,
-            _ = interrupt.recv() => break,
+            () = &mut alarm => {
+                server.on_timers();
+                alarm.as_mut().reset(server.deadline().into());
+            }
+            Some(event) = events.recv() => match event {
+                // Who asked may be gone.
+                Event::Word(answer) => drop(answer.send(status(&server))),
+                Event::Peer(event) => on_peer_event(&mut server, event),
+                Event::Encoded(encoded) => server.on_encoded(encoded),
+                Event::Report => tracing::info!("asked by SIGQUIT:\n{}", port.report(&status(&server))),
+                Event::Stop => break,
+            },
         }
     }
     tracing::info!("stopping: what is queued is made durable");
     supervisor::tell_end();
-    if audited.is_some() {
+    if config.audit {
         audit::on_server("serverStop");
     }
     server.end_turn();
@@ -262,6 +300,21 @@ async fn serve(
     server.around.sockets.flush();
     drop(server);
     Ok(())
+}
+
+fn end_turn(server: &mut Server) {
+    server.end_turn();
+    server.around.sockets.flush();
+    if let Some(audited) = server.around.audited {
+        let applied = server.state().service().applied();
+        audit::on_applied(&server.state().zab().storage().history, audited, applied);
+        server.around.audited = Some(applied.max(audited));
+    }
+    for encoding in server.edge.take_encodings() {
+        let sender = server.around.events.clone();
+        // The loop is gone only when the server stops.
+        spawn_blocking(move || drop(sender.send(Event::Encoded(encoding.run()))));
+    }
 }
 
 /// The commonest cause of slow ensembles.
@@ -357,6 +410,9 @@ struct Machine {
     /// Those that are traced.
     writes: Option<Writes>,
     start: Start,
+    /// Up to where transactions are in the audit log, if there is one.
+    audited: Option<Zxid>,
+    events: mpsc::UnboundedSender<Event>,
 }
 
 type Server = EventLoop<Machine>;
@@ -391,9 +447,10 @@ impl Surroundings for Machine {
         self.port.send(client, output);
     }
 
-    fn save(&mut self, save: Save<ZooKeeper>) {
-        self.flushes.on_save(Instant::now());
-        self.log.save(save);
+    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+        let now = Instant::now();
+        saves.iter().for_each(|_| self.flushes.on_save(now));
+        self.log.save_all(saves);
     }
 
     fn on_reaction(&mut self, reaction: Reaction) {
@@ -463,11 +520,6 @@ fn answer_size(server: &Server, input: &ClientInput) -> usize {
         ClientInput::Request { request, .. } => server.state().service().answer_size(request),
         ClientInput::Connect { .. } | ClientInput::Proof { .. } | ClientInput::Disconnected => 0,
     }
-}
-
-fn on_word(server: &Server, answer: StatusRequest) {
-    // Who asked may be gone.
-    let _ = answer.send(status(server));
 }
 
 /// What the event loop knows of the server.

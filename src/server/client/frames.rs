@@ -8,6 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// What a connection that says little has for reading, in bytes.
 const LEAST: usize = 2 << 10;
+/// The same for one that says much.
+const BUSY: usize = 16 << 10;
 /// Above this a buffer goes back to the system as soon as it is empty.
 const MOST: usize = 64 << 10;
 
@@ -15,12 +17,18 @@ const MOST: usize = 64 << 10;
 pub struct Frames<R> {
     reader: R,
     buffer: BytesMut,
+    /// How many bytes the last read has brought.
+    last: usize,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     pub fn new(reader: R) -> Self {
         let buffer = BytesMut::new();
-        Self { reader, buffer }
+        Self {
+            reader,
+            buffer,
+            last: 0,
+        }
     }
 
     /// The next four bytes, which stay.
@@ -46,12 +54,14 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Ok(message)
     }
 
-    /// Waits until there is more than there was. The buffer has at most twice the size of what has come.
+    /// Waits until there is more than there was. The buffer grows with what has come, so that many requests take one call.
     async fn more(&mut self) -> io::Result<()> {
-        if self.buffer.len() == self.buffer.capacity() {
-            self.buffer.reserve(self.buffer.len().max(LEAST));
+        let wanted = (2 * self.last).clamp(LEAST, BUSY);
+        if self.buffer.capacity() - self.buffer.len() < wanted / 2 {
+            self.buffer.reserve(self.buffer.len().max(wanted));
         }
-        match self.reader.read_buf(&mut self.buffer).await? {
+        self.last = self.reader.read_buf(&mut self.buffer).await?;
+        match self.last {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
         }

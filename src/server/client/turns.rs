@@ -8,8 +8,9 @@
 //! client that does not read its answers holds one of them, however many it has asked for.
 
 use super::ConnectionId;
+use foldhash::HashMap;
 use service::ClientInput;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Answers above this, in bytes, are made one at a time.

@@ -113,8 +113,10 @@ fn main() -> ExitCode {
         };
     }
     match arguments.seed {
-        Some(seed) if arguments.blackouts => end(blackouts(seed, 1)
-            .map(|runs| say!("PASSED: nothing acknowledged was lost in {runs} power cuts"))),
+        Some(seed) if arguments.blackouts => end(blackouts(seed, 1).map(|(runs, holes)| {
+            say!("PASSED: nothing acknowledged was lost in {runs} power cuts");
+            say!("{holes} logs had holes, and were cut where fsck says");
+        })),
         Some(seed) if arguments.trials => end(trials(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
             .map(|answered| say!("{answered} requests answered"))),

@@ -18,10 +18,12 @@ fn a_run_follows_from_its_seed() {
 
 #[test]
 fn whatever_goes_wrong_nothing_acknowledged_is_lost_and_everybody_is_served_again() {
-    for seed in 0..20 {
+    // Some seeds are new each time.
+    let fresh = u64::from(getrandom::u32().expect("there are random numbers"));
+    for seed in (0..20).chain(fresh..fresh + 5) {
         if let Err(failure) = run(seed, &short()) {
             panic!(
-                "seed {seed}: {}\n{}",
+                "keepright-simulate --seconds 20 --seed {seed}: {}\n{}",
                 failure.what,
                 failure.story.join("\n")
             );
@@ -62,7 +64,7 @@ fn a_run_that_fails_is_shrunk_and_fails_again_in_the_same_way() {
 #[test]
 fn the_power_of_all_may_fail_at_any_call_to_a_disk() {
     match blackouts(3, 7) {
-        Ok(runs) => assert!(runs > 20, "{runs}"),
+        Ok((runs, holes)) => assert!(runs > 20 && holes > 0, "{runs}, {holes}"),
         Err(failure) => panic!("{}\n{}", failure.what, failure.story.join("\n")),
     }
 }

@@ -277,11 +277,11 @@ pub fn use_up(seed: u64, epochs: u32, flush: Duration) -> Result<LongLife, Failu
 }
 
 /// Lets the power of all servers fail at one moment, once for each call to a disk that the run of a seed makes in its first seconds, in the
-/// middle of that call; `step` of 2 takes every other call. Says how many runs that were.
+/// middle of that call; `step` of 2 takes every other call. Says how many runs that were, and how many logs had holes.
 ///
 /// # Errors
 /// If anything acknowledged is lost, or a server does not start again.
-pub fn blackouts(seed: u64, step: usize) -> Result<usize, Failure> {
+pub fn blackouts(seed: u64, step: usize) -> Result<(usize, usize), Failure> {
     const WORK: Duration = Duration::from_millis(1200);
     let options = Options::default();
     let count = |world: &mut World| {
@@ -294,7 +294,7 @@ pub fn blackouts(seed: u64, step: usize) -> Result<usize, Failure> {
     let moments = calls
         .into_iter()
         .flat_map(|(sid, calls)| (0..calls).map(move |call| (sid, call)));
-    let mut runs = 0;
+    let (mut runs, mut holes) = (0, 0);
     for (sid, call) in moments.step_by(step) {
         let act = |world: &mut World| {
             world.blackout = true;
@@ -305,8 +305,9 @@ pub fn blackouts(seed: u64, step: usize) -> Result<usize, Failure> {
             world.heal();
             world.recover();
             world.finish();
+            world.cut_logs
         };
-        judge(seed, &options, act).map_err(|failure| Failure {
+        let (cut, _) = judge(seed, &options, act).map_err(|failure| Failure {
             what: format!(
                 "the power failed at call {call} of server {sid}: {}",
                 failure.what
@@ -314,8 +315,9 @@ pub fn blackouts(seed: u64, step: usize) -> Result<usize, Failure> {
             ..failure
         })?;
         runs += 1;
+        holes += cut;
     }
-    Ok(runs)
+    Ok((runs, holes))
 }
 
 pub(super) fn create(path: String, data: Vec<u8>) -> Request {

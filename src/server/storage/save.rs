@@ -14,12 +14,12 @@ pub enum Save<P: Payload> {
     /// This transaction more, and nothing else.
     Next(Entry<P::Txn>),
     /// All that is to be kept.
-    Whole(Storage<P>),
+    Whole(Box<Storage<P>>),
 }
 
 impl<P: Payload> From<Storage<P>> for Save<P> {
     fn from(storage: Storage<P>) -> Self {
-        Self::Whole(storage)
+        Self::Whole(Box::new(storage))
     }
 }
 

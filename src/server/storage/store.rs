@@ -118,7 +118,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                     if self.removes(&storage) {
                         settle();
                     }
-                    self.take(storage)?;
+                    self.take(*storage)?;
                 }
             }
             count += 1;

@@ -563,7 +563,7 @@ fn nothing_is_removed_while_a_snapshot_is_on_its_way() {
     let saves = [Op::Append(1), Op::TruncateAndAppend(1, 1)].map(|op| script.step(op));
     let mut lengths_then = Vec::new();
     let settle = || lengths_then.push(fs::metadata(&log).unwrap().len());
-    let saves = saves.into_iter().map(Save::Whole);
+    let saves = saves.into_iter().map(Save::from);
     assert_eq!(opened.store.save_all(saves, settle).unwrap(), 2);
     assert_eq!(lengths_then, [lengths[2].0]);
     assert!(fs::metadata(&log).unwrap().len() < lengths[2].0);

@@ -16,7 +16,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use zab::Payload;
 
-/// Saves that share a flush, at most: under endless load somebody must be told some time.
+/// When a flush has so many saves, it takes those of no further turn: under endless load somebody must be told some time.
 const GROUP: usize = 1024;
 /// After so long without a save it is noted how far the history reaches.
 const IDLE: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub enum LogEvent {
 
 /// The log writer of a server. Dropping it flushes what is queued.
 pub struct LogWriter<P: Payload> {
-    queue: Option<Sender<Save<P>>>,
+    queue: Option<Sender<Vec<Save<P>>>>,
     thread: Option<JoinHandle<()>>,
     snapshot_times: Arc<Mutex<Spread>>,
     /// Held until everything is written.
@@ -79,9 +79,14 @@ where
 
     /// Queues a save. Never waits.
     pub fn save(&self, save: impl Into<Save<P>>) {
+        self.save_all(vec![save.into()]);
+    }
+
+    /// The same for those of a turn, which share a flush.
+    pub fn save_all(&self, saves: Vec<Save<P>>) {
         // The thread is gone only after it has reported the failure that ends this server.
         if let Some(queue) = &self.queue {
-            let _ = queue.send(save.into());
+            let _ = queue.send(saves);
         }
     }
 }
@@ -95,11 +100,11 @@ impl<P: Payload> Drop for LogWriter<P> {
     }
 }
 
-/// The next save; `None` if there will be no more. Where nothing comes for a while, it is noted how far the history reaches.
+/// The saves of the next turn; `None` if there will be no more. Where nothing comes for a while, it is noted how far the history reaches.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
-    saves: &Receiver<Save<P>>,
-) -> Option<Save<P>> {
+    saves: &Receiver<Vec<Save<P>>>,
+) -> Option<Vec<Save<P>>> {
     match saves.recv_timeout(IDLE) {
         Ok(save) => return Some(save),
         Err(RecvTimeoutError::Disconnected) => return None,
@@ -118,16 +123,20 @@ fn note_end<P: Payload, C: Codec<P>>(store: &mut Store<P, C>) {
 /// Takes what is queued, flushes once, reports; until the queue is closed or the disk fails.
 fn write_log<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
-    saves: &Receiver<Save<P>>,
+    saves: &Receiver<Vec<Save<P>>>,
     snapshots: &SnapshotWriter<P::Snapshot>,
     mut report: impl FnMut(LogEvent),
 ) where
     P::Txn: Send + Sync,
     P::Snapshot: Send + Sync,
 {
-    while let Some(first) = next(store, saves) {
-        let batch = std::iter::once(first).chain(saves.try_iter().take(GROUP));
-        match store.save_all(batch, || snapshots.wait()) {
+    while let Some(mut batch) = next(store, saves) {
+        while batch.len() < GROUP
+            && let Ok(more) = saves.try_recv()
+        {
+            batch.extend(more);
+        }
+        match store.save_all(batch.into_iter(), || snapshots.wait()) {
             Ok(count) => report(LogEvent::Saved(count)),
             Err(error) => return report(LogEvent::Failed(error)),
         }
