@@ -65,7 +65,7 @@ pub struct Ensemble {
     program: Program,
     members: Vec<Member>,
     processes: Vec<Child>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Ensemble {
@@ -86,7 +86,7 @@ impl Ensemble {
             program,
             members,
             processes: Vec::new(),
-            _dir: dir,
+            dir,
         };
         ensemble.run()?;
         Ok(ensemble)
@@ -104,6 +104,28 @@ impl Ensemble {
         for member in &self.members {
             self.processes.push(self.program.spawn(member)?);
         }
+        self.wait(begun)
+    }
+
+    /// Kills a server and empties its disk.
+    pub fn wipe(&mut self, place: usize) -> Result<(), Box<dyn Error>> {
+        self.processes[place].kill()?;
+        self.processes[place].wait()?;
+        // To remove the files would keep the disk busy, which the others share here.
+        let aside = tempfile::tempdir_in(&self.dir)?.keep();
+        Ok(fs::rename(
+            self.members[place].home.join("version-2"),
+            aside,
+        )?)
+    }
+
+    /// Starts it again. Returns how long it takes until it serves clients.
+    pub fn revive(&mut self, place: usize) -> Result<Duration, Box<dyn Error>> {
+        self.processes[place] = self.program.spawn(&self.members[place])?;
+        self.wait(Instant::now())
+    }
+
+    fn wait(&mut self, begun: Instant) -> Result<Duration, Box<dyn Error>> {
         for (member, process) in self.members.iter().zip(&mut self.processes) {
             while !serves(self.program.kind, member.clients) {
                 if process.try_wait()?.is_some() || begun.elapsed() > PATIENCE {

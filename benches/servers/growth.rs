@@ -4,32 +4,31 @@ use super::Others;
 use super::client::{Client, create, set};
 use super::ensemble::{Ensemble, Shape};
 use super::program::Program;
+use super::tree::{FILLERS, PIPELINE, Tree};
 use clap::Parser;
 use jute::Request;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Requests that a client has on the way while it fills the tree.
-const PIPELINE: usize = 200;
-/// The same while it is measured how long writes take.
+/// Requests that a client has on the way while it is measured how long writes take.
 const STEADY_PIPELINE: usize = 8;
-const FILLERS: usize = 4;
-/// The data of a znode, in bytes.
-const DATA: usize = 100;
-/// The parent of most znodes holds so many.
-const SIBLINGS: usize = 1000;
+/// Until a server has given back the memory that only its start has needed.
+const REST: Duration = Duration::from_secs(3);
 
 /// What many znodes cost one server
 #[derive(Parser)]
 pub struct Options {
     #[command(flatten)]
     others: Others,
-    /// Znodes of 100 bytes, 1,000 of which have one parent
+    #[command(flatten)]
+    tree: Tree,
+    /// Watches that one client sets, each on another path, before there are znodes
     #[arg(long, default_value_t = 1_000_000)]
-    znodes: usize,
+    watches: usize,
     /// Znodes with one parent more
     #[arg(long, default_value_t = 100_000)]
     children: usize,
@@ -43,41 +42,17 @@ struct Figures {
     creates_per_second: f64,
     /// Resident bytes, of the full tree and after a restart.
     memory: [u64; 2],
-    /// To list the many children, and the longest that a neighbour's read took meanwhile.
-    list: Duration,
+    /// To list the many children after a change and once more, and the longest that a neighbour's read took meanwhile.
+    list: [Duration; 2],
     neighbour: Duration,
     slowest_write: Duration,
     restart: Duration,
+    bytes_of_watch: u64,
 }
 
-fn path(number: usize) -> String {
-    format!("/filled-{:05}/znode-{number:010}", number / SIBLINGS)
-}
-
-/// Fills the tree. Each client has every so manieth parent.
+/// Fills the tree, and adds the many children.
 fn fill(address: SocketAddr, options: &Options) -> io::Result<()> {
-    let parents = options.znodes.div_ceil(SIBLINGS);
-    let work = |filler: usize| -> io::Result<()> {
-        let mut client = Client::connect(address)?;
-        let own = (filler..parents).step_by(FILLERS);
-        let requests = own.flat_map(|parent| {
-            let first = parent * SIBLINGS;
-            let znodes = first..options.znodes.min(first + SIBLINGS);
-            let parent = create(format!("/filled-{parent:05}"), 0);
-            std::iter::once(parent).chain(znodes.map(|number| create(path(number), DATA)))
-        });
-        client.call_all(requests, PIPELINE)?;
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let fillers: Vec<_> = (0..FILLERS)
-            .map(|filler| scope.spawn(move || work(filler)))
-            .collect();
-        let mut done = fillers
-            .into_iter()
-            .map(|filler| filler.join().expect("a client does not panic"));
-        done.try_for_each(|done| done)
-    })?;
+    options.tree.fill(address)?;
     let mut client = Client::connect(address)?;
     client.create_if_missing("/many")?;
     let many = (0..options.children).map(|number| create(format!("/many/lock-{number:010}"), 0));
@@ -85,8 +60,8 @@ fn fill(address: SocketAddr, options: &Options) -> io::Result<()> {
     Ok(())
 }
 
-/// Lists the many children some times: the median, and the longest that another client's read took.
-fn list(address: SocketAddr) -> io::Result<(Duration, Duration)> {
+/// Lists the many children some times: the medians, and the longest that another client's read took.
+fn list(address: SocketAddr) -> io::Result<([Duration; 2], Duration)> {
     let ends = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let neighbour = scope.spawn(|| {
@@ -107,12 +82,18 @@ fn list(address: SocketAddr) -> io::Result<(Duration, Duration)> {
             watch: false,
             with_stat: false,
         };
-        let times: io::Result<Vec<Duration>> = (0..9).map(|_| client.call(&list)).collect();
+        let twice = |number| {
+            client.call(&create(format!("/many/lock-9{number:09}"), 0))?;
+            Ok((client.call(&list)?, client.call(&list)?))
+        };
+        let times: io::Result<(Vec<_>, Vec<_>)> = (0..9).map(twice).collect();
         ends.store(true, Ordering::Relaxed);
         let neighbour: io::Result<Duration> = neighbour.join().expect("a client does not panic");
-        let mut times = times?;
-        times.sort();
-        Ok((times[times.len() / 2], neighbour?))
+        let medians = <[_; 2]>::from(times?).map(|mut times: Vec<Duration>| {
+            times.sort();
+            times[times.len() / 2]
+        });
+        Ok((medians, neighbour?))
     })
 }
 
@@ -121,10 +102,10 @@ fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration>
     std::thread::scope(|scope| {
         let share = options.writes / FILLERS;
         let work = move |writer: usize| {
-            let first = writer * options.znodes / FILLERS;
+            let first = writer * options.tree.znodes / FILLERS;
             let places =
-                (0..share).map(|number| first + number % (options.znodes / FILLERS).max(1));
-            let requests = places.map(|number| set(path(number), DATA));
+                (0..share).map(|number| first + number % (options.tree.znodes / FILLERS).max(1));
+            let requests = places.map(|number| set(options.tree.path(number), options.tree.bytes));
             Client::connect(address)?.call_all(requests, STEADY_PIPELINE)
         };
         let writers: Vec<_> = (0..FILLERS)
@@ -141,9 +122,23 @@ fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration>
     })
 }
 
+/// Sets the watches, and says by how many bytes the server grows for each.
+fn watch(server: &Ensemble, options: &Options) -> Result<u64, Box<dyn Error>> {
+    let mut client = Client::connect(server.addresses()[0])?;
+    let before = server.memory()?;
+    let watch = |number| Request::AddWatch {
+        path: options.tree.path(number),
+        mode: 0,
+    };
+    client.call_all((0..options.watches).map(watch), PIPELINE)?;
+    Ok(server.memory()?.saturating_sub(before) / options.watches.max(1) as u64)
+}
+
 fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error>> {
     let mut server = Ensemble::start(program, Shape::ALONE)?;
     let address = server.addresses()[0];
+    let bytes_of_watch = watch(&server, options)?;
+    server.restart()?;
     let begun = Instant::now();
     fill(address, options)?;
     let filled = begun.elapsed();
@@ -151,10 +146,12 @@ fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error
     let (list, neighbour) = list(address)?;
     let slowest_write = slowest_write(address, options)?;
     let restart = server.restart()?;
-    Client::connect(address)?.call(&set("/many".to_owned(), DATA))?;
+    Client::connect(address)?.call(&set("/many".to_owned(), options.tree.bytes))?;
+    sleep(REST);
     Ok(Figures {
-        creates_per_second: (options.znodes + options.children) as f64 / filled.as_secs_f64(),
+        creates_per_second: (options.tree.znodes + options.children) as f64 / filled.as_secs_f64(),
         memory: [memory, server.memory()?],
+        bytes_of_watch,
         list,
         neighbour,
         slowest_write,
@@ -170,6 +167,8 @@ pub fn try_out() -> Result<(), Box<dyn Error>> {
         "100",
         "--children",
         "10",
+        "--watches",
+        "10",
         "--writes",
         "100",
     ];
@@ -178,30 +177,31 @@ pub fn try_out() -> Result<(), Box<dyn Error>> {
 
 pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     let Options {
-        znodes,
+        tree,
         children,
         writes,
         ..
     } = options;
     println!(
-        "One server, {znodes} znodes of {DATA} bytes and {children} empty ones with one parent; then {writes} writes\n"
+        "One server, {tree} and {children} empty ones with one parent; then {writes} writes\n"
     );
     println!(
-        "| server | creates/s | MB | to list the {children} | a neighbour's read meanwhile, at most | slowest write | restart, to the first session | MB then |"
+        "| server | creates/s | MB | to list the {children}; again | a neighbour's read meanwhile, at most | slowest write | restart, to the first session | MB then | bytes more for a watch |"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
     for program in options.others.programs()? {
         let name = program.name().to_owned();
         let figures = measure(program, options)?;
         let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1e3);
         let [full, restarted] = figures.memory.map(|bytes| bytes / 1_000_000);
         println!(
-            "| {name} | {:.0} | {full} | {} | {} | {} | {} | {restarted} |",
+            "| {name} | {:.0} | {full} | {} | {} | {} | {} | {restarted} | {} |",
             figures.creates_per_second,
-            ms(figures.list),
+            figures.list.map(ms).join("; "),
             ms(figures.neighbour),
             ms(figures.slowest_write),
             ms(figures.restart),
+            figures.bytes_of_watch,
         );
     }
     Ok(())

@@ -3,6 +3,7 @@
 //!     cargo bench -p keepright --bench servers -- requests [SERVER...] [--zookeeper] ...   # reads and writes of an ensemble, and what they cost
 //!     cargo bench -p keepright --bench servers -- neighbours [SERVER...] [--zookeeper] ...   # small writes beside large ones
 //!     cargo bench -p keepright --bench servers -- growth [SERVER...] [--zookeeper] ...   # one server with many znodes
+//!     cargo bench -p keepright --bench servers -- rejoin [SERVER...] [--zookeeper] ...   # a follower learns them anew
 //!
 //! Needs Linux, which says how much time and memory a process has had, and free ports below 32,000. `--zookeeper` installs Java and ZooKeeper
 //! 3.9.5 if they are missing (`tests/zookeeper/classpath.sh`). What it must never do: count what was not acknowledged.
@@ -18,8 +19,10 @@ mod growth;
 mod load;
 mod neighbours;
 mod program;
+mod rejoin;
 mod requests;
 mod rounds;
+mod tree;
 
 use clap::{Parser, Subcommand};
 use program::Program;
@@ -42,6 +45,7 @@ enum What {
     Requests(requests::Options),
     Neighbours(neighbours::Options),
     Growth(growth::Options),
+    Rejoin(rejoin::Options),
 }
 
 /// What this build is compared with.
@@ -81,7 +85,10 @@ fn main() -> ExitCode {
         (Some(What::Requests(options)), _) => requests::compare(&options),
         (Some(What::Neighbours(options)), _) => neighbours::compare(&options),
         (Some(What::Growth(options)), _) => growth::compare(&options),
-        (None, true) => Err("say what to compare: requests, neighbours or growth (--help)".into()),
+        (Some(What::Rejoin(options)), _) => rejoin::compare(&options),
+        (None, true) => {
+            Err("say what to compare: requests, neighbours, growth or rejoin (--help)".into())
+        }
         // Without cargo bench it is a test of itself.
         (None, false) => requests::try_out()
             .and_then(|()| neighbours::try_out())
