@@ -63,10 +63,10 @@ impl Codec<Numbers> for Plain {
     }
 }
 
-/// A directory for a test: in memory if there is such a place, because these tests flush a lot.
+/// A directory for a test: in memory if there is such a place and `TMPDIR` names no other, because these tests flush a lot.
 pub(super) fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
-    match memory.is_dir() {
+    match memory.is_dir() && std::env::var_os("TMPDIR").is_none() {
         true => tempfile::tempdir_in(memory).unwrap(),
         false => tempfile::tempdir().unwrap(),
     }

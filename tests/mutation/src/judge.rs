@@ -5,12 +5,11 @@
 
 use crate::list::Mutant;
 use crate::tree::Tree;
+use crate::trial::Trial;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -20,9 +19,9 @@ pub struct Suite {
     pub name: &'static str,
     pub about: &'static str,
     pub target: &'static str,
-    arguments: &'static [&'static str],
-    /// Seconds of processor time after which it hangs, which is a failure: many times what it takes without any mutant.
-    patience: u32,
+    pub arguments: &'static [&'static str],
+    /// Seconds of processor time after which any of its tests hangs, which is a failure: many times what they take without any mutant.
+    pub patience: u64,
 }
 
 /// A part of the repository that is mutated, with those who judge it.
@@ -86,8 +85,8 @@ pub const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "storage",
-        package: ALONE,
-        root: "src/alone/lib.rs",
+        package: SERVER,
+        root: ROOT_OF_SERVER,
         files: &[
             "src/server/storage/diff.rs",
             "src/server/storage/format.rs",
@@ -119,8 +118,6 @@ pub const SUBJECTS: &[Subject] = &[
 ];
 
 const SERVER: &str = "keepright";
-/// The storage needs so little of the server that it is compiled alone, in a quarter of the time.
-pub const ALONE: &str = "keepright-storage";
 const ROOT_OF_SERVER: &str = "src/server/lib.rs";
 
 /// The test program of the models.
@@ -157,7 +154,7 @@ const OF_TRANSPORT: &[Suite] = &[
         name: "edge",
         about: "whole replicas over their edges",
         target: OF_SERVER,
-        arguments: &["edge::tests"],
+        arguments: &["edge::"],
         patience: 120,
     },
 ];
@@ -226,7 +223,7 @@ const OF_STORAGE: &[Suite] = &[
             "--skip",
             STARTS[7],
         ],
-        patience: 3, // Who waits for a thread that does nothing takes 60 times as long.
+        patience: 10,
     },
     Suite {
         name: "starts",
@@ -456,21 +453,19 @@ pub fn judge(
     let writer = writer.map_err(write_error)?;
     let workers = thread::available_parallelism().map_or(1, usize::from);
     for suite in suites {
-        if let Some(by) = suite.fails(tree, 0)? {
-            return Err(format!(
-                "the suite {} fails without any mutant: {by}",
-                suite.name
-            ));
-        }
         let known = locked(&ledger).clone();
         let left = mutants.iter().filter(|mutant| {
             !tree.unviable.contains(&mutant.id) && !known.contains_key(&mutant.key())
         });
         let left: Vec<_> = left.collect();
+        if left.is_empty() {
+            break;
+        }
+        let trial = Trial::new(tree, suite)?;
         let next = AtomicUsize::new(0);
         let work = || {
             while let Some(mutant) = left.get(next.fetch_add(1, Relaxed)) {
-                let caught = suite.fails(tree, mutant.id)?;
+                let caught = trial.catches(mutant)?;
                 let verdict = caught.as_deref().unwrap_or("-");
                 println!("{}: {} [{verdict}]", suite.name, mutant.name);
                 if let Some(by) = caught {
@@ -496,8 +491,8 @@ pub fn judge(
     Ok(ledger)
 }
 
-fn locked(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().unwrap_or_else(PoisonError::into_inner)
+pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn read(file: &Path) -> Ledger {
@@ -507,46 +502,4 @@ fn read(file: &Path) -> Ledger {
         Some((words.next()?, (words.next()?, words.next()?)))
     });
     lines.collect()
-}
-
-impl Suite {
-    /// What fails with that mutant, if anything does.
-    fn fails(&self, tree: &Tree, mutant: usize) -> Result<Option<String>, String> {
-        let patience = self.patience;
-        let program = tree.programs.get(self.target);
-        let program = program.ok_or_else(|| format!("there is no test program {}", self.target))?;
-        // A mutant may allocate for ever, so memory has an end as well. On a machine that does other work, a slow run is not a hanging
-        // one: so time is that of the processor, and much more of it by the clock, for who waits for nothing.
-        let asleep = 60 * patience;
-        let command = format!(
-            "ulimit -v 8000000; ulimit -t {patience}; exec timeout --kill-after 1 {asleep} \"$@\""
-        );
-        let output = Command::new("sh")
-            .args(["-c", &command, "sh"])
-            .arg(program)
-            .arg("--quiet")
-            .args(self.arguments)
-            .current_dir(&tree.folder)
-            .env("MUTANT", mutant.to_string())
-            .env("RUST_TEST_THREADS", "1") // The others are busy with other mutants.
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .output()
-            .map_err(|error| format!("{}: {error}", program.display()))?;
-        if output.status.success() {
-            return Ok(None);
-        }
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let by = stderr
-            .lines()
-            .find_map(|line| line.strip_prefix("caught by "));
-        // The limit of time ends a program by SIGKILL, and `timeout` passes that on.
-        let is_endless =
-            matches!(output.status.code(), Some(124 | 137)) || output.status.signal() == Some(9);
-        Ok(Some(match by {
-            Some(test) => test.to_owned(),
-            None if is_endless => format!("no end within {patience} s"),
-            None => output.status.to_string(),
-        }))
-    }
 }

@@ -13,6 +13,7 @@ mod order;
 mod syntax;
 mod table;
 mod tree;
+mod trial;
 mod weave;
 
 use std::collections::BTreeSet;

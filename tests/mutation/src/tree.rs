@@ -2,7 +2,7 @@
 //!
 //! What it must never do: write outside its own folder.
 
-use crate::judge::{ALONE, OF_MODELS, Subject};
+use crate::judge::{OF_MODELS, Subject};
 use crate::list::{self, Mutant};
 use crate::weave;
 use serde::Deserialize;
@@ -44,43 +44,55 @@ const COPIED: &[&str] = &[
     "docs/src/reference",
 ];
 
-/// Asks which mutant was chosen. With one chosen, the first panic ends the program.
+/// Asks which mutant was chosen. With one chosen, the first panic ends the program. With none, it says which ones are reached.
 const QUESTION: &str = r#"use std::io::Write;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 static CHOSEN: LazyLock<usize> = LazyLock::new(|| {
     let chosen = std::env::var("MUTANT").map_or(0, |id| id.parse().expect("a number"));
     if chosen > 0 {
-        std::panic::set_hook(Box::new(|_| {
-            let thread = std::thread::current();
-            let _ = writeln!(std::io::stderr(), "caught by {}", thread.name().unwrap_or("?"));
-            std::process::exit(101);
-        }));
+        std::panic::set_hook(Box::new(|_| std::process::exit(101)));
     }
     chosen
 });
 
-#[inline]
+static REACHED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
+
+#[cold]
+fn reach(id: usize) {
+    REACHED[id].store(true, Relaxed);
+    let _ = std::io::stderr().write_all(format!("reached {id}\n").as_bytes());
+}
+
 pub fn is(id: usize) -> bool {
+    if *CHOSEN == 0 && !REACHED[id].load(Relaxed) {
+        reach(id);
+    }
     *CHOSEN == id
 }
 "#;
 
-/// The crate of the storage alone, in which it finds what it takes from the server.
-const ROOT_OF_STORAGE: &str = r#"
-#[path = "../server/metrics/spread.rs"]
-mod spread;
-#[path = "../server/storage/mod.rs"]
-pub mod storage;
-pub mod metrics {
-    pub use crate::spread::Spread;
-}
-"#;
+/// How the paths in the server begin whose tests are compiled. What only the other tests use needs no machine code then.
+const JUDGING: &[&str] = &[
+    "channel",
+    "client",
+    "edge",
+    "repair",
+    "resend",
+    "storage",
+    "transport",
+];
 
 const PROFILE: &str = "
 [profile.mutants]
 inherits = \"dev\"
 debug = false
+# After a change of a test little is compiled again.
+codegen-units = 256
+
+[profile.mutants.package.ring]
+opt-level = 2
 ";
 
 /// Where it stands which mutants of a crate do not compile, from one run to the next.
@@ -181,11 +193,12 @@ impl Tree {
         let root = fs::read_to_string(plain.join(mutated))?;
         let root = woven.entry(mutated.to_owned()).or_insert(root);
         *root = format!("#![allow(warnings)]\n{root}\npub mod mutant;\n");
-        let workspace = fs::read_to_string(plain.join("Cargo.toml"))?;
-        let workspace = workspace.replacen("members = [", "members = [\"src/alone\",", 1);
-        woven.insert("Cargo.toml".to_owned(), workspace);
         mirror(plain, &self.folder, &|path| {
-            woven.get(path.strip_prefix(plain).ok()?.to_str()?).cloned()
+            let file = path.strip_prefix(plain).ok()?.to_str()?;
+            woven
+                .get(file)
+                .cloned()
+                .or_else(|| without_tests(file, path))
         })?;
         for id in &left_out {
             eprintln!(
@@ -256,7 +269,7 @@ impl Tree {
                 message.spans.iter().partition(|span| span.is_primary);
             let mutants = |places: Vec<&Place>| -> Vec<usize> {
                 let mutant = |place: &Place| {
-                    let file = parsed.get(&place.file_name.replace("alone/../", ""))?;
+                    let file = parsed.get(&place.file_name)?;
                     weave::mutant_at(file, place.line_start, place.column_start - 1)
                 };
                 places.into_iter().filter_map(mutant).collect()
@@ -324,14 +337,17 @@ fn copy_package(root: &Path, to: &Path) -> io::Result<()> {
     write(&to.join(".cargo/mutants.toml"), config.as_bytes())?;
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let manifest = manifest + PROFILE;
-    write(&to.join("Cargo.toml"), manifest.as_bytes())?;
-    // It is no member here, where cargo-mutants would find each mutant twice.
-    let server = fs::read_to_string(root.join("src/server/Cargo.toml"))?;
-    let targets = server.find("\n[[").unwrap_or(server.len());
-    let alone =
-        server[..targets].replacen("name = \"keepright\"", &format!("name = \"{ALONE}\""), 1);
-    write(&to.join("src/alone/Cargo.toml"), alone.as_bytes())?;
-    write(&to.join("src/alone/lib.rs"), ROOT_OF_STORAGE.as_bytes())
+    write(&to.join("Cargo.toml"), manifest.as_bytes())
+}
+
+/// A source of the server that judges nothing, with its tests made ordinary functions.
+fn without_tests(file: &str, path: &Path) -> Option<String> {
+    let module = file.strip_prefix("src/server/")?.strip_suffix(".rs")?;
+    if JUDGING.iter().any(|begin| module.starts_with(begin)) {
+        return None;
+    }
+    let text = fs::read_to_string(path).ok()?;
+    Some(text.replace("#[test]", "").replace("#[tokio::test]", ""))
 }
 
 /// Copies a file or a folder, with another text for some of the files.
