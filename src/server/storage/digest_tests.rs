@@ -97,3 +97,17 @@ fn transactions_without_digests_are_taken_as_they_are() {
     fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
     assert_eq!(start(&dir, true).unwrap(), 6);
 }
+
+#[test]
+fn digests_of_which_none_agrees_are_passed_over_only_in_a_directory_of_zookeeper() {
+    let dir = directory(|_, digest| Some(!digest));
+    let codec = ZooKeeperCodec { digests: true };
+    let mut opened: DataDir<ZooKeeper, _> = DataDir::open(layout(dir.path()), codec).unwrap();
+    assert!(opened.notes()[0].contains("they are passed over"));
+    opened.set_memory(zab::Memory::Forgot).unwrap(); // Now it has the file of the lineage.
+    drop(opened);
+    assert!(matches!(
+        start(&dir, true),
+        Err(StorageError::Differs { .. })
+    ));
+}

@@ -168,6 +168,33 @@ fn whatever_call_fails_and_however_a_restart_finds_what_was_reported() {
     }
 }
 
+/// Each step finds transactions before it that are not flushed yet.
+#[test]
+fn saves_that_share_a_flush_become_durable_in_their_order() {
+    let mut saves = script(&[
+        Op::Append(2),
+        Op::AcceptEpoch,
+        Op::Append(1),
+        Op::AdoptEpoch,
+        Op::AcceptEpoch,
+        Op::AdoptEpoch,
+        Op::Append(2),
+        Op::Append(1),
+        Op::TruncateAndAppend(1, 0),
+        Op::AcceptEpoch,
+        Op::AcceptEpoch,
+        Op::Append(1),
+        Op::Replace(2, false),
+    ]);
+    saves.remove(5); // This epoch is saved together with its first transactions.
+    let calls = Run::new(Plan::None, &saves, saves.len()).faults.calls();
+    for at in 0..=calls {
+        let mut run = Run::new(Plan::Last(at, Fault::Fails), &saves, saves.len());
+        assert_eq!(run.check_power_cut(0, false), Ok(()), "call {at}");
+        assert_eq!(run.check_restart(0), Ok(()), "call {at}");
+    }
+}
+
 #[test]
 fn a_log_is_torn_at_every_byte_of_what_is_not_flushed() {
     let saves = script(&[Op::Append(2), Op::Append(3)]);

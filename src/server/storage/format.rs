@@ -167,7 +167,7 @@ fn record_at(bytes: &[u8], offset: usize) -> Option<Range<usize>> {
 /// not sound, or whole but for one field, was changed later, and others may have been told of it.
 fn tail(bytes: &[u8], from: usize, content: usize) -> Tail {
     // The high half of a checksum is zero: that makes nearly every offset quick to dismiss.
-    let goes_on = (from + 1..content)
+    let goes_on = (from..content)
         .any(|offset| bytes[offset..].starts_with(&[0; 4]) && record_at(bytes, offset).is_some());
     if goes_on {
         return Tail::Damaged("there is no sound record here, but one after it");
@@ -202,4 +202,64 @@ fn tail(bytes: &[u8], from: usize, content: usize) -> Tail {
         };
     }
     Tail::Torn("the record is incomplete")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(body: &[u8]) -> Vec<u8> {
+        let mut record = Vec::new();
+        append_record(&mut record, |bytes| bytes.extend(body));
+        record
+    }
+
+    fn tail_of(bytes: &[u8], zeros: usize) -> Tail {
+        scan(&[&HEADER, bytes, &vec![0; zeros]].concat()).tail
+    }
+
+    #[test]
+    fn a_record_that_is_cut_is_torn_even_if_its_length_and_its_bytes_look_like_end_marks() {
+        let whole = record(&[END_OF_RECORD; END_OF_RECORD as usize]);
+        let incomplete = Tail::Torn("the record is incomplete");
+        for cut in 8..whole.len() - 1 {
+            assert_eq!(tail_of(&whole[..cut], 0), incomplete, "{cut}");
+            assert_eq!(tail_of(&whole[..cut], 100), incomplete, "{cut}");
+        }
+        let unmarked = &whole[..whole.len() - 1];
+        assert_eq!(tail_of(unmarked, 0), incomplete);
+        assert_eq!(
+            tail_of(unmarked, 2),
+            Tail::Torn("the record lacks its end mark")
+        );
+    }
+
+    #[test]
+    fn a_record_that_is_cut_is_torn_even_if_its_beginning_has_its_checksum() {
+        let mut cut = record(b"abc");
+        (cut[11], cut[15]) = (9, b'd');
+        assert_eq!(tail_of(&cut, 0), Tail::Torn("the record is incomplete"));
+    }
+
+    #[test]
+    fn it_is_said_which_part_of_the_last_record_is_damaged() {
+        for (at, byte, problem) in [
+            (11, 9, "the record is whole, but its length is wrong"),
+            (12, 9, "the checksum does not fit the record"),
+            (15, 9, "the record does not end where it should"),
+            (15, 0, "the record is whole, but its end mark is wrong"),
+        ] {
+            let mut changed = record(b"abc");
+            changed[at] = byte;
+            assert_eq!(tail_of(&changed, 0), Tail::Damaged(problem));
+        }
+        let mut empty = record(b"");
+        assert_eq!(
+            tail_of(&empty, 0),
+            Tail::Damaged("the record has no length")
+        );
+        empty[..BEFORE].fill(0);
+        let problem = "there is something after the end of the records";
+        assert_eq!(tail_of(&empty, 0), Tail::Damaged(problem));
+    }
 }

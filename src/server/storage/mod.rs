@@ -56,7 +56,11 @@ mod pairing_tests;
 #[cfg(test)]
 mod place_tests;
 #[cfg(test)]
+mod recovery_tests;
+#[cfg(test)]
 mod start_tests;
+#[cfg(test)]
+mod store_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -429,13 +429,13 @@ fn push<T>(
         });
     }
     let follows = |previous| follows(previous, entry.zxid, lineage);
-    if last.is_some_and(follows) || last.is_none() && entry.zxid <= base {
+    if last.is_some_and(follows) {
         entries.push(entry);
         return Ok(());
     }
     // What is missing before the snapshot is not missed, but what lies before the hole is no
     // history of the rest.
-    if entry.zxid <= base || (last.is_none_or(|last| last <= base) && follows(base)) {
+    if entry.zxid <= base || follows(base) {
         entries.clear();
         entries.push(entry);
         return Ok(());
@@ -544,8 +544,7 @@ fn read_epochs(
     let of_current = stored_epoch(&layout.current_epoch())?;
     let stored = of_current.map_or(last.max(reached.current), |(epoch, _)| epoch);
     let of_accepted = stored_epoch(&layout.accepted_epoch())?;
-    let missing = last.max(stored).max(reached.accepted);
-    let promised = of_accepted.map_or(missing, |(epoch, _)| epoch);
+    let promised = of_accepted.map_or(stored, |(epoch, _)| epoch);
     // Where both files are old copies, a crash may have fallen between the two that take their places.
     if promised.max(reached.accepted) < stored {
         return Err(StorageError::Epoch {

@@ -94,6 +94,7 @@ mod tests {
         let ops = [
             (Op::Append(1), false),
             (Op::Append(1), true),
+            (Op::Append(1), true),
             (Op::AcceptEpoch, false),
             (Op::Append(1), true),
             (Op::Append(2), false),

@@ -374,6 +374,7 @@ mod tests {
             let save = script.step(Op::Append(2));
             assert_eq!(write(&mut opened.store, &[save], 1), 1);
             if let Some(log) = &mut opened.store.log {
+                assert_eq!(log.length, log.file.metadata().unwrap().len());
                 log.length = SEGMENT;
             }
         }

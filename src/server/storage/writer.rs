@@ -151,3 +151,26 @@ fn write_log<P: Payload, C: Codec<P>>(
     }
     note_end(store);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{Op, Plain, layout, open, scratch, script, write};
+    use super::*;
+
+    #[test]
+    fn a_writer_keeps_no_outdated_history_and_notes_at_its_end_how_far_it_came() {
+        let dir = scratch();
+        let layout = layout(&dir);
+        let mut store = open(&layout).unwrap().store;
+        let saves = script(&[Op::Append(2), Op::Append(1), Op::Compact(2, 0)]);
+        write(&mut store, &saves[..1], 1);
+        let (queue, queued) = channel();
+        queue.send(vec![saves[2].clone().into()]).unwrap();
+        drop(queue);
+        let snapshots = SnapshotWriter::spawn(layout.clone(), Plain, store.disk.clone());
+        write_log(&mut store, &queued, &snapshots.unwrap(), drop);
+        assert!(store.outdated.is_none());
+        let (reached, _) = super::super::reach::read(&layout).unwrap();
+        assert_eq!(reached.zxid.counter(), 3);
+    }
+}

@@ -1,0 +1,146 @@
+//! What is in each file after a save. A start mends one file by another, and so would hide a mistake in one of them.
+
+use super::faults::{Fault, Faults, Plan};
+use super::reach::Reach;
+use super::tests::*;
+use super::*;
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use types::Epoch;
+
+/// A directory to which these saves were written one by one.
+fn written(saves: &[Storage<Numbers>]) -> (TempDir, Layout, DataDir<Numbers, Plain>) {
+    let dir = scratch();
+    let layout = layout(&dir);
+    let mut opened = open(&layout).unwrap();
+    assert_eq!(write(&mut opened.store, saves, 1), saves.len());
+    (dir, layout, opened)
+}
+
+fn mark(layout: &Layout) -> Reach {
+    reach::read(layout).unwrap().0
+}
+
+#[test]
+fn the_accepted_and_the_current_epoch_are_kept_apart() {
+    let mut saves = script(&[Op::Append(2), Op::AcceptEpoch, Op::TruncateAndAppend(1, 0)]);
+    saves[2].current_epoch = Epoch(1);
+    let (_dir, layout, mut opened) = written(&saves);
+    opened.store.close().unwrap();
+    drop(opened);
+    for _ in 0..2 {
+        let files = [layout.accepted_epoch(), layout.current_epoch()];
+        let stored = files.map(|file| recovery::stored_epoch(&file).unwrap().unwrap().0);
+        assert_eq!(stored, [Epoch(2), Epoch(1)]);
+        assert_eq!([mark(&layout).accepted, mark(&layout).current], stored);
+        fs::remove_file(layout.current_epoch()).unwrap();
+        open(&layout).unwrap();
+    }
+}
+
+#[test]
+fn an_old_copy_of_the_accepted_epoch_is_mended_though_the_mark_lacks_the_current_one() {
+    let (_dir, layout, opened) =
+        written(&script(&[Op::Append(1), Op::AcceptEpoch, Op::AdoptEpoch]));
+    drop(opened);
+    fs::write(layout.accepted_epoch(), "1").unwrap();
+    assert_eq!(open(&layout).unwrap().storage().accepted_epoch, Epoch(2));
+}
+
+#[test]
+fn the_mark_reaches_a_snapshot_that_has_replaced_the_history() {
+    let saves = script(&[Op::Append(1), Op::Replace(0, false)]);
+    let (_dir, layout, opened) = written(&saves);
+    assert_eq!(mark(&layout), Reach::of(&saves[1]));
+    assert_eq!(opened.store.outdated.as_ref(), Some(&saves[0].history));
+}
+
+#[test]
+fn a_mark_that_could_not_be_written_is_written_the_next_time() {
+    let saves = script(&[Op::Append(1), Op::Append(1)]);
+    let (dir, layout, mut opened) = written(&saves);
+    let faults = Faults::new(dir.path(), Plan::Once(0, Fault::Fails));
+    opened.store.disk.faults = Some(Arc::new(faults));
+    opened
+        .store
+        .flush()
+        .expect("it has nothing to ask of the disk");
+    opened.store.close().unwrap_err();
+    opened.store.close().unwrap();
+    assert_eq!(mark(&layout), Reach::of(&saves[1]));
+}
+
+#[test]
+fn no_mark_vouches_for_logs_that_were_moved_away() {
+    let (dir, layout, mut opened) = written(&script(&[Op::Append(1), Op::Append(1)]));
+    fs::rename(layout.logs(), dir.path().join("elsewhere")).unwrap();
+    assert!(matches!(
+        opened.store.close(),
+        Err(StorageError::Moved { .. })
+    ));
+}
+
+#[test]
+fn a_history_is_not_cut_below_a_snapshot_on_the_disk() {
+    let saves = script(&[Op::Append(1), Op::Append(2), Op::Compact(3, 3)]);
+    let (_dir, layout, mut opened) = written(&saves[1..]);
+    let refused = opened.store.take(saves[0].clone());
+    assert!(matches!(refused, Err(StorageError::BelowSnapshot { .. })));
+    assert_eq!(mark(&layout), Reach::of(&saves[2]));
+}
+
+#[test]
+fn a_cut_removes_the_logs_that_begin_above_it() {
+    let ops = [
+        Op::Append(3),
+        Op::Compact(1, 0),
+        Op::Append(1),
+        Op::TruncateAndAppend(1, 0),
+    ];
+    let (_dir, layout, _opened) = written(&script(&ops));
+    assert_eq!(layout.list_logs().unwrap().len(), 1);
+}
+
+#[test]
+fn the_name_of_an_epoch_that_goes_with_a_cut_comes_back_if_the_save_has_it() {
+    let mut saves = script(&[Op::Append(2), Op::TruncateAndAppend(1, 1)]);
+    let names = lineage::parse("kept 3/1-a/200000001/1").unwrap();
+    for save in &mut saves {
+        (save.memory, save.lineage) = names.clone();
+    }
+    let (_dir, layout, mut opened) = written(&saves);
+    assert_eq!(lineage::read(&layout).unwrap(), Some(names));
+    opened.set_memory(Memory::Forgot).unwrap();
+    assert_eq!(opened.storage().memory, Memory::Forgot);
+}
+
+#[test]
+fn old_snapshots_are_purged_again_after_the_interval() {
+    let (_dir, mut layout, opened) = written(&[]);
+    layout.purge = Purge::Every(Duration::from_millis(1));
+    let writer = snapshots::SnapshotWriter::spawn(layout.clone(), Plain, opened.store.disk);
+    let writer = writer.unwrap();
+    writer.wait(); // For the purge at the start.
+    for zxid in 1..=3 {
+        fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+    }
+    let mut waits = 0..6000;
+    while layout.snapshot(Zxid::ZERO).exists() {
+        assert!(waits.next().is_some(), "it is not purged");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn what_is_removed_before_it_was_written_does_not_get_into_the_next_log() {
+    for removal in [Op::TruncateAndAppend(1, 1), Op::Replace(1, false)] {
+        let mut saves = script(&[Op::Append(2), removal]);
+        saves[0].accepted_epoch = saves[1].accepted_epoch; // A new one would flush.
+        let (_dir, layout, mut opened) = written(&[]);
+        assert_eq!(write(&mut opened.store, &saves, 2), 2);
+        let (_, last) = layout.list_logs().unwrap().pop().unwrap();
+        assert_eq!(recovery::read_log(&last, &Plain).unwrap().entries.len(), 1);
+    }
+}
