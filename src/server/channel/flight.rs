@@ -89,7 +89,7 @@ pub(super) fn read(datagram: &[u8]) -> Option<Part<'_>> {
 }
 
 /// What has come of a flight.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Parts(Vec<Option<Vec<u8>>>);
 
 impl Parts {
@@ -149,9 +149,27 @@ mod tests {
 
     #[test]
     fn a_flight_that_is_too_long_is_not_sent() {
+        assert_eq!(write(FIRST, &vec![0; PART * PARTS]).len(), PARTS);
         assert_eq!(
             write(FIRST, &vec![0; PART * PARTS + 1]),
             Vec::<Vec<u8>>::new()
         );
+    }
+
+    #[test]
+    fn a_part_has_to_fit_its_flight() {
+        let part = |index: u8, count: usize, length: usize| {
+            let mut datagram = write(FIRST, &[7]).remove(0);
+            (datagram[5], datagram[6]) = (index, count as u8);
+            datagram.resize(HEAD + length, 7);
+            datagram
+        };
+        for wrong in [part(1, 1, 1), part(0, PARTS + 1, 1), part(0, 1, PART + 1)] {
+            assert_eq!(read(&wrong), None);
+        }
+        let mut parts = Parts::default();
+        for datagram in [part(0, 2, 1), part(2, PARTS, PART)] {
+            assert_eq!(parts.take(&read(&datagram).unwrap()), None);
+        }
     }
 }

@@ -91,6 +91,18 @@ impl Identity {
         Self::of_secrets(&[[7; SECRET]], system_random()).expect("it is a key")
     }
 
+    /// That of a server with a certificate of `tests/tls`.
+    #[cfg(test)]
+    pub fn certified(key_store: &str, names: [bool; 2]) -> Self {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/tls");
+        let files = Certificates {
+            key_store: folder.join(key_store),
+            trust_store: folder.join("ca.pem"),
+            names,
+        };
+        Self::load(&Proof::Certificates(files), system_random()).expect("PEM files")
+    }
+
     fn of_certificates(files: &Certificates, random: Random) -> Result<Self, String> {
         let provider = provider(random);
         let key_store = PemFile {
@@ -228,4 +240,32 @@ pub fn generate() -> std::io::Result<String> {
     let mut secret = [0; SECRET];
     getrandom::fill(&mut secret)?;
     Ok(BASE64_STANDARD.encode(secret))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_holds_keys_as_they_are_generated_beside_comments_and_nothing_else() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let [one, other] = [generate().unwrap(), generate().unwrap()];
+        let text = format!("# Keys\n{one}\n\n {other}\n");
+        fs::write(&file, &text).unwrap();
+        assert!(matches!(secrets(file.path()).unwrap()[..], [one, other] if one != other));
+        fs::write(&file, text + "rubbish").unwrap();
+        assert!(secrets(file.path()).unwrap_err().contains("line 5"));
+    }
+
+    #[test]
+    fn the_name_of_who_has_begun_and_of_who_answers_are_checked_each_by_its_own_switch() {
+        let identity = Identity::certified("server.pem", [true, false]);
+        let shown = [CertificateDer::from(Vec::new())];
+        let passes = |has_begun| {
+            identity
+                .is_named(Some(&shown), has_begun, Some("host"))
+                .is_ok()
+        };
+        assert!(!passes(true) && passes(false));
+    }
 }

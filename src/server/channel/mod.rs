@@ -13,6 +13,8 @@ mod flight;
 mod identity;
 mod seal;
 #[cfg(test)]
+mod step_tests;
+#[cfg(test)]
 mod tests;
 
 use flight::{Head, Part, Parts};
@@ -494,7 +496,12 @@ fn certificates(tls: &ServerConnection) -> Option<&[CertificateDer<'static>]> {
 fn hear<D: SideData>(tls: &mut ConnectionCommon<D>, mut bytes: &[u8]) -> Result<(), rustls::Error> {
     while !bytes.is_empty() {
         let taken = tls.read_tls(&mut bytes);
-        taken.map_err(|error| rustls::Error::General(error.to_string()))?;
+        let taken = taken.map_err(|error| rustls::Error::General(error.to_string()))?;
+        if taken == 0 {
+            return Err(rustls::Error::General(
+                "it goes on after it has closed".to_owned(),
+            ));
+        }
         tls.process_new_packets()?;
     }
     Ok(())

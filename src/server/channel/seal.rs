@@ -148,6 +148,18 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
+    #[test]
+    fn the_same_bytes_are_encrypted_differently_each_time() {
+        let (sealer, mut opener) = (Sealer::new(&[7; KEY], 3), Opener::new(&[7; KEY]));
+        let (mut sealed, mut opened) = (Vec::new(), Vec::new());
+        let mut encrypted = || {
+            sealer.seal(b"hello", &mut sealed);
+            assert!(opener.open(&sealed, &mut opened));
+            sealed[HEAD..][..5].to_vec()
+        };
+        assert_ne!(encrypted(), encrypted());
+    }
+
     proptest! {
         #[test]
         fn each_number_is_taken_once_unless_it_is_too_old(steps in prop::collection::vec((any::<bool>(), 0..5000u64), 1..500)) {

@@ -1,8 +1,6 @@
 //! Channels between servers over a network that loses, in virtual time.
 
 use super::*;
-use crate::config::{Certificates, Proof};
-use std::path::PathBuf;
 
 const ONE: ServerId = ServerId(1);
 const TWO: ServerId = ServerId(2);
@@ -233,20 +231,8 @@ fn strangers_who_begin_handshakes_take_a_bounded_amount_and_keep_nobody_out() {
 
 #[test]
 fn a_certificate_has_to_name_the_host_of_its_server() {
-    let file = |name: &str| -> PathBuf {
-        [env!("CARGO_MANIFEST_DIR"), "../../tests/tls", name]
-            .iter()
-            .collect()
-    };
-    let server = |server, key_store: &str, names| {
-        let files = Certificates {
-            key_store: file(key_store),
-            trust_store: file("ca.pem"),
-            names,
-        };
-        let identity =
-            Identity::load(&Proof::Certificates(files), system_random()).expect("PEM files");
-        Channels::new(server, identity, false)
+    let server = |server, key_store, names| {
+        Channels::new(server, Identity::certified(key_store, names), false)
     };
     for (host, key_store, names, speak) in [
         ("localhost", "server.pem", [true; 2], true),
