@@ -289,7 +289,7 @@ impl Outgoing {
         }
         if message.missing == 0 {
             self.progress.on_whole(message.whole(self.chunk));
-            self.forget(ack.id);
+            self.forget(now, ack.id);
         }
         self.find_losses(now);
     }
@@ -363,11 +363,7 @@ impl Outgoing {
             && now.saturating_duration_since(message.progress) >= PATIENCE
         {
             self.dropped += 1;
-            self.forget(id);
-            // The next one has waited for this one.
-            if let Some(mut next) = self.messages.first_entry() {
-                next.get_mut().progress = now;
-            }
+            self.forget(now, id);
         }
         is_silent
     }
@@ -380,7 +376,11 @@ impl Outgoing {
     }
 
     /// Forgets a message. What of it is in flight or lost is passed over when its turn comes.
-    fn forget(&mut self, id: MessageId) {
+    fn forget(&mut self, now: Instant, id: MessageId) {
+        // The time of the second one begins when the first has gone, whether that has arrived or is given up.
+        if let Some(next) = self.messages.values_mut().nth(1) {
+            next.progress = now;
+        }
         let Some(message) = self.messages.remove(&id) else {
             return;
         };
@@ -545,5 +545,84 @@ mod tests {
         waits.push(timing.timeout());
         let waits: Vec<_> = waits.iter().map(Duration::as_millis).collect();
         assert_eq!(waits, [200, 240, 290, 580, 1000, 1000, 290, 20]);
+    }
+
+    /// Messages 7, 8 and so on, of so many fragments, of which a window of 12 is in flight.
+    fn sending(now: Instant, lengths: &[usize]) -> Outgoing {
+        let mut outgoing = Outgoing::new(1, 7);
+        outgoing.window.size = 12;
+        for length in lengths {
+            outgoing.push(now, None, vec![0; *length]);
+        }
+        sent(&mut outgoing, now);
+        outgoing
+    }
+
+    fn sent(outgoing: &mut Outgoing, now: Instant) -> Vec<u32> {
+        let mut indices = Vec::new();
+        outgoing.transmit(now, |fragment| indices.push(fragment.index));
+        indices
+    }
+
+    fn ack(id: u64, base: u32, bits: u8) -> Ack {
+        let (id, bits) = (MessageId(id), vec![bits]);
+        Ack { id, base, bits }
+    }
+
+    #[test]
+    fn a_fragment_is_lost_when_the_fourth_after_it_has_arrived_and_then_the_window_halves() {
+        let now = Instant::now();
+        let mut outgoing = sending(now, &[99]);
+        outgoing.on_ack(now, &ack(7, 2, 0b1110));
+        assert_eq!((outgoing.lost.len(), outgoing.window.size()), (0, 17));
+        outgoing.on_ack(now, &ack(7, 2, 0b1_1110));
+        assert_eq!((outgoing.lost.len(), outgoing.window.size()), (1, 9));
+        assert_eq!(sent(&mut outgoing, now), [2, 12, 13, 14]);
+        assert_eq!(outgoing.messages[&MessageId(7)].base, 2);
+    }
+
+    #[test]
+    fn a_silent_peer_is_asked_ever_more_seldom_and_begins_slowly_when_it_is_back() {
+        let start = Instant::now();
+        let mut outgoing = sending(start, &[99]);
+        for (ms, window) in [(200, 12), (600, 12), (1400, 2)] {
+            let now = start + Duration::from_millis(ms);
+            assert_eq!(outgoing.deadline(), Some(now));
+            assert_eq!(sent(&mut outgoing, now), [11]);
+            assert_eq!(outgoing.window.size(), window);
+        }
+        assert_eq!(outgoing.window.threshold, 6);
+    }
+
+    #[test]
+    fn nobody_waits_for_the_fragments_of_a_message_that_is_given_up() {
+        let now = Instant::now();
+        let mut outgoing = sending(now, &[1, 2]);
+        outgoing.on_ack(now, &ack(8, 1, 0));
+        outgoing.forget(now, MessageId(7));
+        assert_eq!(sent(&mut outgoing, now), [0; 0]);
+        assert_eq!(outgoing.in_flight.len(), 1);
+    }
+
+    #[test]
+    fn of_messages_that_are_cleared_only_their_numbers_and_places_stay_taken() {
+        let now = Instant::now();
+        let mut outgoing = sending(now, &[1, 99]);
+        outgoing.take_first();
+        outgoing.clear();
+        assert!(outgoing.is_idle() && outgoing.unsent.is_empty() && outgoing.lost.is_empty());
+        assert_eq!((outgoing.dropped, outgoing.flying), (2, 0));
+        assert_eq!((outgoing.next_id(), outgoing.first_place), (9, 12));
+    }
+
+    #[test]
+    fn a_loss_halves_the_window_even_if_its_message_is_given_up() {
+        let now = Instant::now();
+        let mut outgoing = sending(now, &[1, 4]);
+        outgoing.on_ack(now + LEAST_TIMEOUT, &ack(8, 4, 0));
+        assert_eq!(outgoing.window.size(), 16);
+        outgoing.forget(now, MessageId(7));
+        sent(&mut outgoing, now + 2 * LEAST_TIMEOUT);
+        assert_eq!(outgoing.window.size(), 8);
     }
 }

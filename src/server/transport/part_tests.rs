@@ -216,3 +216,24 @@ fn a_fragment_that_was_overtaken_is_sent_again_and_no_other() {
     assert!(outgoing.is_idle() && outgoing.queued() == 0);
     assert_eq!(outgoing.deadline(), None);
 }
+
+#[test]
+fn a_message_that_has_waited_for_a_slow_one_has_its_own_time() {
+    let start = Instant::now();
+    let mut outgoing = Outgoing::new(4, 7);
+    for length in [12, 8, 4] {
+        outgoing.push(start, None, vec![0; length]);
+    }
+    outgoing.transmit(start, |_| ());
+    let mut dropped_after = |seconds, ack| {
+        let now = start + Duration::from_secs(seconds);
+        outgoing.on_ack(now, &ack);
+        outgoing.transmit(now, |_| ());
+        outgoing.dropped
+    };
+    for (seconds, base) in [(6, 1), (12, 2), (18, 3)] {
+        assert_eq!(dropped_after(seconds, answer(7, base)), 0);
+    }
+    // That a later one arrives gives it no more time.
+    assert_eq!(dropped_after(28, answer(9, 1)), 1);
+}
