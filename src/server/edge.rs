@@ -9,6 +9,10 @@
 #[cfg(test)]
 mod link_tests;
 #[cfg(test)]
+mod part_tests;
+#[cfg(test)]
+mod scene;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod world;

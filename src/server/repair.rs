@@ -276,6 +276,17 @@ mod tests {
     use zab::{Difference, Entry, Lineage};
     use znode::{SessionId, Txn, TxnBody};
 
+    const LEADER: ServerId = ServerId(1);
+
+    /// A learner whose last transaction has this counter.
+    fn at(counter: u32) -> Option<LearnerPosition> {
+        Some(LearnerPosition {
+            leader: LEADER,
+            epoch: Epoch(1),
+            last: Zxid::new(Epoch(1), counter),
+        })
+    }
+
     /// The transaction with this counter, as the leader proposes it.
     fn proposal(counter: u32) -> PeerMsg {
         let zxid = |counter| Zxid::new(Epoch(1), counter);
@@ -299,13 +310,6 @@ mod tests {
     #[test]
     fn of_more_than_there_is_room_for_the_first_is_kept() {
         let (leader, now) = (ServerId(1), Instant::now());
-        let at = |counter| {
-            Some(LearnerPosition {
-                leader,
-                epoch: Epoch(1),
-                last: Zxid::new(Epoch(1), counter),
-            })
-        };
         let mut gap = Gap::new();
         // What comes twice takes its room once.
         for counter in [5, 5, 6, 6, 7] {
@@ -313,8 +317,11 @@ mod tests {
             assert!(kept.is_none());
         }
         assert_eq!(gap.next(at(4)), Some((leader, proposal(5))));
+        assert_eq!(gap.bytes, KEPT / 2);
         assert_eq!(gap.next(at(5)), Some((leader, proposal(6))));
         assert_eq!(gap.next(at(6)), None, "it is asked for again");
+        gap.request(now, at(6));
+        assert_eq!((gap.bytes, gap.deadline()), (0, Some(now + PATIENCE)));
     }
 
     #[test]
@@ -354,13 +361,6 @@ mod tests {
     #[test]
     fn a_request_that_nobody_has_heard_is_repeated_though_heartbeats_bring_something() {
         let (leader, mut now) = (ServerId(1), Instant::now());
-        let at = |counter| {
-            Some(LearnerPosition {
-                leader,
-                epoch: Epoch(1),
-                last: Zxid::new(Epoch(1), counter),
-            })
-        };
         let mut gap = Gap::new();
         assert!(
             gap.on_message(now, at(1), leader, proposal(1000), 1000)
@@ -376,5 +376,75 @@ mod tests {
             assert!(message.is_some());
         }
         assert!(requests > 1, "{requests} requests in 3 s");
+    }
+
+    #[test]
+    fn only_what_the_leader_says_in_this_epoch_is_kept_and_only_until_its_turn() {
+        let (mut gap, now) = (Gap::new(), Instant::now());
+        let later = at(4).map(|at| LearnerPosition {
+            epoch: Epoch(2),
+            ..at
+        });
+        assert!(gap.on_message(now, later, LEADER, proposal(9), 1).is_some());
+        assert!(
+            gap.on_message(now, at(1), ServerId(2), proposal(5), 1)
+                .is_some()
+        );
+        assert!(gap.on_message(now, at(1), LEADER, proposal(5), 1).is_none());
+        assert_eq!(gap.next(at(3)), None);
+        assert!(!gap.has_next(at(3)) && gap.has_next(at(4)));
+        assert_eq!(gap.next(later), None);
+    }
+
+    /// The leader says up to where it has committed.
+    fn commit(gap: &mut Gap, now: Instant, counter: u32) {
+        let (epoch, zxid, counts) = (Epoch(1), Zxid::new(Epoch(1), counter), true);
+        let message = PeerMsg::Zab(Message::Commit {
+            epoch,
+            zxid,
+            counts,
+        });
+        gap.on_message(now, at(1), LEADER, message, 1);
+    }
+
+    /// A learner that has just asked for the transactions from 2 to 9.
+    fn asking() -> (Gap, Instant) {
+        let (mut gap, now) = (Gap::new(), Instant::now());
+        commit(&mut gap, now, 9);
+        assert_eq!(gap.request(now, at(1)), None);
+        assert!(gap.request(now + PATIENCE, at(1)).is_some());
+        (gap, now + PATIENCE)
+    }
+
+    #[test]
+    fn the_window_doubles_when_all_has_come_and_halves_when_it_has_not() {
+        let (mut gap, now) = asking();
+        let room = |gap: &mut Gap, now, last| gap.request(now, at(last)).unwrap().1.room;
+        gap.on_message(now, at(1), LEADER, proposal(2), LEAST_WINDOW as usize);
+        assert_eq!(room(&mut gap, now, 2), 2 * LEAST_WINDOW);
+        commit(&mut gap, now, 20);
+        assert_eq!(room(&mut gap, now, 9), 4 * LEAST_WINDOW);
+        let late = gap.deadline().unwrap();
+        assert_eq!(room(&mut gap, late, 9), 2 * LEAST_WINDOW);
+    }
+
+    #[test]
+    fn the_rest_of_an_answer_is_waited_for_by_how_long_its_beginning_took() {
+        let (mut gap, start) = asking();
+        let ms = |ms| start + Duration::from_millis(ms);
+        assert!(gap.request(ms(200), at(1)).is_some());
+        assert_eq!(gap.deadline(), Some(ms(600)));
+        for (counter, comes) in [(2, 210), (3, 230)] {
+            gap.on_message(ms(comes), at(counter - 1), LEADER, proposal(counter), 1);
+            assert_eq!(gap.deadline(), Some(ms(comes + 30)));
+        }
+    }
+
+    #[test]
+    fn the_next_gap_is_given_time_to_close_as_the_first_one_was() {
+        let (mut gap, now) = asking();
+        assert_eq!((gap.request(now, at(9)), gap.deadline()), (None, None));
+        commit(&mut gap, now, 20);
+        assert_eq!(gap.request(now, at(9)), None);
     }
 }

@@ -168,4 +168,28 @@ mod tests {
         assert!(resend.on_answer(now, at(7, 9)), "the rest is lost as well");
         assert!(resend.on_due(None), "it belongs to a period that is over");
     }
+
+    #[test]
+    fn what_the_timer_has_sent_again_is_not_sent_a_third_time_for_repeated_answers() {
+        let (mut resend, now) = (Resend::default(), Instant::now());
+        resend.on_answer(now, at(1, 9));
+        resend.on_set(now, at(1, 9));
+        assert!(resend.on_due(at(1, 9)));
+        assert!((0..9).all(|_| !resend.on_answer(now, at(1, 9))));
+        assert!(
+            (0..9).all(|_| !resend.on_answer(now, at(9, 9))),
+            "nothing is missing"
+        );
+    }
+
+    #[test]
+    fn in_a_new_stream_nothing_is_lost_and_answers_are_waited_for_as_long_as_before() {
+        let (mut resend, now) = (Resend::default(), Instant::now());
+        resend.on_set(now, at(1, 9));
+        assert!(resend.on_due(at(1, 9)));
+        let mut next = at(2, 5).unwrap();
+        next.stream.term += 1;
+        assert_eq!(resend.on_set(now, Some(next)).as_millis(), 400);
+        assert!(!resend.on_answer(now, Some(next)));
+    }
 }

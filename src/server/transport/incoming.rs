@@ -205,3 +205,60 @@ impl Assembly {
         true
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// The second fragment of a message without an end, which takes so much room.
+    pub fn ending_at(id: usize, end: u64) -> Fragment<'static> {
+        let whole = Whole {
+            total: u64::MAX,
+            checksum: 0,
+            chunk: end as u32 - 1,
+        };
+        Fragment {
+            id: MessageId(id as u64),
+            whole,
+            index: 1,
+            bytes: &[7],
+        }
+    }
+
+    #[test]
+    fn one_incomplete_message_too_many_takes_the_place_of_another() {
+        let now = Instant::now();
+        for (most, each) in [(MESSAGES, 2), (ROOM / AHEAD as usize, AHEAD)] {
+            let mut incoming = Incoming::default();
+            for id in 0..=most {
+                incoming.on_fragment(now, &ending_at(id, each)).unwrap();
+            }
+            assert_eq!(incoming.begun(), most);
+            assert_eq!(incoming.incomplete(), most * each as usize);
+            incoming.clear();
+            assert_eq!((incoming.begun(), incoming.incomplete()), (0, 0));
+        }
+    }
+
+    #[test]
+    fn one_message_alone_may_take_any_room_until_patience_ends() {
+        let (mut incoming, now) = (Incoming::default(), Instant::now());
+        incoming.on_fragment(now, &ending_at(1, 2)).unwrap();
+        incoming.room += ROOM;
+        incoming.forget_some(now);
+        assert!(incoming.begun() == 1 && incoming.incomplete() > ROOM);
+        incoming.forget_some(now + PATIENCE);
+        assert_eq!(incoming.begun(), 0);
+    }
+
+    #[test]
+    fn a_late_fragment_of_a_message_that_is_remembered_is_answered_and_not_kept() {
+        let (mut incoming, now) = (Incoming::default(), Instant::now());
+        (0..=REMEMBERED as u64).for_each(|id| incoming.remember(MessageId(id), 2));
+        for (id, base, begun) in [(1, 2, 0), (0, 0, 1)] {
+            assert!(!incoming.owes_acks());
+            incoming.on_fragment(now, &ending_at(id, 2)).unwrap();
+            assert_eq!((incoming.acks()[0].base, incoming.begun()), (base, begun));
+        }
+    }
+}

@@ -30,6 +30,8 @@ mod golden;
 #[cfg(test)]
 mod part_tests;
 #[cfg(test)]
+mod peer_tests;
+#[cfg(test)]
 mod tests;
 
 use super::channel::{Channels, Identity, Opened, Sealer};

@@ -310,6 +310,43 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    fn sealed(kind: u8, content: &[u8]) -> Vec<u8> {
+        let mut datagram = Vec::new();
+        begin(&mut datagram, kind, ServerId(1));
+        datagram.extend(content);
+        seal(&mut datagram);
+        datagram
+    }
+
+    #[test]
+    fn a_fragment_has_as_many_bytes_as_its_place_in_the_message_and_at_least_one() {
+        for (index, length, is_read) in [(1, 4, true), (1, 3, false), (1, 5, false), (2, 0, false)]
+        {
+            let head = [0, 0, 0, 4, index, 8].map(u32::to_be_bytes).concat();
+            let datagram = sealed(FRAGMENT, &[head, vec![7; length]].concat());
+            assert_eq!(read(&datagram).is_some(), is_read, "{index}, {length}");
+        }
+    }
+
+    #[test]
+    fn an_acknowledgement_of_too_many_fragments_is_not_read() {
+        let longest = 12 + ACK_SPAN as usize / 8;
+        assert!(read(&sealed(ACK, &vec![0; longest])).is_some());
+        assert!(read(&sealed(ACK, &vec![0; longest + 1])).is_none());
+    }
+
+    #[test]
+    fn a_hello_names_no_server_0_and_either_stops_or_does_not() {
+        let mut hello = [0; 5 + HEARS];
+        hello[5] = 0b11;
+        assert_eq!(
+            read_hello(&hello).unwrap().hears,
+            ServerSet::of(ServerId(1))
+        );
+        hello[4] = 2;
+        assert_eq!(read_hello(&hello), None);
+    }
+
     proptest! {
         #[test]
         fn no_datagram_makes_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..64), kind in 0..8u8) {
