@@ -104,4 +104,23 @@ mod tests {
         answers.take(&mut bytes);
         assert!(answers.ready.capacity().max(bytes.capacity()) <= KEPT);
     }
+
+    #[test]
+    fn an_answer_is_not_made_before_the_bytes_in_front_of_it_are_taken() {
+        let (mut answers, mut bytes) = (Answers::default(), Vec::new());
+        answers.push(vec![1]);
+        answers.push_later(2);
+        assert_eq!(answers.take(&mut bytes), None);
+        assert_eq!(answers.take(&mut bytes), Some(2));
+    }
+
+    #[test]
+    fn a_long_answer_is_not_copied() {
+        for (length, is_moved) in [(KEPT, false), (KEPT + 1, true)] {
+            let (mut answers, message) = (Answers::<u8>::default(), vec![1; length]);
+            let place = message.as_ptr();
+            answers.push(message);
+            assert_eq!(answers.ready.as_ptr() == place, is_moved);
+        }
+    }
 }

@@ -129,4 +129,22 @@ mod tests {
             assert_eq!(frames.buffer.capacity(), 0);
         });
     }
+
+    #[test]
+    fn four_bytes_are_enough_to_look_at() {
+        run(async {
+            let mut frames = Frames::new(&b"ruok"[..]);
+            assert_eq!(&frames.peek().await.unwrap(), b"ruok");
+            assert_eq!(frames.buffer.capacity(), LEAST);
+        });
+    }
+
+    #[test]
+    fn the_buffer_of_a_message_that_is_not_large_serves_the_next_one() {
+        run(async {
+            let mut frames = Frames::new(&[0; 4 + MOST][..]);
+            frames.take(MOST).await.unwrap();
+            assert!(frames.buffer.capacity() > 0);
+        });
+    }
 }

@@ -411,6 +411,21 @@ mod tests {
         assert!(turns.lines.is_empty());
     }
 
+    #[test]
+    fn a_client_that_goes_needs_no_room_and_leaves_its_own_to_the_others() {
+        let mut turns = Turns::new(0, 0);
+        (1..=3).for_each(|n| turns.push(connection(n), request(ROOM)));
+        assert_eq!((serve(&mut turns), turns.waiting()), (Some(1), 2));
+        turns.on_answer(connection(1), 1, ROOM);
+        assert_eq!(serve(&mut turns), None);
+        turns.on_taken(connection(1), 0);
+        assert!(!turns.is_ready(), "the event loop may sleep");
+        turns.leave(connection(2));
+        assert_eq!((serve(&mut turns), turns.count()), (Some(2), 2));
+        turns.leave(connection(1));
+        assert_eq!((serve(&mut turns), turns.is_full()), (Some(3), false));
+    }
+
     proptest! {
         #[test]
         fn every_request_has_its_turn_and_nothing_is_left_behind(
