@@ -130,6 +130,7 @@ const OF_TRANSPORT: &[Suite] = &[
         target: OF_SERVER,
         arguments: &[
             "transport::",
+            "edge::part_tests",
             "repair::",
             "resend::",
             "--skip",
@@ -154,7 +155,7 @@ const OF_TRANSPORT: &[Suite] = &[
         name: "edge",
         about: "whole replicas over their edges",
         target: OF_SERVER,
-        arguments: &["edge::"],
+        arguments: &["edge::tests"],
         patience: 120,
     },
 ];
@@ -173,6 +174,7 @@ const OF_CHANNEL: &[Suite] = &[
         target: OF_SERVER,
         arguments: &[
             "channel::",
+            "certificates_that_replace",
             "--skip",
             LONG[0],
             "--skip",
@@ -251,6 +253,7 @@ const STARTS: &[&str] = &[
     "a_start_on_old_copies_of_both_epochs",
     "a_log_cut_at_any_byte",
     "the_end_is_missed_wherever",
+    "saves_that_share_a_flush",
 ];
 
 const OF_PORT: &[Suite] = &[Suite {
