@@ -147,4 +147,15 @@ mod tests {
             assert!(frames.buffer.capacity() > 0);
         });
     }
+
+    #[test]
+    fn where_the_last_read_would_not_fit_again_room_is_made_for_twice_as_much() {
+        run(async {
+            for (read, capacity) in [(LEAST / 2, LEAST), (1500, 4500)] {
+                let mut frames = Frames::new(&[0; LEAST][..read]);
+                frames.take(LEAST).await.unwrap_err();
+                assert_eq!(frames.buffer.capacity(), capacity);
+            }
+        });
+    }
 }

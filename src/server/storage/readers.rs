@@ -34,3 +34,20 @@ impl Drop for Lock {
         let _ = self.0.as_ref().map(File::unlock);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{layout, open, scratch};
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_though_a_copy_of_its_descriptor_is_open() {
+        let dir = scratch();
+        let layout = layout(&dir);
+        drop(open(&layout).unwrap());
+        let lock = Lock::to_read(&layout);
+        let _copy = lock.0.as_ref().unwrap().try_clone().unwrap();
+        drop(lock);
+        assert!(Lock::to_purge(&layout).is_some());
+    }
+}

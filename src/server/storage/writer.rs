@@ -173,4 +173,22 @@ mod tests {
         let (reached, _) = super::super::reach::read(&layout).unwrap();
         assert_eq!(reached.zxid.counter(), 3);
     }
+
+    #[test]
+    fn turns_that_wait_share_a_flush_until_it_is_full() {
+        let dir = scratch();
+        let mut store = open(&layout(&dir)).unwrap().store;
+        let (queue, queued) = channel();
+        for save in script(&[Op::Append(1); GROUP + 2]) {
+            queue.send(vec![save.into()]).unwrap();
+        }
+        drop(queue);
+        let snapshots = SnapshotWriter::spawn(layout(&dir), Plain, store.disk.clone()).unwrap();
+        let mut told = Vec::new();
+        write_log(&mut store, &queued, &snapshots, |event| told.push(event));
+        assert!(matches!(
+            told[..],
+            [LogEvent::Saved(GROUP), LogEvent::Saved(2)]
+        ));
+    }
 }
