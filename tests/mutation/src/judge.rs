@@ -95,6 +95,7 @@ pub const SUBJECTS: &[Subject] = &[
             "src/server/storage/place.rs",
             "src/server/storage/purge.rs",
             "src/server/storage/reach.rs",
+            "src/server/storage/readers.rs",
             "src/server/storage/recovery.rs",
             "src/server/storage/save.rs",
             "src/server/storage/snapshots.rs",
