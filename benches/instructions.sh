@@ -1,0 +1,31 @@
+#!/bin/sh
+# A guard without a clock: the instructions that three servers need for 5,000 writes, from the request to the log, against benches/instructions.txt.
+#   benches/instructions.sh [--record]
+# They are those of a test, in the build that tests have, so they say nothing about a release but that it has become dearer. Each compiler
+# and kind of processor has its own figure; where there is none, nothing is compared. Installs Debian's valgrind if it is missing.
+set -eu
+cd "$(dirname "$0")/.."
+tolerance=5 # percent
+record=benches/instructions.txt
+if ! command -v valgrind > /dev/null; then
+    echo "installing Debian's package valgrind" >&2
+    apt-get install -y -qq --no-install-recommends valgrind > /dev/null
+fi
+export CARGO_INCREMENTAL=0
+program="$(cargo test --locked --no-run --color never 2>&1 | sed -n 's|.*Executable unittests lib.rs (\(.*/server-[0-9a-f]*\))|\1|p')"
+said="$(valgrind --tool=cachegrind --cache-sim=no --cachegrind-out-file=/dev/null "$program" a_thousand_writes_cost 2>&1)" || true
+if ! echo "$said" | grep -q 'ok. 1 passed'; then
+    echo "$said"
+    exit 1
+fi
+count="$(echo "$said" | sed -n 's/.*I  *refs: *//p' | tr -d ,)"
+key="$(rustc --version | cut -d ' ' -f 2)-$(uname -m)"
+if [ "${1:-}" = --record ]; then
+    echo "$key $count" | sort --stable --unique --key 1,1 --output "$record" - "$record"
+fi
+known="$(sed -n "s/^$key //p" "$record")"
+echo "$count instructions; recorded for $key: ${known:-nothing}"
+if [ -n "$known" ] && [ "$count" -gt $((known + known * tolerance / 100)) ]; then
+    echo "that is more than $tolerance % more. If it is meant to be: $0 --record"
+    exit 1
+fi
