@@ -1,5 +1,5 @@
 #!/bin/sh
-# This build beside ZooKeeper 3.9.5, ZooKeeper 3.8 and etcd: the table and the picture of docs/src/operators/performance.md. Ten minutes.
+# This build beside ZooKeeper 3.9.5, ZooKeeper 3.8 and etcd: the table of docs/src/operators/performance.md, and a chart. Ten minutes.
 #   benches/compare/run.sh [OPTION...]
 # The options are those of `cargo bench -p keepright --bench servers -- requests`. Installs what is missing of Java, both ZooKeepers, and
 # Debian's etcd-server and linux-perf. That takes root, and so does counting system calls.
