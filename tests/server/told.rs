@@ -70,7 +70,7 @@ fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_
     // The end of such a session waits for no disk.
     let mut server = Server::start("localSessionsEnabled=true");
     let mut client = server.client();
-    let creates = (0..5_000).map(|n| create(&format!("/{n}"), b""));
+    let creates = (0..12_000).map(|n| create(&format!("/{n}"), b""));
     let made = client.ask(&Request::Multi(creates.collect()));
     assert!(made.result.is_ok());
     let list = Request::GetChildren {
@@ -83,13 +83,19 @@ fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_
     let again = client.ask(&list);
     assert_eq!((again.zxid, &again.result), (elsewhere.zxid, &first.result));
     assert!(client.ask(&create("/a", b"")).result.is_ok());
-    let both = [
-        encode_request(8, &list),
+    // A second long answer: the end is decided before that is made.
+    let count = Request::GetAllChildrenNumber {
+        path: "/".to_owned(),
+    };
+    let all = [
+        encode_request(7, &list),
+        encode_request(8, &count),
         encode_request(9, &Request::CloseSession),
     ];
-    client.stream.write_all(&both.concat()).unwrap();
+    client.stream.write_all(&all.concat()).unwrap();
     let listed = client.receive(&list).result;
-    assert!(matches!(listed, Ok(Response::Children(names)) if names.len() == 5_002));
+    assert!(matches!(listed, Ok(Response::Children(names)) if names.len() == 12_002));
+    assert_eq!(client.receive(&count).xid, 8);
     assert_eq!(client.receive(&Request::CloseSession).xid, 9);
 }
 
