@@ -6,11 +6,8 @@ use super::World;
 use super::chronicle::Chronicle;
 use super::machine::Machine;
 use crate::runtime;
-use crate::storage::Layout;
 use crate::storage::inspect::{FileState, fsck};
 use crate::storage::simulated::{oldest, open};
-use std::fs::File;
-use std::path::Path;
 use types::Zxid;
 
 impl World {
@@ -81,23 +78,4 @@ impl Machine {
 /// Whether ZooKeeper reads a file without a remark.
 fn is_read(theirs: &str) -> bool {
     theirs.starts_with("reads ") && !theirs.contains(',')
-}
-
-/// A hole in a log looks like damage, and stops the start. An operator cuts the log where `keepright fsck` says. Returns how many that were.
-pub(super) fn cut_at_damage(data: &Path, logs: &Path) -> usize {
-    let mut cut = 0;
-    let report = fsck(&Layout::new(data, logs));
-    for finding in report.iter().flat_map(|report| &report.findings) {
-        if let FileState::Damaged {
-            offset: Some(offset),
-            ..
-        } = finding.state
-        {
-            let log = File::options().write(true).open(&finding.file);
-            log.and_then(|log| log.set_len(offset))
-                .expect("the directory of a run can be written");
-            cut += 1;
-        }
-    }
-    cut
 }

@@ -366,22 +366,14 @@ impl Machine {
         self.buffered = 0;
     }
 
-    /// Cuts the power: what was not flushed may be lost in part; with `holes` also in the middle, as where sectors are written in another
-    /// order. Says how many logs an operator had to cut because of that.
-    pub fn cut_power(&mut self, chance: &mut Chance, holes: bool) -> usize {
+    /// Cuts the power: what was not flushed may be lost in part, also in the middle, as where sectors are written in another order.
+    pub fn cut_power(&mut self, chance: &mut Chance) {
         self.kill(chance);
         let left = self.root.join((self.generation + 1).to_string());
         let mut choose = |below: usize| chance.below(below as u64) as usize;
-        self.disk.power_cut(&mut choose, holes, &left);
+        self.disk.power_cut(&mut choose, true, &left);
         fs::create_dir_all(&left).expect("the directory of a run can be written");
-        let logs = left.join(if self.settings.logs_apart { "logs" } else { "" });
-        let cut = if holes {
-            super::disks::cut_at_damage(&left, &logs)
-        } else {
-            0
-        };
         self.use_next(&left);
-        cut
     }
 
     /// Puts an empty disk into the machine, which does not run.

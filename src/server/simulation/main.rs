@@ -115,7 +115,7 @@ fn main() -> ExitCode {
     match arguments.seed {
         Some(seed) if arguments.blackouts => end(blackouts(seed, 1).map(|(runs, holes)| {
             say!("PASSED: nothing acknowledged was lost in {runs} power cuts");
-            say!("{holes} logs had holes, and were cut where fsck says");
+            say!("{holes} logs had holes, and their servers started all the same");
         })),
         Some(seed) if arguments.trials => end(trials(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))

@@ -252,8 +252,6 @@ struct World {
     faults: BTreeMap<Kind, u64>,
     /// Whether the power of all fails when one disk does.
     blackout: bool,
-    /// How many logs that has left with holes.
-    cut_logs: usize,
     settings: Settings,
     /// The members by the first configuration.
     founders: Members,
@@ -327,7 +325,6 @@ impl World {
             session_timeout,
             faults: BTreeMap::new(),
             blackout: false,
-            cut_logs: 0,
             founders: Members::parse(&founders).expect("the founders are a list of members"),
             settings,
             operator: Operator::new(now),
@@ -604,7 +601,7 @@ impl World {
     fn cut_power(&mut self, sid: u8) {
         let chance = &mut self.chance;
         if let Some(machine) = self.machines.get_mut(&sid) {
-            self.cut_logs += machine.cut_power(chance, self.blackout);
+            machine.cut_power(chance);
         }
         self.break_connections(sid);
     }

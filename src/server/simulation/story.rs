@@ -14,10 +14,14 @@ use zab::Ignored;
 /// How many of the last lines are kept.
 const KEPT: usize = 60;
 
+/// What a start says of a log in which a power cut has left a hole.
+pub const HOLE: &str = "a sector is missing";
+
 /// What must happen in some run of every few hundred. Each is a rare branch in which mistakes would hide.
 ///
 /// First by words of the log, then by why an input was ignored.
-pub const MARKS: [&str; 22] = [
+pub const MARKS: [&str; 23] = [
+    HOLE,
     "is left of an interrupted write",
     "no snapshot was written",
     "the history is replaced by a snapshot",

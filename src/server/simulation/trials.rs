@@ -5,6 +5,7 @@
 use super::client::Client;
 use super::machine::Machine;
 use super::network::Network;
+use super::story::HOLE;
 use super::turmoil::Kind;
 use super::{CLIENTS, Failure, Options, Settings, World, judge};
 use crate::storage::simulated::{Fault, Plan};
@@ -305,9 +306,8 @@ pub fn blackouts(seed: u64, step: usize) -> Result<(usize, usize), Failure> {
             world.heal();
             world.recover();
             world.finish();
-            world.cut_logs
         };
-        let (cut, _) = judge(seed, &options, act).map_err(|failure| Failure {
+        let ((), marks) = judge(seed, &options, act).map_err(|failure| Failure {
             what: format!(
                 "the power failed at call {call} of server {sid}: {}",
                 failure.what
@@ -315,7 +315,7 @@ pub fn blackouts(seed: u64, step: usize) -> Result<(usize, usize), Failure> {
             ..failure
         })?;
         runs += 1;
-        holes += cut;
+        holes += marks.get(HOLE).map_or(0, |count| *count as usize);
     }
     Ok((runs, holes))
 }

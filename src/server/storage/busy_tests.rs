@@ -3,14 +3,14 @@
 use super::disk::Disk;
 use super::purge::purge;
 use super::readers::Lock;
-use super::recovery::examine;
-use super::tests::{Numbers, Op, Plain, Script, all, layout, open, scratch, write};
+use super::recovery::{examine, read_log};
+use super::tests::{Numbers, Op, Plain, Script, all, layout, one_log, open, scratch, write};
 use super::*;
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use types::persistent::Vector;
-use zab::{Entry, History, Snapshot};
+use zab::{Entry, Snapshot};
 
 /// What a server does at some moment.
 type Work = Box<dyn FnOnce() + Send>;
@@ -25,6 +25,9 @@ impl Codec<Numbers> for Busy {
     }
 
     fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<u64>, String> {
+        if let Some(work) = self.0.lock().unwrap().take() {
+            work();
+        }
         Plain.decode_entry(bytes)
     }
 
@@ -42,16 +45,6 @@ impl Codec<Numbers> for Busy {
         reader: &mut dyn Read,
     ) -> Result<Vector<(Zxid, u64)>, String> {
         Plain.read_snapshot(zxid, reader)
-    }
-
-    fn check_digests(
-        &self,
-        _: &History<Numbers>,
-    ) -> Result<Option<Vector<(Zxid, u64)>>, format::Mismatch> {
-        if let Some(work) = self.0.lock().unwrap().take() {
-            work();
-        }
-        Ok(None)
     }
 }
 
@@ -73,6 +66,21 @@ fn a_log_that_grows_while_it_is_read_lacks_nothing() {
     assert_eq!(all(&found.storage.history).len(), 3);
     let found = examine(&layout, &busy).unwrap();
     assert_eq!(all(&found.storage.history).len(), 5);
+}
+
+#[test]
+fn a_record_that_is_being_written_over_zeros_is_no_damage() {
+    let dir = scratch();
+    let (log, lengths) = one_log(&layout(&dir), 3);
+    let whole = fs::read(&log).unwrap();
+    let mut seen = whole.clone();
+    seen[lengths[0].0 as usize..][..10].fill(0);
+    fs::write(&log, seen).unwrap();
+    let path = log.clone();
+    let work = move || fs::write(path, whole).unwrap();
+    let busy = Busy(Arc::new(Mutex::new(Some(Box::new(work)))));
+    let tail = read_log(&log, &busy, None).unwrap().scan.tail;
+    assert_eq!(tail, format::Tail::Torn("the record is being written"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The changes of the file system that must survive a power cut.
 //!
 //! Spec: `spec/6-server.md`, "Storage". What it must never do: return before the change is durable,
-//! but for what is appended to an open file and not yet flushed.
+//! but for what is written to an open file and not yet flushed.
 //!
 //! Every change is one [`Call`] to the operating system, so that tests can make any of them fail, or
 //! happen in part, and know what a power cut may leave of all of them (`faults.rs`).
@@ -15,7 +15,7 @@ use super::faults::Faults;
 use super::place::{Place, leads_to};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +44,8 @@ pub(super) struct Disk {
 pub(super) enum Call<'a> {
     /// There is an empty file of that name then.
     Create(&'a Path),
-    Write(&'a Path, &'a [u8]),
+    /// These bytes are at that offset then.
+    Write(&'a Path, u64, &'a [u8]),
     Sync(&'a Path),
     SetLength(&'a Path, u64),
     Rename(&'a Path, &'a Path),
@@ -70,7 +71,7 @@ impl Disk {
             return faults.call(call, run);
         }
         run(match call {
-            Call::Write(_, bytes) => bytes.len(),
+            Call::Write(_, _, bytes) => bytes.len(),
             _ => 0,
         })
     }
@@ -223,7 +224,8 @@ impl Disk {
             disk: self,
             file: &file,
             path,
-            unflushed: Some(0),
+            length: 0,
+            unflushed: 0,
         };
         let mut buffer = BufWriter::with_capacity(1 << 18, appender);
         content(&mut buffer)?;
@@ -328,22 +330,22 @@ impl Disk {
         Ok(file)
     }
 
-    /// Appends to an open file, not yet durably.
-    pub(super) fn append(
+    /// Writes to an open file, not yet durably.
+    pub(super) fn write_at(
         &self,
         file: &File,
         path: &Path,
+        offset: u64,
         bytes: &[u8],
     ) -> Result<(), StorageError> {
-        let mut appender = Appender {
-            disk: self,
-            file,
-            path,
-            unflushed: None,
-        };
-        appender
-            .write_all(bytes)
+        self.write(file, path, offset, bytes)
             .map_err(StorageError::io("write", path))
+    }
+
+    fn write(&self, file: &File, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.call(Call::Write(path, offset, bytes), |length| {
+            file.write_all_at(&bytes[..length], offset)
+        })
     }
 
     /// Makes the content of an open file durable, where the next start looks for it.
@@ -377,34 +379,31 @@ pub(super) fn temporary(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// A file that is written by calls to a [`Disk`].
+/// A new file that is written by calls to a [`Disk`], and flushed on the way.
 struct Appender<'a> {
     disk: &'a Disk,
     file: &'a File,
     path: &'a Path,
-    /// How much was written since the last flush, if it is to be flushed on the way.
-    unflushed: Option<usize>,
+    length: u64,
+    /// How much was written since the last flush.
+    unflushed: usize,
 }
 
 impl Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut file = self.file;
-        let written = self.disk.call(Call::Write(self.path, bytes), |length| {
-            file.write_all(&bytes[..length]).map(|()| bytes.len())
-        })?;
-        if let Some(unflushed) = &mut self.unflushed {
-            *unflushed += written;
-            if *unflushed >= UNFLUSHED {
-                let begun = Instant::now();
-                self.disk
-                    .call(Call::Sync(self.path), |_| self.disk.flush(file))?;
-                *unflushed = 0;
-                if self.disk.is_shared {
-                    thread::sleep(begun.elapsed());
-                }
+        self.disk.write(self.file, self.path, self.length, bytes)?;
+        self.length += bytes.len() as u64;
+        self.unflushed += bytes.len();
+        if self.unflushed >= UNFLUSHED {
+            let begun = Instant::now();
+            self.disk
+                .call(Call::Sync(self.path), |_| self.disk.flush(self.file))?;
+            self.unflushed = 0;
+            if self.disk.is_shared {
+                thread::sleep(begun.elapsed());
             }
         }
-        Ok(written)
+        Ok(bytes.len())
     }
 
     /// Nothing is held back here.

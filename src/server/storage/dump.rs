@@ -7,7 +7,7 @@
 
 use super::format::Tail;
 use super::recovery::read_log;
-use super::{Layout, StorageError, ZooKeeperCodec, snapshots};
+use super::{Layout, StorageError, ZooKeeperCodec, flushed, snapshots};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value, json};
@@ -55,8 +55,9 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
         unreadable = dump_snapshot(layout, &mut show)?;
     }
     if selection.log {
+        let flushed = flushed::read(layout);
         for (_, file) in layout.list_logs()? {
-            match dump_log(&file, selection, &mut show) {
+            match dump_log(&file, flushed, selection, &mut show) {
                 // A server removes the oldest ones while others are shown.
                 Err(DumpError::Storage(_)) if !file.exists() => {}
                 shown => shown?,
@@ -132,8 +133,13 @@ pub fn insert_stat(shown: &mut Map<String, Value>, stat: &Stat) {
     }
 }
 
-fn dump_log(file: &Path, selection: Selection, show: Show<'_>) -> Result<(), DumpError> {
-    let log = read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default())?;
+fn dump_log(
+    file: &Path,
+    flushed: Option<Zxid>,
+    selection: Selection,
+    show: Show<'_>,
+) -> Result<(), DumpError> {
+    let log = read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default(), flushed)?;
     show(json!({
         "kind": "log",
         "file": file.display().to_string(),

@@ -1,5 +1,5 @@
 //! Whatever call of the disk fails or is torn, and wherever the power is cut: a restart finds what was
-//! reported, or is refused with the file and the offset. And every changed byte is found.
+//! reported. And every changed byte is found.
 
 use super::disk::Disk;
 use super::faults::{Fault, Faults, Plan};
@@ -88,7 +88,6 @@ impl Run {
                 self.reported,
                 found.storage()
             )),
-            Err(StorageError::Damaged { file, .. }) if holes && file.exists() => Ok(()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -168,6 +167,28 @@ fn whatever_call_fails_and_however_a_restart_finds_what_was_reported() {
     }
 }
 
+/// A log that is long enough to have zeros in advance, and flushes of many sectors: before a truncation, and after it.
+#[test]
+fn whichever_sectors_of_a_flush_are_written_a_restart_finds_what_was_reported() {
+    let saves = script(&[
+        Op::Append(120),
+        Op::Append(60),
+        Op::Append(70),
+        Op::Append(200),
+        Op::AcceptEpoch,
+        Op::TruncateAndAppend(130, 0),
+        Op::Append(100),
+        Op::Append(100),
+    ]);
+    let calls = Run::new(Plan::None, &saves, 1).faults.calls();
+    for at in 0..=calls {
+        let run = Run::new(Plan::Last(at, Fault::Fails), &saves, 1);
+        for seed in 0..20 {
+            assert_eq!(run.check_power_cut(seed, true), Ok(()), "call {at}, {seed}");
+        }
+    }
+}
+
 /// Each step finds transactions before it that are not flushed yet.
 #[test]
 fn saves_that_share_a_flush_become_durable_in_their_order() {
@@ -236,7 +257,7 @@ fn a_full_disk_is_named_in_the_error_that_stops_the_server() {
     let dir = scratch();
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     let mut opened = open(&layout(&dir)).unwrap();
-    opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(145))));
+    opened.store.disk.faults = Some(Arc::new(Faults::new(dir.path(), Plan::Full(145 + 34))));
     let (report, events) = std::sync::mpsc::channel();
     let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
     writer.save(saves[0].clone());
@@ -336,6 +357,8 @@ fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
                 files.push(entry.unwrap().path());
             }
         }
+        // That one holds nothing that is served.
+        files.retain(|file| *file != layout.flushed());
         assert_eq!(files.len(), 10, "{files:?}");
         let expected = all(&saves[4].history);
         for file in files {

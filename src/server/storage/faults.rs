@@ -1,11 +1,12 @@
 //! Faults of the disk, for tests and simulations: calls that fail or happen in part, and what a power cut leaves.
 //!
 //! The account that is kept here is harder than file systems are. What is not flushed may be there up to
-//! any byte, or with zeros in between. A name is durable when its directory is flushed, and what is not
+//! any byte, and any of its sectors may be as it was before. A name is durable when its directory is flushed, and what is not
 //! may be lost, the last change first. A file whose flush has failed once is never flushed again,
 //! whatever later flushes say: its pages are no longer dirty.
 
 use super::disk::Call;
+use super::format::SECTOR;
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -60,25 +61,18 @@ struct State {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    flushed: Flushed,
-    now: Vec<u8>,
+    flushed: Vec<u8>,
+    /// What was done to it since, oldest first.
+    changes: Vec<Change>,
     /// A flush has failed.
     lost: bool,
 }
 
-/// What was flushed last of a file.
 #[derive(Clone, Debug)]
-enum Flushed {
-    /// So many bytes of what there is now.
-    Start(usize),
-    /// The file was cut since then.
-    Other(Vec<u8>),
-}
-
-impl Default for Flushed {
-    fn default() -> Self {
-        Self::Start(0)
-    }
+enum Change {
+    /// Bytes at an offset.
+    Write(usize, Vec<u8>),
+    Length(usize),
 }
 
 #[derive(Clone, Debug)]
@@ -133,12 +127,11 @@ impl Faults {
                     dirs.push(path);
                     continue;
                 }
-                let now = fs::read(&path).unwrap();
+                let flushed = fs::read(&path).unwrap();
                 state.names.insert(path.into(), state.files.len());
                 state.files.push(Content {
-                    flushed: Flushed::Start(now.len()),
-                    now,
-                    lost: false,
+                    flushed,
+                    ..Content::default()
                 });
             }
         }
@@ -170,7 +163,7 @@ impl Faults {
     ) -> io::Result<T> {
         let mut state = self.0.lock().unwrap();
         let length = match call {
-            Call::Write(_, bytes) => bytes.len(),
+            Call::Write(_, _, bytes) => bytes.len(),
             _ => 0,
         };
         match state.fault(call, length) {
@@ -199,7 +192,7 @@ impl Faults {
     }
 
     /// Cuts the power: writes to another directory what may be left. `choose` gives a number below its
-    /// argument. Holes are zeros where bytes were written that are not flushed.
+    /// argument. Holes are sectors that were not written, though later ones may be.
     pub fn power_cut(&self, choose: &mut dyn FnMut(usize) -> usize, holes: bool, to: &Path) {
         let state = self.0.lock().unwrap();
         let mut names = state.durable_names.clone();
@@ -244,21 +237,22 @@ impl State {
     fn record(&mut self, call: Call<'_>, length: usize) {
         match call {
             Call::Create(path) => match self.names.get(path.as_os_str()) {
-                Some(file) => self.files[*file].cut(0),
+                Some(file) => self.files[*file].changes.push(Change::Length(0)),
                 None => {
                     let file = self.files.len();
                     self.files.push(Content::default());
                     self.change(NameChange::Link(path.to_owned(), file));
                 }
             },
-            Call::Write(path, bytes) => self.file(path).now.extend_from_slice(&bytes[..length]),
-            Call::Sync(path) => {
-                let file = self.file(path);
-                if !file.lost {
-                    file.flushed = Flushed::Start(file.now.len());
-                }
+            Call::Write(path, offset, bytes) => {
+                let change = Change::Write(offset as usize, bytes[..length].to_vec());
+                self.file(path).changes.push(change);
             }
-            Call::SetLength(path, length) => self.file(path).cut(length as usize),
+            Call::Sync(path) => self.file(path).flush(),
+            Call::SetLength(path, length) => {
+                let change = Change::Length(length as usize);
+                self.file(path).changes.push(change);
+            }
             Call::Rename(from, to) => {
                 self.change(NameChange::Rename(from.to_owned(), to.to_owned()))
             }
@@ -287,29 +281,55 @@ impl State {
 }
 
 impl Content {
-    /// Gives it another length.
-    fn cut(&mut self, length: usize) {
-        if let Flushed::Start(flushed) = self.flushed
-            && flushed > length
-        {
-            self.flushed = Flushed::Other(self.now[..flushed].to_vec());
+    fn flush(&mut self) {
+        if !self.lost {
+            for change in self.changes.drain(..) {
+                change.apply(&mut self.flushed, change.size());
+            }
         }
-        self.now.resize(length, 0);
     }
 
     /// What a power cut leaves of it.
     fn left(&self, choose: &mut dyn FnMut(usize) -> usize, holes: bool) -> Vec<u8> {
-        let new = self.now.len();
-        let old = match &self.flushed {
-            Flushed::Start(flushed) => *flushed,
-            Flushed::Other(flushed) => return [flushed, &self.now][choose(2)].clone(),
-        };
-        let mut left = self.now[..old + choose(new - old + 1)].to_vec();
-        if holes && left.len() > old && choose(2) == 0 {
-            let from = old + choose(left.len() - old);
-            let to = from + 1 + choose(left.len() - from);
-            left[from..to].fill(0);
+        let mut left = self.flushed.clone();
+        // It ends in any of the changes, or after all of them.
+        let whole = choose(self.changes.len() + 1);
+        for change in &self.changes[..whole] {
+            change.apply(&mut left, change.size());
+        }
+        if let Some(change) = self.changes.get(whole) {
+            change.apply(&mut left, choose(change.size() + 1));
+        }
+        for (number, sector) in left.chunks_mut(SECTOR).enumerate().filter(|_| holes) {
+            let before = self.flushed.get(number * SECTOR..).unwrap_or_default();
+            if !before.starts_with(sector) && choose(2) == 0 {
+                let kept = before.len().min(sector.len());
+                sector.fill(0);
+                sector[..kept].copy_from_slice(&before[..kept]);
+            }
         }
         left
+    }
+}
+
+impl Change {
+    /// Of how many parts it is made.
+    fn size(&self) -> usize {
+        match self {
+            Self::Write(_, bytes) => bytes.len(),
+            Self::Length(_) => 1,
+        }
+    }
+
+    /// Carries out so many of its parts.
+    fn apply(&self, file: &mut Vec<u8>, parts: usize) {
+        match self {
+            _ if parts == 0 => {}
+            Self::Write(offset, bytes) => {
+                file.resize(file.len().max(offset + parts), 0);
+                file[*offset..][..parts].copy_from_slice(&bytes[..parts]);
+            }
+            Self::Length(length) => file.resize(*length, 0),
+        }
     }
 }

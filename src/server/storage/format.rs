@@ -5,8 +5,7 @@
 //!
 //! Integers are big-endian. The header is the magic `ZKLG`, version 2 (`int`) and a database id
 //! (`long`), which is 0 in every log. A record is its Adler-32 (`long`), its length (`int`), its bytes, and `0x42`. A length
-//! of 0 marks the end: ZooKeeper fills its files with zeros in advance. This server does not: where
-//! a growing file is torn, it is short, and that can be told from damage.
+//! of 0 marks the end: files are filled with zeros in advance.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
@@ -73,6 +72,8 @@ pub(super) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 pub(super) const END_OF_RECORD: u8 = 0x42;
 /// Checksum and length before a record, the end byte after it.
 pub(super) const BEFORE: usize = 12;
+/// What a disk writes whole or not at all, in bytes. Where it is more, it is a multiple of this.
+pub(super) const SECTOR: usize = 512;
 
 /// Appends a record whose bytes `payload` writes.
 pub(super) fn append_record(log: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
@@ -137,6 +138,20 @@ pub(super) fn scan(bytes: &[u8]) -> Scan {
     scan
 }
 
+/// Whether the record at an offset, which is not sound, lies in part in a sector that has nothing of it: as one that was never written.
+pub(super) fn has_hole(bytes: &[u8], offset: usize) -> bool {
+    let length = head(bytes, offset).map_or(0, |(_, length)| length);
+    let end = offset.saturating_add(BEFORE).saturating_add(length);
+    // Where the length is wrong, the zeros after all records are none of it. Its first four bytes are zeros anyway.
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    let end = end.min(last.map_or(0, |last| last + 1));
+    ((offset + 4) / SECTOR..=end / SECTOR).any(|sector| {
+        let part = (sector * SECTOR).max(offset)..((sector + 1) * SECTOR).min(bytes.len());
+        let part = bytes.get(part).unwrap_or_default();
+        !part.is_empty() && part.iter().all(|byte| *byte == 0)
+    })
+}
+
 /// Checksum and length of the record at an offset.
 fn head(bytes: &[u8], offset: usize) -> Option<(u64, usize)> {
     let (checksum, after) = bytes.get(offset..)?.split_first_chunk::<8>()?;
@@ -194,8 +209,7 @@ fn tail(bytes: &[u8], from: usize, content: usize) -> Tail {
         return Tail::Damaged("the record is whole, but its length is wrong");
     }
     if end < bytes.len() && fits(checksum, &bytes[start..end]) {
-        // ZooKeeper writes the end mark of a large record with the one after it, into a file of zeros. This
-        // server writes it with the record, and nothing behind it.
+        // ZooKeeper writes the end mark of a large record with the one after it, into a file of zeros.
         return match end + 1 == bytes.len() {
             true => Tail::Damaged("the record is whole, but its end mark is wrong"),
             false => Tail::Torn("the record lacks its end mark"),

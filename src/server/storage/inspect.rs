@@ -6,7 +6,9 @@
 use super::recovery::{
     Mend, examine, pending_replacement, read_log, stored_epoch, temporary_files,
 };
-use super::{Layout, StorageError, ZooKeeperCodec, format::Tail, pairing, snapshots, theirs};
+use super::{
+    Layout, StorageError, ZooKeeperCodec, flushed, format::Tail, pairing, snapshots, theirs,
+};
 use service::ZooKeeper;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -140,8 +142,9 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         let state = snapshot_state(Zxid::ZERO, &file);
         found(file, state, None);
     }
+    let flushed = flushed::read(layout);
     for (_, file) in layout.list_logs()? {
-        let state = log_state(&file);
+        let state = log_state(&file, flushed);
         let theirs = theirs::of_log(&file);
         found(file, state, Some(theirs));
     }
@@ -216,8 +219,8 @@ fn content(tree: &Tree) -> String {
     words
 }
 
-fn log_state(file: &Path) -> FileState {
-    let log = match read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default()) {
+fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
+    let log = match read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default(), flushed) {
         Ok(log) => log,
         Err(StorageError::Damaged {
             offset, problem, ..

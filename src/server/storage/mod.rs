@@ -11,6 +11,7 @@
 //! dataDir/version-2/keepright.reached how far the history reached; see `reach.rs`
 //! dataDir/version-2/snapshot.<zxid>   everything up to that zxid; with .gz or .snappy if compressed
 //! dataLogDir/version-2/log.<zxid>     transactions from that zxid on
+//! dataLogDir/version-2/keepright.flushed   how far the log is flushed; see `flushed.rs`
 //! */version-2/keepright.snapshots, keepright.logs   marks: which two belong together
 //! ```
 //!
@@ -27,6 +28,7 @@ pub mod dump;
 mod fault_tests;
 #[cfg(any(test, feature = "simulation"))]
 mod faults;
+mod flushed;
 pub mod format;
 pub mod inspect;
 mod lineage;
@@ -38,6 +40,7 @@ mod readers;
 mod recovery;
 mod save;
 mod sealed;
+mod segment;
 mod share;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
@@ -51,6 +54,8 @@ mod zookeeper;
 
 #[cfg(test)]
 mod busy_tests;
+#[cfg(test)]
+mod hole_tests;
 #[cfg(test)]
 mod pairing_tests;
 #[cfg(test)]
@@ -286,6 +291,10 @@ impl Layout {
         self.snapshots().join("keepright.reached")
     }
 
+    fn flushed(&self) -> PathBuf {
+        self.logs().join("keepright.flushed")
+    }
+
     fn snapshot(&self, zxid: Zxid) -> PathBuf {
         let suffix = self.compression.suffix();
         self.snapshots()
@@ -428,7 +437,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         pairing::join(&layout, &disk)?;
         let recovered = recovery::recover(&layout, &codec, &disk)?;
         Ok(Self {
-            store: store::Store::new(layout, codec, disk, recovered.storage),
+            store: store::Store::new(layout, codec, disk, recovered.storage)?,
             locks,
             notes: recovered.notes,
             loading: recovered.loading,

@@ -39,6 +39,9 @@ impl Place {
 
 /// Fails if a path does not lead to an open file (any more).
 pub(super) fn leads_to(path: &Path, file: &File) -> Result<(), StorageError> {
+    if is_surely_at(path, file) {
+        return Ok(());
+    }
     let opened = file.metadata().map_err(StorageError::io("look at", path))?;
     let identity = |file: &Metadata| (file.dev(), file.ino());
     match fs::metadata(path) {
@@ -50,4 +53,19 @@ pub(super) fn leads_to(path: &Path, file: &File) -> Result<(), StorageError> {
             path: path.to_owned(),
         }),
     }
+}
+
+/// The same without a look at the times of the file. Since Linux 6.13 who has seen them makes the next write change them, and the next
+/// flush has to write them: that made each flush half as long again.
+#[cfg(target_os = "linux")]
+fn is_surely_at(path: &Path, file: &File) -> bool {
+    use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
+    let identity = |file: Statx| (file.stx_dev_major, file.stx_dev_minor, file.stx_ino);
+    let opened = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::INO).map(identity);
+    opened.is_ok() && opened == statx(CWD, path, AtFlags::empty(), StatxFlags::INO).map(identity)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_surely_at(_: &Path, _: &File) -> bool {
+    false
 }

@@ -6,7 +6,8 @@
 //! Departs from ZooKeeper: D21 in `spec/deviations.toml`.
 
 use super::disk::{Disk, temporary};
-use super::format::{BEFORE, Codec, Scan, Tail, scan};
+use super::flushed;
+use super::format::{self, BEFORE, Codec, Scan, Tail, has_hole};
 use super::lineage;
 use super::reach::{self, Reach};
 use super::sealed::{Text, seal, unseal};
@@ -72,6 +73,8 @@ pub(super) fn recover<P: Payload, C: Codec<P>>(
             Mend::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
     }
+    // After the last log, of which it speaks.
+    files.push(flushed::file(layout, found.storage.history.last_zxid()));
     disk.write_files(&files)?;
     let reached = Reach::of(&found.storage);
     if reached != found.reached {
@@ -335,6 +338,7 @@ fn read_logs<P: Payload, C: Codec<P>>(
     notes: &mut Vec<String>,
 ) -> Result<History<P>, StorageError> {
     let base = newest.snapshot.zxid;
+    let flushed = flushed::read(layout);
     let mut files = layout.list_logs()?;
     // A file begins with the zxid of its name, so the last one that begins at or before the
     // snapshot is the first that can hold anything after it.
@@ -344,7 +348,7 @@ fn read_logs<P: Payload, C: Codec<P>>(
     let mut entries = Vec::new();
     let count = files.len();
     for (index, (_, path)) in files.iter().enumerate() {
-        let read = read_log(path, codec)?;
+        let read = read_log(path, codec, flushed)?;
         for (offset, entry) in read.entries {
             if repeats(codec, entries.last(), &entry) {
                 continue;
@@ -492,12 +496,14 @@ pub(super) struct LogFile<T> {
     bytes: Vec<u8>,
 }
 
+/// Reads a log file. A hole after the zxid `flushed` is the trace of an interrupted write, and any other one is damage.
 pub(super) fn read_log<P: Payload, C: Codec<P>>(
     path: &Path,
     codec: &C,
+    flushed: Option<Zxid>,
 ) -> Result<LogFile<P::Txn>, StorageError> {
     let bytes = fs::read(path).map_err(StorageError::io("read", path))?;
-    let scan = scan(&bytes);
+    let mut scan = format::scan(&bytes);
     let mut entries = Vec::with_capacity(scan.records.len());
     for body in &scan.records {
         let offset = body.start - BEFORE;
@@ -509,6 +515,20 @@ pub(super) fn read_log<P: Payload, C: Codec<P>>(
         })?;
         entries.push((offset, entry));
     }
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let has_all_up_to = |flushed| match entries.last() {
+        Some((_, last)) => last.zxid >= flushed,
+        None => zxid_of(&name, "log.").is_some_and(|first| first > flushed),
+    };
+    // Where a server overwrites zeros, who reads may find later bytes and not yet the earlier ones.
+    let has_gone_on = || fs::read(path).is_ok_and(|now| format::scan(&now).end > scan.end);
+    scan.tail = match scan.tail {
+        Tail::Damaged(_) if flushed.is_some_and(has_all_up_to) && has_hole(&bytes, scan.end) => {
+            Tail::Torn("a sector is missing")
+        }
+        Tail::Damaged(_) if has_gone_on() => Tail::Torn("the record is being written"),
+        tail => tail,
+    };
     Ok(LogFile {
         scan,
         entries,
@@ -522,7 +542,7 @@ pub(super) fn end_of<P: Payload, C: Codec<P>>(
     codec: &C,
     zxid: Zxid,
 ) -> Result<Option<u64>, StorageError> {
-    let read = read_log(path, codec)?;
+    let read = read_log(path, codec, None)?;
     let kept = read
         .entries
         .iter()

@@ -96,7 +96,7 @@ impl Log {
     /// Ends the log in order. If this fails, the log holds everything all the same.
     pub fn close(&mut self) {
         self.write_snapshot();
-        let _ = self.store.close();
+        let _ = self.store.finish();
     }
 
     /// Whether a snapshot is to be written.

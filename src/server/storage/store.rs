@@ -32,16 +32,17 @@
 
 use super::diff::{LogChange, diff};
 use super::disk::Disk;
-use super::format::{Codec, HEADER, append_record};
+use super::flushed::Flushed;
+use super::format::{Codec, append_record};
 use super::lineage;
 use super::place::leads_to;
 use super::reach::{self, Reach};
 use super::recovery::{end_of, epoch_file, finish_replacement};
 use super::save::Save;
 use super::sealed::seal;
+use super::segment::Segment;
 use super::snapshots;
 use super::{Layout, StorageError};
-use std::fs::File;
 use std::path::PathBuf;
 use types::{Epoch, Zxid};
 use zab::{Entry, History, Lineage, Memory, Payload, Snapshot, Storage};
@@ -59,6 +60,7 @@ pub(super) struct Store<P: Payload, C> {
     saved: Storage<P>,
     /// How far the history reaches, as the disk says.
     reached: Reach,
+    flushed: Flushed,
     /// The last transaction that was taken.
     end: Zxid,
     log: Option<Segment>,
@@ -71,32 +73,28 @@ pub(super) struct Store<P: Payload, C> {
     pub(super) outdated: Option<History<P>>,
 }
 
-/// The log file that is being written.
-struct Segment {
-    file: File,
-    path: PathBuf,
-    length: u64,
-    /// Whether it holds anything that is not flushed.
-    dirty: bool,
-    /// Whether it was never flushed: its name may be lost, and nobody would miss it.
-    is_new: bool,
-}
-
 impl<P: Payload, C: Codec<P>> Store<P, C> {
     /// The store of a directory from which `saved` was recovered.
-    pub(super) fn new(layout: Layout, codec: C, disk: Disk, saved: Storage<P>) -> Self {
-        Self {
+    pub(super) fn new(
+        layout: Layout,
+        codec: C,
+        disk: Disk,
+        saved: Storage<P>,
+    ) -> Result<Self, StorageError> {
+        let end = saved.history.last_zxid();
+        Ok(Self {
+            flushed: Flushed::open(&layout, end)?,
             layout,
             codec,
             disk,
             reached: Reach::of(&saved),
-            end: saved.history.last_zxid(),
+            end,
             saved,
             log: None,
             gathered: Vec::new(),
             snapshot_due: None,
             outdated: None,
-        }
+        })
     }
 
     pub(super) fn saved(&self) -> &Storage<P> {
@@ -163,7 +161,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         append_record(&mut self.gathered, |bytes| codec.encode_entry(entry, bytes));
         self.end = entry.zxid;
         if self.log.is_none() {
-            self.begin_segment(entry.zxid)?;
+            self.log = Some(Segment::begin(&self.disk, self.layout.log(entry.zxid))?);
         }
         match self.gathered.len() {
             0..GATHERED => Ok(()),
@@ -228,7 +226,18 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             (log.is_new, log.dirty) = (false, false);
         }
         self.log.take_if(|log| log.length >= SEGMENT);
-        Ok(())
+        self.flushed.set(&self.disk, self.end)
+    }
+
+    /// Makes it durable how far the log is flushed. That is cheaper than to note how far the history reaches.
+    pub(super) fn note_flushed(&self) -> Result<(), StorageError> {
+        self.flushed.sync(&self.disk)
+    }
+
+    /// Notes that nothing more will be written. Call it after a flush.
+    pub(super) fn finish(&mut self) -> Result<(), StorageError> {
+        self.close()?;
+        self.disk.remove(&self.layout.flushed())
     }
 
     /// Notes durably how far the history reaches, if that is not known: all of it, after a flush.
@@ -272,6 +281,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     fn lower(&mut self, to: Zxid) -> Result<(), StorageError> {
         let kept = self.reached.zxid.min(self.end).min(to);
         self.end = to;
+        self.flushed.set(&self.disk, kept)?;
         self.reach(self.reached.accepted, kept)
     }
 
@@ -287,27 +297,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(due)
     }
 
-    fn begin_segment(&mut self, first: Zxid) -> Result<(), StorageError> {
-        let path = self.layout.log(first);
-        let file = self.disk.create(&path)?;
-        self.disk.append(&file, &path, &HEADER)?;
-        self.log = Some(Segment {
-            file,
-            path,
-            length: HEADER.len() as u64,
-            dirty: true,
-            is_new: true,
-        });
-        Ok(())
-    }
-
     fn write_gathered(&mut self) -> Result<(), StorageError> {
         if let Some(log) = &mut self.log
             && !self.gathered.is_empty()
         {
-            self.disk.append(&log.file, &log.path, &self.gathered)?;
-            log.length += self.gathered.len() as u64;
-            log.dirty = true;
+            log.append(&self.disk, &self.gathered)?;
             self.gathered.clear();
         }
         Ok(())

@@ -141,6 +141,12 @@ fn what_is_removed_before_it_was_written_does_not_get_into_the_next_log() {
         let (_dir, layout, mut opened) = written(&[]);
         assert_eq!(write(&mut opened.store, &saves, 2), 2);
         let (_, last) = layout.list_logs().unwrap().pop().unwrap();
-        assert_eq!(recovery::read_log(&last, &Plain).unwrap().entries.len(), 1);
+        assert_eq!(
+            recovery::read_log(&last, &Plain, None)
+                .unwrap()
+                .entries
+                .len(),
+            1
+        );
     }
 }

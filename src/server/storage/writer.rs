@@ -13,12 +13,12 @@ use std::fs::File;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use zab::Payload;
 
 /// When a flush has so many saves, it takes those of no further turn: under endless load somebody must be told some time.
 const GROUP: usize = 1024;
-/// After so long without a save it is noted how far the history reaches.
+/// After so long without a save it is noted how far the history reaches; and so often among saves, how far the log is flushed.
 const IDLE: Duration = Duration::from_secs(1);
 
 /// What the log writer has to say.
@@ -108,14 +108,14 @@ fn next<P: Payload, C: Codec<P>>(
     match saves.recv_timeout(IDLE) {
         Ok(save) => return Some(save),
         Err(RecvTimeoutError::Disconnected) => return None,
-        Err(RecvTimeoutError::Timeout) => note_end(store),
+        Err(RecvTimeoutError::Timeout) => bear(store.close()),
     }
     saves.recv().ok()
 }
 
 /// The log holds everything all the same, so a failure stops nobody.
-fn note_end<P: Payload, C: Codec<P>>(store: &mut Store<P, C>) {
-    if let Err(error) = store.close() {
+fn bear(noted: Result<(), StorageError>) {
+    if let Err(error) = noted {
         tracing::warn!("how far the log reaches is not noted: {error}");
     }
 }
@@ -130,6 +130,7 @@ fn write_log<P: Payload, C: Codec<P>>(
     P::Txn: Send + Sync,
     P::Snapshot: Send + Sync,
 {
+    let mut noted = Instant::now();
     while let Some(mut batch) = next(store, saves) {
         while batch.len() < GROUP
             && let Ok(more) = saves.try_recv()
@@ -140,6 +141,10 @@ fn write_log<P: Payload, C: Codec<P>>(
             Ok(count) => report(LogEvent::Saved(count)),
             Err(error) => return report(LogEvent::Failed(error)),
         }
+        if noted.elapsed() >= IDLE {
+            bear(store.note_flushed());
+            noted = Instant::now();
+        }
         if let Some(outdated) = store.outdated.take() {
             snapshots.forget(outdated);
         }
@@ -149,7 +154,7 @@ fn write_log<P: Payload, C: Codec<P>>(
             Err(error) => return report(LogEvent::Failed(error)),
         }
     }
-    note_end(store);
+    bear(store.finish());
 }
 
 #[cfg(test)]

@@ -254,6 +254,30 @@ fn old_snapshots_stay_until_the_setting_says_that_they_go() {
     assert_eq!(snapshots_left(Purge::Every(day)), 3);
 }
 
+/// However slow the machine is, it cannot do it more often than the clock allows.
+#[test]
+fn between_two_purges_there_is_the_interval() {
+    let interval = std::time::Duration::from_millis(10);
+    let dir = scratch();
+    let layout = Layout {
+        purge: Purge::Every(interval),
+        ..layout(&dir)
+    };
+    let mut disk = open(&layout).unwrap().store.disk;
+    for zxid in 1..=3 {
+        std::fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
+    }
+    // The oldest one cannot be removed: each purge is one call.
+    let faults = Arc::new(Faults::new(dir.path(), Plan::Last(0, Fault::Fails)));
+    disk.faults = Some(Arc::clone(&faults));
+    let begun = std::time::Instant::now();
+    let writer = snapshots::SnapshotWriter::spawn(layout, Plain, disk).unwrap();
+    std::thread::sleep(10 * interval);
+    drop(writer);
+    let most = 1 + begun.elapsed().div_duration_f64(interval) as usize;
+    assert!((1..=most).contains(&faults.calls()), "{}", faults.calls());
+}
+
 #[test]
 fn a_directory_gets_a_first_snapshot_without_which_zookeeper_refuses_its_log() {
     let dir = scratch();
@@ -278,5 +302,5 @@ fn a_thousand_saves_that_come_together_are_one_write_and_one_flush() {
     let faults = Arc::new(Faults::new(dir.path(), Plan::None));
     opened.store.disk.faults = Some(Arc::clone(&faults));
     save(&mut opened.store, 1000);
-    assert_eq!(faults.calls(), 2);
+    assert_eq!(faults.calls(), 2 + 1, "and it is noted how far that went");
 }

@@ -110,11 +110,12 @@ fn log() -> Vec<Txn> {
 }
 
 /// The files that a directory may have here.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "acceptedEpoch",
     "currentEpoch",
     "keepright.lineage",
     "keepright.reached",
+    "keepright.flushed",
     "keepright.snapshots",
     "keepright.logs",
     "keepright.replace",

@@ -89,6 +89,7 @@ pub const SUBJECTS: &[Subject] = &[
         root: ROOT_OF_SERVER,
         files: &[
             "src/server/storage/diff.rs",
+            "src/server/storage/flushed.rs",
             "src/server/storage/format.rs",
             "src/server/storage/lineage.rs",
             "src/server/storage/pairing.rs",
@@ -98,6 +99,7 @@ pub const SUBJECTS: &[Subject] = &[
             "src/server/storage/readers.rs",
             "src/server/storage/recovery.rs",
             "src/server/storage/save.rs",
+            "src/server/storage/segment.rs",
             "src/server/storage/snapshots.rs",
             "src/server/storage/store.rs",
             "src/server/storage/writer.rs",
