@@ -4,13 +4,13 @@
 //! full when the event loop is busy for some milliseconds, and what comes then is lost. So a thread that does nothing else takes datagrams
 //! as soon as they come. What it must never do: keep more than a bounded amount.
 
+use super::batches::{Receiver, receiver};
 use super::sockets::{receive, wait};
 use std::collections::VecDeque;
 use std::io;
-use std::net::{SocketAddr, UdpSocket as StdSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 
 /// So many are taken before the thread looks whether it is to end.
@@ -59,13 +59,13 @@ impl Backlog {
     ///
     /// # Errors
     /// If the system has no thread for that.
-    pub fn start(sockets: Vec<StdSocket>, room: usize) -> io::Result<Self> {
+    pub fn start(sockets: Vec<UdpSocket>, room: usize) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()?;
         let sockets = {
             let _context = runtime.enter();
-            let sockets = sockets.into_iter().map(UdpSocket::from_std);
+            let sockets = sockets.into_iter().map(receiver);
             sockets.collect::<io::Result<Vec<_>>>()?
         };
         let shared = Arc::<Shared>::default();
@@ -107,7 +107,7 @@ impl Drop for Backlog {
     }
 }
 
-async fn take(sockets: &[UdpSocket], room: usize, shared: &Shared) {
+async fn take(sockets: &[Receiver], room: usize, shared: &Shared) {
     let mut buffer = vec![0; 1 << 16];
     loop {
         tokio::select! {
@@ -128,7 +128,7 @@ mod tests {
     #[tokio::test]
     async fn more_waits_than_the_system_has_room_for() {
         const LENGTH: usize = 1000;
-        let bind = || StdSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
+        let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
         let (sender, receiver) = (bind(), bind());
         let to = receiver.local_addr().expect("an address");
         receiver.set_nonblocking(true).expect("it can be");

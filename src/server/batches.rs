@@ -6,7 +6,21 @@
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use tokio::net::UdpSocket as Receiver;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+/// A socket of which the runtime tells when it has datagrams.
+pub type Receiver = AsyncFd<UdpSocket>;
+
+/// Lets the runtime watch a socket that does not block. Nobody waits to send by it: a socket of tokio would wake the loop after each
+/// datagram, to say that there is room for another one.
+///
+/// # Errors
+/// If the system cannot watch one more.
+#[allow(deprecated)] // Because of types that do not own their descriptor. This one does, and the successor is unsafe.
+pub fn receiver(socket: UdpSocket) -> io::Result<Receiver> {
+    AsyncFd::with_interest(socket, Interest::READABLE)
+}
 
 /// What one call takes, in bytes, and in datagrams.
 const BYTES: usize = 65_000;
@@ -75,7 +89,6 @@ mod system {
     use nix::sys::socket::{recvmsg, sendmsg, setsockopt};
     use std::io::{IoSlice, IoSliceMut};
     use std::os::fd::AsRawFd;
-    use tokio::io::Interest;
 
     /// Makes room for so many bytes whatever the limit is: `CAP_NET_ADMIN` allows that. Says whether it was done.
     pub fn force_buffers(socket: &socket2::Socket, bytes: usize) -> bool {
@@ -116,7 +129,7 @@ mod system {
     pub fn receive(socket: &Receiver, buffer: &mut [u8]) -> io::Result<(SocketAddr, usize, usize)> {
         let mut room = nix::cmsg_space!(i32);
         let mut parts = [IoSliceMut::new(buffer)];
-        let received = socket.try_io(Interest::READABLE, || {
+        let received = socket.try_io(Interest::READABLE, |socket| {
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::empty());
             Ok(recvmsg::<SockaddrStorage>(
                 fd,
@@ -154,7 +167,8 @@ mod system {
     }
 
     pub fn receive(socket: &Receiver, buffer: &mut [u8]) -> io::Result<(SocketAddr, usize, usize)> {
-        let (length, from) = socket.try_recv_from(buffer)?;
+        let (length, from) =
+            socket.try_io(Interest::READABLE, |socket| socket.recv_from(buffer))?;
         Ok((from, length, length))
     }
 }
@@ -198,12 +212,12 @@ mod tests {
         let to = receiver.local_addr().expect("an address");
         prepare(&receiver);
         receiver.set_nonblocking(true).expect("it can be");
-        let receiver = Receiver::from_std(receiver).expect("there is a runtime");
+        let receiver = super::receiver(receiver).expect("there is a runtime");
         let datagrams: Vec<u8> = (0..10_000).map(|place| (place / 1400) as u8).collect();
         send(&sender, to, &datagrams, 1400).expect("it is sent");
         let (mut buffer, mut found) = (vec![0; 1 << 16], Vec::new());
         while found.len() < 8 {
-            receiver.readable().await.expect("it comes");
+            drop(receiver.readable().await.expect("it comes"));
             let Ok((from, length, each)) = receive(&receiver, &mut buffer) else {
                 continue;
             };

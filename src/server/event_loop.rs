@@ -41,6 +41,8 @@ pub trait Surroundings {
     fn time_of_day(&self) -> Duration;
     /// Sends a datagram to another server.
     fn send(&mut self, to: SocketAddr, datagram: &[u8]);
+    /// Sends those that were held back to leave together.
+    fn flush(&mut self) {}
     /// From now on says this to the others with each beat, also while a turn takes long.
     fn keep_saying(&mut self, hello: Greeting);
     /// These servers hear this one, and it hears them.
@@ -360,9 +362,6 @@ impl<S: Surroundings> EventLoop<S> {
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
-        if !self.held.is_empty() {
-            self.around.save(self.held.split_off(0));
-        }
         self.follow_members();
         if let Some(state) = &self.state {
             let (around, zab) = (&mut self.around, self.replica.zab());
@@ -370,6 +369,11 @@ impl<S: Surroundings> EventLoop<S> {
             self.edge.transmit(now, zab, state.zab(), |to, datagram| {
                 around.send(to, datagram);
             });
+        }
+        self.around.flush();
+        // After the datagrams: the log writer may take this processor, and the others have the longer way.
+        if !self.held.is_empty() {
+            self.around.save(self.held.split_off(0));
         }
         self.on_beat();
         if let Some(state) = &self.state {
@@ -413,6 +417,7 @@ impl<S: Surroundings> EventLoop<S> {
         };
         let goodbye = self.edge.transport.greeting(goodbye);
         goodbye.say(|to, datagram| self.around.send(to, datagram));
+        self.around.flush();
     }
 
     /// Speaks with those who are members by now, or are proposed to be.

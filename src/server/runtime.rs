@@ -297,14 +297,12 @@ async fn work(
     }
     server.end_turn();
     server.say_goodbye();
-    server.around.sockets.flush();
     drop(server);
     Ok(())
 }
 
 fn end_turn(server: &mut Server) {
     server.end_turn();
-    server.around.sockets.flush();
     if let Some(audited) = server.around.audited {
         let applied = server.state().service().applied();
         audit::on_applied(&server.state().zab().storage().history, audited, applied);
@@ -433,6 +431,10 @@ impl Surroundings for Machine {
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
         self.sockets.send(to, datagram);
+    }
+
+    fn flush(&mut self) {
+        self.sockets.flush();
     }
 
     fn keep_saying(&mut self, hello: Greeting) {

@@ -6,17 +6,17 @@
 //! may stand in one list.
 
 use super::backlog::Backlog;
-use super::batches;
+use super::batches::{self, Receiver};
 use members::{Endpoint, PeerAddress};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket as StdSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::net::{UdpSocket, lookup_host};
+use tokio::net::lookup_host;
 use tokio::time::sleep;
 
 /// Room for datagrams in the kernel, in bytes; it may grant less.
@@ -34,7 +34,7 @@ pub struct Sockets {
 }
 
 enum Inbox {
-    Sockets(Vec<UdpSocket>),
+    Sockets(Vec<Receiver>),
     Backlog(Backlog),
 }
 
@@ -45,7 +45,7 @@ impl fmt::Debug for Sockets {
 }
 
 impl Inbox {
-    fn new(sockets: Vec<StdSocket>) -> io::Result<Self> {
+    fn new(sockets: Vec<UdpSocket>) -> io::Result<Self> {
         let room = sockets
             .iter()
             .map(|socket| SockRef::from(socket).recv_buffer_size());
@@ -54,14 +54,14 @@ impl Inbox {
             tracing::debug!("the system has little room for datagrams: a thread empties it");
             return Backlog::start(sockets, BUFFER).map(Self::Backlog);
         }
-        let sockets = sockets.into_iter().map(UdpSocket::from_std);
+        let sockets = sockets.into_iter().map(batches::receiver);
         sockets.collect::<io::Result<_>>().map(Self::Sockets)
     }
 }
 
 /// The same sockets, to send by from any thread.
 #[derive(Debug)]
-pub struct Senders(Vec<(SocketAddr, StdSocket)>);
+pub struct Senders(Vec<(SocketAddr, UdpSocket)>);
 
 impl Sockets {
     /// Listens where the line of a server says, or everywhere at its ports. Where it listens already, by `former`, it goes on: an address cannot
@@ -95,7 +95,7 @@ impl Sockets {
                 let address = SocketAddr::new(ip, place.peer.port);
                 let bound = former
                     .and_then(|former| former.socket_at(address))
-                    .map_or_else(|| bind(address), StdSocket::try_clone);
+                    .map_or_else(|| bind(address), UdpSocket::try_clone);
                 match bound.and_then(|socket| Ok((socket.try_clone()?, socket))) {
                     Ok((socket, sender)) => {
                         sockets.push(socket);
@@ -140,10 +140,10 @@ impl Sockets {
 }
 
 /// Waits until one of these sockets has datagrams.
-pub(super) async fn wait(sockets: &[UdpSocket]) {
+pub(super) async fn wait(sockets: &[Receiver]) {
     poll_fn(|context| {
         // An error shows when the datagram is read.
-        let is_ready = |socket: &UdpSocket| socket.poll_recv_ready(context).is_ready();
+        let is_ready = |socket: &Receiver| socket.poll_read_ready(context).is_ready();
         match sockets.iter().any(is_ready) {
             true => Poll::Ready(()),
             false => Poll::Pending,
@@ -155,7 +155,7 @@ pub(super) async fn wait(sockets: &[UdpSocket]) {
 /// Takes up to `limit` datagrams of each socket without waiting. Those that came together are handed on so, with the length of each but the
 /// last one.
 pub(super) fn receive(
-    sockets: &[UdpSocket],
+    sockets: &[Receiver],
     limit: usize,
     buffer: &mut [u8],
     mut take: impl FnMut(SocketAddr, &[u8], usize),
@@ -182,7 +182,7 @@ pub(super) fn receive(
 impl Senders {
     /// One socket.
     #[cfg(test)]
-    pub fn of(socket: StdSocket) -> Arc<Self> {
+    pub fn of(socket: UdpSocket) -> Arc<Self> {
         let address = socket.local_addr().expect("it is bound");
         Arc::new(Self(vec![(address, socket)]))
     }
@@ -204,7 +204,7 @@ impl Senders {
     }
 
     /// The first of the sockets whose addresses are most like this one: it is in the same network.
-    fn socket_for(&self, to: SocketAddr) -> Option<&StdSocket> {
+    fn socket_for(&self, to: SocketAddr) -> Option<&UdpSocket> {
         let likeness = |own: &SocketAddr| (bits(own.ip()) ^ bits(to.ip())).leading_zeros();
         let same_family = self
             .0
@@ -216,7 +216,7 @@ impl Senders {
     }
 
     /// The socket that gets what is sent to this address of the server.
-    fn socket_at(&self, address: SocketAddr) -> Option<&StdSocket> {
+    fn socket_at(&self, address: SocketAddr) -> Option<&UdpSocket> {
         let gets = |own: &SocketAddr| {
             let all_of_family = own.ip().is_unspecified() && own.is_ipv4() == address.is_ipv4();
             own.port() == address.port() && (own.ip() == address.ip() || all_of_family)
@@ -273,7 +273,7 @@ fn counterpart(ip: IpAddr) -> Option<IpAddr> {
     }
 }
 
-fn bind(address: SocketAddr) -> io::Result<StdSocket> {
+fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     if address.is_ipv6() {
@@ -301,7 +301,7 @@ mod tests {
     }
 
     fn free(ip: &str) -> SocketAddr {
-        let probe = StdSocket::bind((ip, 0)).expect("there is a free port");
+        let probe = UdpSocket::bind((ip, 0)).expect("there is a free port");
         probe.local_addr().expect("it is bound")
     }
 
@@ -315,7 +315,7 @@ mod tests {
         let sockets = sockets.unwrap();
         drop(former);
         for to in [present, other] {
-            let sender = StdSocket::bind("127.0.0.1:0").unwrap();
+            let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
             sender.send_to(b"hello", to).unwrap();
             let mut came: Vec<u8> = Vec::new();
             while came.is_empty() {
