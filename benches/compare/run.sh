@@ -11,4 +11,4 @@ for need in etcd:etcd-server perf:linux-perf; do
         apt-get install -y -qq --no-install-recommends "${need#*:}" > /dev/null
     fi
 done
-exec cargo bench --quiet -p keepright --bench servers -- requests --zookeeper=3.9,3.8 --etcd --chart docs/src/operators/requests.svg "$@"
+exec cargo bench --quiet -p keepright --bench servers -- requests --zookeeper=3.9,3.8 --etcd --bare --chart docs/src/operators/requests.svg "$@"

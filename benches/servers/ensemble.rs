@@ -146,7 +146,7 @@ impl Ensemble {
     /// Starts clients, spread over the servers.
     pub fn put_under(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
         Ok(match self.program.kind {
-            Kind::Plain | Kind::Encrypted => Box::new(load.start(&self.addresses())?),
+            Kind::Plain | Kind::Encrypted | Kind::Bare => Box::new(load.start(&self.addresses())?),
             Kind::Etcd => Box::new(etcd::start(&load.plan, &self.addresses())?),
         })
     }
@@ -211,6 +211,6 @@ impl Drop for Ensemble {
 fn serves(kind: Kind, address: SocketAddr) -> bool {
     match kind {
         Kind::Plain | Kind::Encrypted => Client::connect_within(address, ANSWER).is_ok(),
-        Kind::Etcd => std::net::TcpStream::connect(address).is_ok(),
+        Kind::Etcd | Kind::Bare => std::net::TcpStream::connect(address).is_ok(),
     }
 }

@@ -10,6 +10,7 @@
 
 #![allow(clippy::disallowed_macros)] // A bench has a reader.
 
+mod bare;
 mod calls;
 mod chart;
 mod client;
@@ -46,6 +47,11 @@ enum What {
     Neighbours(neighbours::Options),
     Growth(growth::Options),
     Rejoin(rejoin::Options),
+    /// Be one of the servers of `requests --bare`
+    #[command(hide = true)]
+    Bare {
+        config: PathBuf,
+    },
 }
 
 /// What this build is compared with.
@@ -86,6 +92,7 @@ fn main() -> ExitCode {
         (Some(What::Neighbours(options)), _) => neighbours::compare(&options),
         (Some(What::Growth(options)), _) => growth::compare(&options),
         (Some(What::Rejoin(options)), _) => rejoin::compare(&options),
+        (Some(What::Bare { config }), _) => bare::serve(&config),
         (None, true) => {
             Err("say what to compare: requests, neighbours, growth or rejoin (--help)".into())
         }

@@ -22,6 +22,8 @@ pub enum Kind {
     /// The same with a key, by which the servers encrypt what they say to each other.
     Encrypted,
     Etcd,
+    /// It has the same clients as ZooKeeper: see `bare.rs`.
+    Bare,
 }
 
 impl Program {
@@ -73,6 +75,12 @@ impl Program {
         ))
     }
 
+    /// The server of `bare.rs`, which is this program.
+    pub fn bare() -> Result<Self, Box<dyn Error>> {
+        let (name, path) = ("bare server".to_owned(), std::env::current_exe()?);
+        Ok(Self::new(name, path, &["bare"], Kind::Bare))
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -92,6 +100,10 @@ impl Program {
                     key.display()
                 ),
                 Kind::Etcd => etcd_yaml(own, members),
+                Kind::Bare => {
+                    let peers = members.iter().map(|member| format!(" {}", member.peers));
+                    format!("{} {}{}", own.id - 1, own.clients, String::from_iter(peers))
+                }
             };
             fs::create_dir(&own.home)?;
             fs::write(own.home.join("myid"), format!("{}\n", own.id))?;

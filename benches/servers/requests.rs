@@ -30,6 +30,9 @@ pub struct Options {
     /// etcd as well, which must be installed; its reads ask no other server, like those of the others
     #[arg(long, conflicts_with = "observers")]
     etcd: bool,
+    /// A server that only passes requests on and flushes them as well: it shows what this machine allows
+    #[arg(long, conflicts_with = "observers")]
+    bare: bool,
     /// This build with a key as well, by which the servers encrypt what they say to each other
     #[arg(long)]
     encrypted: bool,
@@ -86,7 +89,7 @@ fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Turn, Box<d
 
 /// A short run, to see that it works.
 pub fn try_out() -> Result<(), Box<dyn Error>> {
-    let short = "requests --rounds 1 --seconds 0.2 --warm-up 0 --loads create:2x2";
+    let short = "requests --bare --rounds 1 --seconds 0.2 --warm-up 0 --loads create:2x2";
     compare(&Options::parse_from(short.split(' ')))
 }
 
@@ -100,6 +103,7 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     let mut programs = options.others.programs()?;
     programs.extend(options.encrypted.then(|| this_build().encrypted()));
     programs.extend(options.etcd.then(Program::etcd).transpose()?);
+    programs.extend(options.bare.then(Program::bare).transpose()?);
     let ensembles = Ensemble::start_all(programs, shape)?;
     for load in WARMING {
         let (load, share) = (load.parse()?, options.warm_up / WARMING.len() as f64);
