@@ -13,7 +13,7 @@ use tokio::io::unix::AsyncFd;
 pub type Receiver = AsyncFd<UdpSocket>;
 
 /// Lets the runtime watch a socket that does not block. Nobody waits to send by it: a socket of tokio would wake the loop after each
-/// datagram, to say that there is room for another one.
+/// datagram, to say that there is room for another one (`findings/tokio-udp-wakes-after-each-send.sh`).
 ///
 /// # Errors
 /// If the system cannot watch one more.
@@ -203,6 +203,28 @@ mod tests {
             let count = (0..100).take_while(|_| batch.add(at(1), &datagram)).count();
             assert!((1..=SEGMENTS).contains(&count) && (count == 1 || count * length <= BYTES));
         }
+    }
+
+    #[test]
+    fn a_datagram_that_leaves_does_not_wake_the_runtime() {
+        let bind = || UdpSocket::bind(at(0)).expect("a socket");
+        let (socket, peer) = (bind(), bind());
+        let to = peer.local_addr().expect("an address");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .build()
+            .expect("a runtime");
+        runtime.block_on(async {
+            let _watched = receiver(socket.try_clone().expect("a socket"));
+            let sending = tokio::task::spawn_blocking(move || {
+                for _ in 0..50 {
+                    send(&socket, to, b"hello", 5).expect("it is sent");
+                    std::thread::sleep(std::time::Duration::from_millis(2));
+                }
+            });
+            sending.await.expect("it ends");
+        });
+        assert!(runtime.metrics().worker_park_count(0) < 5);
     }
 
     #[tokio::test]
