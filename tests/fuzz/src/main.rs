@@ -1,4 +1,4 @@
-//! libFuzzer at the door that `DOOR` names, for `cargo fuzz`: README.md has the command. It begins with the real values of that door, which are
+//! libFuzzer at the door that `DOOR` names, for `run.sh` and `cargo fuzz`. It begins with the real values of that door, which are
 //! written to `target/corpus/DOOR`.
 
 #![cfg_attr(fuzzing, no_main)]
@@ -25,5 +25,5 @@ static DOOR: std::sync::LazyLock<doors::Door> = std::sync::LazyLock::new(|| {
 
 #[cfg(not(fuzzing))]
 fn main() {
-    eprintln!("this is for cargo fuzz: see tests/fuzz/README.md");
+    eprintln!("this is for libFuzzer: see tests/fuzz/README.md");
 }

@@ -1,0 +1,69 @@
+#!/usr/bin/env bash
+# Everything that tries the protocol and the server, at its full size: a night on two cores. .ci/run does a share of it in half an hour.
+#   tests/all.sh [PART...]      all parts if none is named; --list names them
+# A part that fails does not stop the others. What each has printed is in target/all/PART.log. Needs python3 with venv and a C++
+# compiler, and installs cargo-mutants below target/ if it is missing.
+set -uo pipefail
+cd "$(dirname "$0")/.."
+
+check() { cargo run --quiet --locked --release --bin check -- "$@"; }
+simulate() { cargo run --quiet --locked --release -p keepright --features simulation --bin keepright-simulate -- "$@"; }
+mutate() {
+    cargo mutants --version || cargo install --locked --root target/tools cargo-mutants || return
+    cargo run --locked --manifest-path tests/mutation/Cargo.toml -- --unlisted "$@"
+}
+export PATH="$PATH:$PWD/target/tools/bin"
+
+# Each with what it does, the quick ones first.
+parts=(
+    "tests: cargo test --locked"
+    "models: check"
+    "bugs: check bugs"
+    "mutants: check mutants"
+    "convergence: check converge && check converge service && check live"
+    "induction: check induct"
+    "walks: check simulate"
+    "power-cuts: simulate --seed 3 --blackouts"
+    "trials: simulate --seed 1 --trials && simulate --seed 1 --trials --tree 1024"
+    "regressions: python3 tests/regressions/run.py"
+    "seeds: simulate --runs 10000"
+    "kills: tests/kill/kill9.sh 200"
+    "fuzzing: tests/fuzz/run.sh"
+    "changes-of-zab: mutate --exclude 'src/zab/verification/**'"
+    "changes-of-service: mutate --crate service"
+    "changes-of-storage: mutate --crate storage"
+    "changes-of-transport: mutate --crate transport"
+    "changes-of-channel: mutate --crate channel"
+    "changes-of-port: mutate --crate port"
+)
+
+if [ "${1:-}" = --list ]; then
+    printf '%s\n' "${parts[@]}"
+    exit
+fi
+for name in "$@"; do
+    if [[ " ${parts[*]%%:*} " != *" $name "* ]]; then
+        echo "error: there is no part $name; there are: ${parts[*]%%:*}" >&2
+        exit 2
+    fi
+done
+
+mkdir -p target/all
+failed=()
+for part in "${parts[@]}"; do
+    name="${part%%:*}"
+    [[ $# -eq 0 || " $* " == *" $name "* ]] || continue
+    printf '%-22s' "$name"
+    SECONDS=0
+    if eval "${part#*: }" > "target/all/$name.log" 2>&1; then
+        echo "passed in $SECONDS s"
+    else
+        echo "FAILED after $SECONDS s: see target/all/$name.log"
+        failed+=("$name")
+    fi
+done
+if [ ${#failed[@]} -gt 0 ]; then
+    echo "FAILED: ${failed[*]}"
+    exit 1
+fi
+echo PASSED
