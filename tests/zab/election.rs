@@ -325,6 +325,16 @@ fn where_elections_are_held_outside_even_a_standalone_server_waits_for_the_outco
 }
 
 #[test]
+fn where_elections_are_held_outside_nobody_sends_a_vote() {
+    let mut cluster = Cluster::new(Config {
+        elections: Elections::External,
+        ..config(3, 0)
+    });
+    assert!(cluster.start(s(1)).sent.is_empty());
+    assert!(cluster.fire(s(1), Timer::Heartbeat).sent.is_empty());
+}
+
+#[test]
 fn without_a_quorum_for_its_vote_a_server_waits_longer() {
     let mut cluster = Cluster::new(config(5, 0));
     cluster.start(s(1));

@@ -3,6 +3,7 @@
 use crate::cluster::{IN_FORCE, Numbers, voters, z};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, EpochName, ServerId, Zxid};
@@ -18,6 +19,18 @@ fn a_zxid_within_an_epoch_is_found_only_if_it_is_there() {
     assert_eq!(known, [1, 4, 5]);
     let after = |counter| history.after(z(1, counter)).count();
     assert_eq!([0, 1, 2, 3, 4, 5, 6].map(after), [3, 2, 2, 2, 1, 0, 0]);
+}
+
+/// The search tells states apart by their hashes, and people by what is shown of them.
+#[test]
+fn histories_that_differ_in_a_transaction_alone_have_other_hashes_and_look_different() {
+    let [one, other] = [7, 8].map(|txn| {
+        let mut history = History::<Numbers>::default();
+        history.append(z(1, 1), txn);
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&history);
+        (hash, format!("{history:?}"))
+    });
+    assert!(one.0 != other.0 && one.1 != other.1, "{one:?}, {other:?}");
 }
 
 #[test]

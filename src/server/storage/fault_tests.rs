@@ -189,6 +189,22 @@ fn whichever_sectors_of_a_flush_are_written_a_restart_finds_what_was_reported() 
     }
 }
 
+/// The start finds all of the log, and nothing of it is durable until it is written anew.
+#[test]
+fn a_start_after_a_kill_may_lose_the_power_and_any_sector_of_the_last_write() {
+    let saves = script(&[Op::Append(1), Op::Append(100)]);
+    // The last two calls flush the log, and note that.
+    let flush = Run::new(Plan::None, &saves, 1).faults.calls() - 2;
+    for at in 0..20 {
+        let run = Run::new(Plan::Last(flush, Fault::Fails), &saves, 1);
+        run.faults.arm(Plan::Last(at, Fault::Fails));
+        drop(run.open());
+        for seed in 0..30 {
+            assert_eq!(run.check_power_cut(seed, true), Ok(()), "call {at}, {seed}");
+        }
+    }
+}
+
 /// Each step finds transactions before it that are not flushed yet.
 #[test]
 fn saves_that_share_a_flush_become_durable_in_their_order() {

@@ -256,6 +256,14 @@ mod tests {
     }
 
     #[test]
+    fn a_last_sector_that_would_have_the_end_mark_alone_is_a_hole_if_it_is_there() {
+        let mut log = [&HEADER[..], &record(&[7; SECTOR - HEADER.len() - BEFORE])].concat();
+        log[SECTOR] = 0;
+        assert!(has_hole(&log, HEADER.len()));
+        assert!(!has_hole(&log[..SECTOR], HEADER.len()));
+    }
+
+    #[test]
     fn it_is_said_which_part_of_the_last_record_is_damaged() {
         for (at, byte, problem) in [
             (11, 9, "the record is whole, but its length is wrong"),

@@ -1,9 +1,12 @@
 //! A sector of zeros in a log: what a power cut leaves is cut, and what was flushed is missed.
 
+use super::faults::{Faults, Plan};
 use super::format::SECTOR;
 use super::tests::*;
 use super::*;
 use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
 use types::Epoch;
 
@@ -97,6 +100,47 @@ fn a_note_that_cannot_be_read_leaves_what_is_known_to_have_been_reached() {
         wipe(&log, sector);
         assert_eq!(start(&layout).is_ok(), starts);
     }
+}
+
+/// An open directory on a disk that keeps account.
+fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
+    let mut opened = open(&layout(dir)).unwrap();
+    let faults = Arc::new(Faults::new(dir.path(), Plan::None));
+    opened.store.disk.faults = Some(Arc::clone(&faults));
+    (opened, faults)
+}
+
+/// How many transactions are known to be flushed after a power cut that leaves nothing else.
+fn known_after_power_cut(faults: &Faults) -> Option<u32> {
+    let left = scratch();
+    faults.power_cut(&mut |_| 0, false, left.path());
+    flushed::read(&layout(&left)).map(Zxid::counter)
+}
+
+#[test]
+fn the_note_goes_back_durably_with_a_truncation() {
+    let dir = scratch();
+    let (mut opened, faults) = watched(&dir);
+    let saves = script(&[Op::Append(1), Op::Append(8), Op::TruncateAndAppend(5, 0)]);
+    write(&mut opened.store, &saves[..2], 1);
+    opened.store.note_flushed().unwrap();
+    assert_eq!(known_after_power_cut(&faults), Some(9));
+    write(&mut opened.store, &saves[2..], 1);
+    assert_eq!(known_after_power_cut(&faults), Some(5));
+}
+
+#[test]
+fn the_note_becomes_durable_though_saves_never_pause_for_a_second() {
+    let dir = scratch();
+    let (opened, faults) = watched(&dir);
+    let (report, events) = std::sync::mpsc::channel();
+    let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
+    for save in script(&[Op::Append(1); 6]) {
+        std::thread::sleep(Duration::from_millis(300));
+        writer.save(save);
+        events.recv().unwrap();
+    }
+    assert!(known_after_power_cut(&faults) > Some(1));
 }
 
 #[test]

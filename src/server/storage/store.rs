@@ -280,8 +280,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     /// Before transactions above `to` are removed: they are not to be missed.
     fn lower(&mut self, to: Zxid) -> Result<(), StorageError> {
         let kept = self.reached.zxid.min(self.end).min(to);
+        self.flushed.set(&self.disk, self.end.min(to))?;
         self.end = to;
-        self.flushed.set(&self.disk, kept)?;
         self.reach(self.reached.accepted, kept)
     }
 
