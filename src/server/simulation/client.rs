@@ -37,6 +37,15 @@ pub enum Step {
     GiveUp,
 }
 
+/// What a client asks for when it has no plan.
+#[derive(Clone, Copy, Debug)]
+pub enum Habit {
+    Anything,
+    /// Writes of a kilobyte.
+    Writes,
+    Pings,
+}
+
 /// A request that waits.
 struct Asked {
     xid: i32,
@@ -78,7 +87,8 @@ pub struct Client {
     opened: bool,
     session: SessionId,
     password: Bytes,
-    timeout: Duration,
+    /// How long it wants its session to last.
+    pub timeout: Duration,
     xid: i32,
     seen: Zxid,
     waiting: VecDeque<Asked>,
@@ -112,6 +122,11 @@ pub struct Client {
     wanted: Option<Reconfiguration>,
     /// What it asks for before it invents anything.
     pub plan: VecDeque<Request>,
+    pub habit: Habit,
+    /// The only server that it knows, if it does not know all.
+    pub server: Option<u8>,
+    /// From where it wants to be told of changes when it comes back, if not from what it has seen.
+    pub counts_from: Option<Zxid>,
 }
 
 impl Client {
@@ -142,6 +157,9 @@ impl Client {
             expirations: 0,
             wanted: None,
             plan: VecDeque::new(),
+            habit: Habit::Anything,
+            server: None,
+            counts_from: None,
         }
     }
 
@@ -194,7 +212,7 @@ impl Client {
                     Some(members) => Request::Reconfig(members),
                     None => match self.plan.pop_front() {
                         Some(request) => request,
-                        None => self.invent(chance),
+                        None => self.by_habit(chance),
                     },
                 })
                 .collect(),
@@ -231,6 +249,18 @@ impl Client {
             at: now,
         });
         bytes
+    }
+
+    fn by_habit(&self, chance: &mut Chance) -> Request {
+        match self.habit {
+            Habit::Anything => self.invent(chance),
+            Habit::Writes => Request::SetData {
+                path: "/".to_owned(),
+                data: vec![0; 1000].into(),
+                version: -1,
+            },
+            Habit::Pings => Request::Ping,
+        }
     }
 
     fn invent(&self, chance: &mut Chance) -> Request {
@@ -428,7 +458,7 @@ impl Client {
             watches.map(|(path, _)| path.clone()).collect()
         };
         let again = Request::SetWatches(SetWatches {
-            relative_zxid: self.seen,
+            relative_zxid: self.counts_from.unwrap_or(self.seen),
             data: all(Awaits::Change),
             exists: all(Awaits::Creation),
             children: all(Awaits::Children),

@@ -63,6 +63,8 @@ pub struct Settings {
     pub encrypts: bool,
     /// Whether the transactions have a directory of their own (`dataLogDir`).
     pub logs_apart: bool,
+    /// Whether snapshots are compressed.
+    pub compresses: bool,
     /// The last counter of an epoch.
     pub max_counter: u32,
     /// What is wrong in the protocol on purpose.
@@ -79,6 +81,7 @@ impl Settings {
         reconfigures: false,
         encrypts: false,
         logs_apart: false,
+        compresses: false,
         max_counter: u32::MAX,
         variant: Variant::Faithful,
     };
@@ -95,6 +98,7 @@ impl Settings {
             encrypts: chance.below(3) == 0,
             max_counter: [u32::MAX, u32::MAX, 1000, 50][chance.below(4) as usize],
             logs_apart: chance.below(3) == 0,
+            compresses: false,
             variant: options.variant,
         };
         Self {
@@ -263,6 +267,9 @@ impl Machine {
         );
         if self.settings.logs_apart {
             text += &format!("dataLogDir={}\n", dir.join("logs").display());
+        }
+        if self.settings.compresses {
+            text += "snapshot.compression.method=snappy\n";
         }
         if self.settings.encrypts {
             let keys = keys::file(self.root.parent().unwrap_or(&self.root));

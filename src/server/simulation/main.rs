@@ -1,10 +1,12 @@
 //! The program `keepright-simulate`: whole servers under faults, one run for each seed.
 
 use clap::Parser;
+use clap::builder::PossibleValuesParser;
 use console::{note, say};
 use server::simulation::{
-    ALONE, Failure, MARKS, Options, Part, Report, Shard, blackouts, give_up, learn_anew, lose,
-    need_latecomer, one_fault, run, shrink, toll, use_up, work, write_large,
+    ALONE, Failure, INCIDENTS, MARKS, Options, Part, Report, Shard, Slowdown, blackouts, give_up,
+    learn_anew, lose, need_latecomer, on_large_tree, one_fault, run, shrink, toll, use_up, work,
+    write_large,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -54,6 +56,18 @@ struct Arguments {
     /// Let one thing happen alone, in a run for each, and say how long requests take before and after it
     #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "blackouts"])]
     trials: bool,
+    /// Make the trials of single faults and of members that learn on a tree of so many megabytes; that takes ten times as much memory
+    #[arg(long, value_name = "MB", requires = "trials")]
+    tree: Option<usize>,
+    /// Let something happen that has once done harm
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "seed",
+        conflicts_with_all = ["journal", "blackouts", "trials"],
+        value_parser = PossibleValuesParser::new(INCIDENTS.iter().map(|incident| incident.name))
+    )]
+    incident: Option<String>,
     /// Let clients have much to do for so many seconds and nothing go wrong, to count what a request costs
     #[arg(
         long,
@@ -112,6 +126,16 @@ fn main() -> ExitCode {
             }
         };
     }
+    let mut incidents = INCIDENTS.iter();
+    let incident = incidents.find(|incident| arguments.incident.as_deref() == Some(incident.name));
+    if let (Some(seed), Some(incident)) = (arguments.seed, incident) {
+        let done = incident.run(seed, options.variant);
+        return end(done.map(|()| say!("PASSED: it has done no harm")));
+    }
+    if let (Some(seed), Some(megabytes)) = (arguments.seed, arguments.tree) {
+        let done = on_large_tree(seed, megabytes, |line| say!("{line}"));
+        return end(done.map(|()| say!("PASSED: all limits are kept")));
+    }
     match arguments.seed {
         Some(seed) if arguments.blackouts => end(blackouts(seed, 1).map(|(runs, holes)| {
             say!("PASSED: nothing acknowledged was lost in {runs} power cuts");
@@ -144,10 +168,20 @@ fn end(done: Result<(), Failure>) -> ExitCode {
 
 /// Says what clients notice of one thing alone.
 fn trials(seed: u64) -> Result<(), Failure> {
+    let bear = |noticed: Slowdown| match noticed.is_bearable() {
+        true => Ok(()),
+        false => Err(Failure {
+            seed,
+            what: format!("answers take more than twice as long: {noticed:?}"),
+            faults: Vec::new(),
+            story: Vec::new(),
+        }),
+    };
     for kind in ALONE {
         for hits_leader in [false, true] {
             let noticed = one_fault(seed, kind, hits_leader)?;
             say!("{kind:?}: {noticed:?}");
+            bear(noticed)?;
         }
     }
     for flush in [1, 100, 500].map(Duration::from_millis) {
@@ -170,6 +204,7 @@ fn trials(seed: u64) -> Result<(), Failure> {
     }
     let (noticed, took) = learn_anew(seed, 20_000, 5 << 20)?;
     say!("a member learns 20 MB anew, 5 MB a second: it takes {took:?}; {noticed:?}");
+    bear(noticed)?;
     let took = need_latecomer(seed, 20_000, 3 << 20)?;
     say!("a leader needs a member that lacks 20 MB, 3 MB a second: it has a quorum after {took:?}");
     Ok(())

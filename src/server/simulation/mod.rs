@@ -8,7 +8,9 @@ mod agenda;
 mod chronicle;
 mod client;
 mod disks;
+mod incidents;
 mod keys;
+mod large;
 mod machine;
 mod network;
 mod operator;
@@ -45,6 +47,8 @@ use turmoil::End;
 use types::ServerId;
 use zab::Variant;
 
+pub use incidents::{INCIDENTS, Incident};
+pub use large::on_large_tree;
 pub use machine::Settings;
 pub use shrink::{Part, shrink};
 pub use story::MARKS;

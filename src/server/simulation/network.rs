@@ -23,6 +23,10 @@ pub struct Network {
     pub bandwidth: Option<u64>,
     /// Until when each link is busy with what waits for it.
     pub busy: BTreeMap<(u8, u8), Instant>,
+    /// A server that no datagram of more than so many bytes reaches.
+    pub black_hole: Option<(u8, usize)>,
+    /// How many bytes were sent to each server, whether they have arrived or not.
+    pub sent_to: BTreeMap<u8, usize>,
 }
 
 impl Network {
@@ -37,6 +41,8 @@ impl Network {
             cut: BTreeSet::new(),
             bandwidth: None,
             busy: BTreeMap::new(),
+            black_hole: None,
+            sent_to: BTreeMap::new(),
         }
     }
 
@@ -63,7 +69,10 @@ impl Network {
         link: (u8, u8),
         datagram: Vec<u8>,
     ) -> [Option<(Duration, Vec<u8>)>; 2] {
-        if self.cut.contains(&link) || chance.below(1000) < self.loss {
+        *self.sent_to.entry(link.1).or_default() += datagram.len();
+        let swallows = |(sid, longest)| sid == link.1 && datagram.len() > longest;
+        let is_cut = self.cut.contains(&link) || self.black_hole.is_some_and(swallows);
+        if is_cut || chance.below(1000) < self.loss {
             return [None, None];
         }
         let Some(wait) = self.wait(now, link, datagram.len()) else {

@@ -98,13 +98,18 @@ impl World {
             true => member,
             false => self.machines.len() as u8 + 1,
         };
+        self.let_stranger_in(sid, &copy, foreign);
+    }
+
+    /// A server, be it a member or a new one, starts with a copy of the data of another ensemble.
+    pub(super) fn let_stranger_in(&mut self, sid: u8, copy: &Path, foreign: Foreign) {
         self.note(|| format!("server {sid} has the data of another ensemble: {foreign:?}"));
         let (members, own) = (self.members(), line(sid, false));
         self.install(sid, &members, &own);
         self.kill(sid);
         self.forget_datagrams(sid);
         let machine = self.machine(sid);
-        machine.restore(&copy);
+        machine.restore(copy);
         machine.stranger = Some(foreign);
         self.restart_later(sid);
     }
@@ -123,7 +128,7 @@ impl World {
 }
 
 /// Lets another ensemble work for a while, and copies the data of one of its servers.
-fn found_elsewhere(seed: u64, options: &Options, copy: &Path) -> Option<Foreign> {
+pub(super) fn found_elsewhere(seed: u64, options: &Options, copy: &Path) -> Option<Foreign> {
     let mut other = World::new(seed, options);
     other.go(ELSEWHERE);
     let machine = other.machines.get(&1)?;

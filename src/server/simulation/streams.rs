@@ -125,7 +125,8 @@ impl World {
         match self.clients[number].act(now, &mut self.chance, floor) {
             Step::Rest => {}
             Step::Connect(greeting) => {
-                let sid = 1 + self.chance.below(self.machines.len() as u64) as u8;
+                let any = 1 + self.chance.below(self.machines.len() as u64) as u8;
+                let sid = self.clients[number].server.unwrap_or(any);
                 let Some(process) = &self.machines[&sid].process else {
                     return; // Nobody listens there: it tries another one soon.
                 };

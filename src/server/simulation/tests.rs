@@ -135,8 +135,7 @@ fn large_values_take_hardly_longer_where_datagrams_are_lost() {
 #[test]
 fn a_member_learns_a_large_tree_by_a_slow_network_and_the_others_hardly_notice() {
     let (slowdown, took) = learn_anew(1, 20_000, 5 << 20).expect("nothing is wrong");
-    let Slowdown { before, after, .. } = slowdown;
-    assert!(after <= 2 * before + FLUSH, "{slowdown:?}");
+    assert!(slowdown.is_bearable(), "{slowdown:?}");
     assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
@@ -157,8 +156,24 @@ fn one_fault_costs_the_others_no_more_than_a_second() {
         .flat_map(|kind| [(kind, false), (kind, true)]);
     for (seed, (kind, hits_leader)) in (0..).zip(cases) {
         let slowdown = one_fault(seed, kind, hits_leader).expect("nothing is wrong");
-        let Slowdown { before, after, .. } = slowdown;
-        assert!(after <= 2 * before + FLUSH, "{kind:?}: {slowdown:?}");
+        assert!(slowdown.is_bearable(), "{kind:?}: {slowdown:?}");
+    }
+}
+
+#[test]
+fn the_limits_hold_on_a_tree_of_large_znodes() {
+    if let Err(failure) = on_large_tree(1, 10, |_| ()) {
+        panic!("{}\n{}", failure.what, failure.story.join("\n"));
+    }
+}
+
+/// `tests/regressions` shows that each does harm where its fix is taken out.
+#[test]
+fn what_has_once_done_harm_does_none() {
+    for incident in INCIDENTS {
+        if let Err(Failure { what, story, .. }) = incident.run(1, Variant::Faithful) {
+            panic!("{}: {what}\n{}", incident.name, story.join("\n"));
+        }
     }
 }
 

@@ -4,9 +4,8 @@
 
 use super::client::Client;
 use super::machine::Machine;
-use super::network::Network;
 use super::turmoil::Kind;
-use super::{CLIENTS, Failure, Options, Settings, World, judge};
+use super::{CLIENTS, FLUSH, Failure, Options, Settings, World, judge};
 use crate::storage::simulated::{Fault, Plan};
 use jute::{CreateMode, Request};
 use std::collections::BTreeSet;
@@ -40,6 +39,13 @@ pub struct Slowdown {
     pub hit_leader: bool,
 }
 
+impl Slowdown {
+    /// Whether answers take at most twice as long as before, and a flush.
+    pub fn is_bearable(&self) -> bool {
+        self.after <= 2 * self.before + FLUSH
+    }
+}
+
 /// Lets one fault of a kind happen to an ensemble at work, and says what its clients notice. No epoch ends meanwhile: that would be a
 /// second thing, and [`use_up`] has it.
 ///
@@ -58,7 +64,7 @@ pub fn one_fault(seed: u64, kind: Kind, hits_leader: bool) -> Result<Slowdown, F
 /// and how long the member takes until it serves again.
 ///
 /// # Errors
-/// If a server or an answer is not as it should be.
+/// If a server or an answer is not as it should be, or the member is given up while it learns.
 pub fn learn_anew(
     seed: u64,
     znodes: usize,
@@ -66,11 +72,7 @@ pub fn learn_anew(
 ) -> Result<(Slowdown, Duration), Failure> {
     let act = |world: &mut World| {
         world.plant(znodes);
-        world.network.bandwidth = Some(bandwidth);
-        let slowdown = world.slow_down(Kind::EmptyDisk, false);
-        let struck = world.now - LASTS;
-        world.recover();
-        (slowdown, world.now - struck)
+        world.lose_disk(bandwidth)
     };
     judge(seed, &of(Settings::PLAIN), act).map(|(learnt, _)| learnt)
 }
@@ -82,26 +84,7 @@ pub fn learn_anew(
 /// If a server or an answer is not as it should be, or there is no quorum.
 pub fn need_latecomer(seed: u64, znodes: usize, bandwidth: u64) -> Result<Duration, Failure> {
     let act = |world: &mut World| {
-        world.go(Duration::from_secs(2));
-        let followers = world.machines.values().filter(|machine| !machine.leads());
-        let followers: Vec<u8> = followers.map(|machine| machine.sid).collect();
-        let [late, gone] = followers[..] else {
-            world.fail(format!("{followers:?} follow, and not two servers"));
-            return Duration::ZERO;
-        };
-        world.kill(late);
-        world.plant(znodes);
-        world.kill(gone);
-        // The leader has to notice, or the latecomer would take the other one's place in its epoch.
-        world.go(Duration::from_secs(2));
-        world.network.bandwidth = Some(bandwidth);
-        world.encoding = Duration::from_secs(3);
-        world.start(late);
-        let took = world.wait_until("there is a quorum", |world| world.machines[&late].serves());
-        world.network = Network::good();
-        world.encoding = Duration::ZERO;
-        world.start(gone);
-        world.recover();
+        let took = world.wait_for_latecomer(|world| world.plant(znodes), bandwidth);
         world.finish();
         took
     };
@@ -227,13 +210,13 @@ pub fn move_leader_in_turmoil(seed: u64, times: u8) -> Result<(), Failure> {
 }
 
 /// Somebody may replace the members, and say who leads.
-const ADMINISTERED: Settings = Settings {
+pub(super) const ADMINISTERED: Settings = Settings {
     reconfigures: true,
     ..Settings::PLAIN
 };
 
 /// The options of a run with these settings.
-fn of(settings: Settings) -> Options {
+pub(super) fn of(settings: Settings) -> Options {
     Options {
         settings: Some(settings),
         ..Options::default()
@@ -331,7 +314,7 @@ pub(super) fn create(path: String, data: Vec<u8>) -> Request {
 }
 
 /// How long a fault is looked at.
-const LASTS: Duration = Duration::from_secs(6);
+pub(super) const LASTS: Duration = Duration::from_secs(6);
 
 impl World {
     /// Lets a client create so many znodes of a kilobyte each.
@@ -383,7 +366,7 @@ impl World {
 
     /// A percentile of how long requests took that were sent since a moment, but by clients of one server, and those that do what they
     /// should not.
-    fn slowest(&self, since: Instant, except: u8, percentile: usize) -> Duration {
+    pub(super) fn slowest(&self, since: Instant, except: u8, percentile: usize) -> Duration {
         let behaves = |client: &&Client| {
             let troubles = [client.deaf_until, client.stops_until, client.greedy_until];
             troubles.iter().all(|until| *until <= since)
@@ -413,7 +396,7 @@ impl Machine {
         others.map_or(0, |others| others.len())
     }
 
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         let process = self.process.as_ref();
         process.is_some_and(|process| process.event_loop.state().zab().is_leading())
     }

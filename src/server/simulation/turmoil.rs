@@ -6,7 +6,6 @@ use super::network::Network;
 use super::{PACES_MS, World, story};
 use crate::chance::Chance;
 use crate::storage::simulated::{Fault, Plan};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A kind of fault.
@@ -198,7 +197,7 @@ impl World {
                     jitter,
                     bandwidth,
                     cut: std::mem::take(&mut self.network.cut),
-                    busy: BTreeMap::new(),
+                    ..Network::good()
                 };
                 self.end_later(End::Weather, lasts);
             }
