@@ -8,8 +8,8 @@
 //!
 //! A learner that lacks transactions says which, and how many bytes it is ready for: its window. The leader sends
 //! these at once and keeps nothing in mind. When the whole window has come the next one is asked for, twice as large;
-//! when some of it stays out, one half as large. So what is missing comes as fast as the network and the learner
-//! take it, and a learner that asks for nothing costs nothing.
+//! when some of it stays out, one half as large, and from there on it grows by small steps. So what is missing comes as
+//! fast as the network and the learner take it, and a learner that asks for nothing costs nothing.
 //!
 //! Departs from ZooKeeper: D15 in `spec/deviations.toml`.
 
@@ -25,6 +25,8 @@ const KEPT: usize = 32 << 20;
 /// Bounds of the window, in bytes. The least is what the buffer of a socket holds.
 const LEAST_WINDOW: u32 = 128 << 10;
 const MOST_WINDOW: u32 = 1 << 20;
+/// By how much it grows once it has been too large: a queue on the way that has overflowed would do so with every other answer.
+const STEP: u32 = 8 << 10;
 /// How long the whole of an answer may take, in timeouts of its parts.
 const LONGEST: u32 = 4;
 /// Datagrams overtake each other, and small messages overtake large ones: what is missing for less is no gap yet.
@@ -67,6 +69,8 @@ pub(super) struct Gap {
     since: Option<Instant>,
     asked: Option<Asked>,
     window: u32,
+    /// Whether an answer has stayed out since the learner last lacked nothing.
+    has_overrun: bool,
     timing: Timing,
 }
 
@@ -99,6 +103,7 @@ impl Gap {
             since: None,
             asked: None,
             window: LEAST_WINDOW,
+            has_overrun: false,
             timing: Timing::default(),
         }
     }
@@ -172,6 +177,10 @@ impl Gap {
             let (after, (message, length)) = first.remove_entry();
             self.bytes -= length;
             if after == standing.last {
+                // A part of the answer that has overtaken another one has come, too.
+                if let Some(asked) = self.asked.as_mut().filter(|asked| after < asked.through) {
+                    asked.missing = asked.missing.saturating_sub(length as u32);
+                }
                 return Some((standing.leader, message));
             }
         }
@@ -193,6 +202,7 @@ impl Gap {
         if through <= standing.last {
             self.since = None;
             self.asked = None;
+            self.has_overrun = false;
             return None;
         }
         let since = *self.since.get_or_insert(now);
@@ -200,11 +210,13 @@ impl Gap {
             None if now < since + PATIENCE => return None,
             None => {}
             Some(asked) if asked.missing == 0 || standing.last >= asked.through => {
-                self.window = (self.window * 2).min(MOST_WINDOW);
+                let more = if self.has_overrun { STEP } else { self.window };
+                self.window = (self.window + more).min(MOST_WINDOW);
             }
             Some(asked) if now < asked.deadline(&self.timing) => return None,
             Some(_) => {
                 self.window = (self.window / 2).max(LEAST_WINDOW);
+                self.has_overrun = true;
                 self.timing.on_timeout();
             }
         }
@@ -426,6 +438,18 @@ mod tests {
         assert_eq!(room(&mut gap, now, 9), 4 * LEAST_WINDOW);
         let late = gap.deadline().unwrap();
         assert_eq!(room(&mut gap, late, 9), 2 * LEAST_WINDOW);
+        commit(&mut gap, late, 30);
+        assert_eq!(room(&mut gap, late, 20), 2 * LEAST_WINDOW + STEP);
+    }
+
+    #[test]
+    fn an_answer_is_complete_in_whatever_order_it_has_come() {
+        let (mut gap, now) = asking();
+        let half = LEAST_WINDOW as usize / 2;
+        gap.on_message(now, at(1), LEADER, proposal(3), half);
+        gap.on_message(now, at(1), LEADER, proposal(2), half);
+        assert_eq!(gap.next(at(2)), Some((LEADER, proposal(3))));
+        assert!(gap.request(now, at(3)).is_some());
     }
 
     #[test]
