@@ -307,6 +307,13 @@ impl Replication for Below<'_> {
         }
     }
 
+    fn synchronizes(&self) -> bool {
+        match self.state.role() {
+            zab::Role::Leading(leader) => leader.active != self.state.learners(),
+            zab::Role::Looking(_) | zab::Role::Following(_) => false,
+        }
+    }
+
     fn propose(&mut self, txn: Txn) {
         self.on_msg(self.id, zab::Msg::Propose(Arc::new(txn)));
     }

@@ -13,6 +13,8 @@ use znode::{Tree, Txn, TxnBody};
 
 /// So many bytes of transactions are held whatever the size of the tree.
 const SMALL: u64 = 32 << 20;
+/// A leader puts a snapshot off for a learner until it is due so many times over, and no longer: a learner may never be done.
+const OVERDUE: u64 = 4;
 
 /// A replicated history of transactions, as one server has it.
 pub trait Replication {
@@ -32,6 +34,10 @@ pub trait Replication {
     }
     /// Who is up to date with this leader, and whether members are being replaced.
     fn ensemble(&self) -> Ensemble;
+    /// Whether a server follows this leader that has acknowledged nothing yet. What it needs next is what comes after the last snapshot.
+    fn synchronizes(&self) -> bool {
+        false
+    }
     /// Appends a transaction, with [`Self::next_zxid`], to be committed if it can be.
     fn propose(&mut self, txn: Txn);
     /// A snapshot at a committed transaction: what lies before it need not be kept as transactions.
@@ -115,7 +121,10 @@ fn catch_up(
             *since_snapshot = since_snapshot.saturating_add(share);
         }
     }
-    if *since_snapshot >= env.config.snap_count {
+    let due = env.config.snap_count;
+    // After a new snapshot a learner that is being sent the last one would need that one, too, and so on while clients write.
+    let is_put_off = || below.synchronizes() && *since_snapshot < due.saturating_mul(OVERDUE);
+    if *since_snapshot >= due && !is_put_off() {
         *since_snapshot = 0;
         below.compact(Snapshot {
             zxid: service.applied(),
