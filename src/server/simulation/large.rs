@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Lets a client create so many znodes of a megabyte, one after the other.
-    fn grow(&mut self, megabytes: usize) {
+    pub(super) fn grow(&mut self, megabytes: usize) {
         for number in 0..megabytes {
             let path = format!("/large-{number}");
             self.ask(0, create(path.clone(), vec![number as u8; ZNODE]));

@@ -1,17 +1,21 @@
-//! Incidents in which a follower falls behind while clients write some thousand kilobytes a second.
+//! Incidents in which a follower falls behind while clients write two megabytes a second.
 //!
 //! Spec: `spec/11-simulation.md`, "Past faults"; `spec/6-server.md`, "Repair"; `spec/5-service.md`, "Who is behind".
 
 use super::super::World;
 use super::super::client::Habit;
+use super::super::network::Network;
 use super::SECOND;
 use std::time::Duration;
 use types::Zxid;
 
+/// What a link carries in a second: twenty times what clients write.
+const BANDWIDTH: u64 = 50 << 20;
+
 /// A follower is down for three seconds. It serves only with what was committed before it was back, and is level soon.
 pub fn follower_restarted(world: &mut World) {
     let sid = load(world);
-    world.network.bandwidth = Some(50 << 20);
+    world.network.bandwidth = Some(BANDWIDTH);
     world.kill(sid);
     world.go(3 * SECOND);
     let committed = world.chronicle.last();
@@ -22,6 +26,42 @@ pub fn follower_restarted(world: &mut World) {
         check_shown(world, sid, committed, "before its start");
     }
     check_level(world, sid);
+}
+
+/// A follower is down for ten seconds, where datagrams overtake each other, and the queue of a link is shorter than the largest window of a learner.
+pub fn follower_far_behind(world: &mut World) {
+    let sid = load(world);
+    world.network = Network {
+        bandwidth: Some(BANDWIDTH),
+        ..Network::good()
+    };
+    world.kill(sid);
+    world.go(10 * SECOND);
+    let (committed, since) = (world.chronicle.last(), world.now);
+    world.start(sid);
+    world.within(60 * SECOND, "a follower has caught up", |world| {
+        applied(world, sid) >= committed
+    });
+    let took = world.now - since;
+    if took > 3 * SECOND {
+        world.fail(format!(
+            "server {sid} takes {took:.1?} to catch up with what a link carries in half a second"
+        ));
+    }
+}
+
+/// A follower has lost its disk. The tree takes six seconds to arrive, and a snapshot is due every four, with fewer writes than in the other incidents.
+pub fn snapshots_while_learning(world: &mut World) {
+    world.grow(12);
+    world.go(5 * SECOND);
+    let [sid, _] = world.followers();
+    world.network.bandwidth = Some(2_000_000);
+    world.kill(sid);
+    world.machine(sid).empty_disk();
+    world.start(sid);
+    world.within(60 * SECOND, "a member has learnt the tree", |world| {
+        world.machines[&sid].serves()
+    });
 }
 
 /// For five milliseconds nothing reaches a follower. Two seconds later it is level.

@@ -38,6 +38,10 @@ const LOGS_APART: Settings = Settings {
     logs_apart: true,
     ..BRISK
 };
+const SNAPSHOTS: Settings = Settings {
+    snap_count: 1000,
+    ..BRISK
+};
 const ENCRYPTED: Settings = Settings {
     encrypts: true,
     ..BRISK
@@ -73,6 +77,8 @@ pub const INCIDENTS: &[Incident] = &[
     incident("snapshots-missing", BRISK, directories::snapshots_missing),
     incident("other-log-directory", LOGS_APART, directories::other_log_directory),
     incident("follower-restarted", USUAL, catching_up::follower_restarted),
+    incident("follower-far-behind", USUAL, catching_up::follower_far_behind),
+    incident("snapshots-while-learning", SNAPSHOTS, catching_up::snapshots_while_learning),
     incident("proposals-lost", USUAL, catching_up::proposals_lost),
     incident("follower-behind", BRISK, catching_up::follower_behind),
     incident("follower-dead", USUAL, catching_up::follower_dead),
