@@ -251,6 +251,9 @@ pub fn use_up(seed: u64, epochs: u32, flush: Duration) -> Result<LongLife, Failu
         let (begun, last) = (world.now, world.chronicle.epoch().0 + epochs);
         world.wait_until("the epochs end", |world| world.chronicle.epoch().0 >= last);
         let slowest = world.slowest(begun, 0, 100);
+        // A slow disk may still cost an election, which takes longer than a session lasts here.
+        world.heal();
+        world.recover();
         world.finish();
         LongLife {
             leaders: world.chronicle.leaders(),
