@@ -45,12 +45,14 @@ pub fn on_large_tree(
             if world.failure.is_some() {
                 return;
             }
+            world.spread_clients();
             let noticed = world.slow_down(kind, hits_leader);
             tell(format!("{kind:?}: {noticed:?}"));
             world.bear(kind, noticed);
             world.heal();
             world.recover();
         }
+        world.spread_clients();
         world.encoding = ENCODING;
         let (noticed, took) = world.lose_disk(bandwidth);
         tell(format!(
@@ -67,6 +69,18 @@ impl World {
             self.fail(format!(
                 "{kind:?}: answers take more than twice as long: {noticed:?}"
             ));
+        }
+    }
+
+    /// Each server gets a client. They gather where nothing has gone wrong, and then there is nobody elsewhere who could notice a fault.
+    fn spread_clients(&mut self) {
+        for client in &mut self.clients {
+            client.server = Some(1 + client.number as u8 % self.settings.servers);
+        }
+        self.reconnect();
+        self.go(Duration::from_secs(1));
+        for client in &mut self.clients {
+            client.server = None;
         }
     }
 

@@ -193,7 +193,7 @@ impl World {
     }
 
     /// All clients close their connections.
-    fn reconnect(&mut self) {
+    pub(super) fn reconnect(&mut self) {
         for sid in self.sids() {
             self.break_connections(sid);
         }
