@@ -48,6 +48,8 @@ pub struct Links {
 struct Link {
     /// Beats since its last hello.
     silent: u32,
+    /// Beats since that, or since another datagram of it if one has come later.
+    quiet: u32,
     /// The number of its last hello.
     beat: u32,
     /// The longest time of late in which it said nothing, in beats.
@@ -60,7 +62,7 @@ struct Link {
 
 impl Link {
     fn is_heard(&self) -> bool {
-        self.silent < (3 * self.pause).clamp(SILENCE, LONGEST_SILENCE)
+        self.quiet < (3 * self.pause).clamp(SILENCE, LONGEST_SILENCE)
     }
 
     fn is_up(&self) -> bool {
@@ -73,6 +75,7 @@ impl Links {
     pub(super) fn on_hello(&mut self, me: ServerId, peer: ServerId, hello: Hello) {
         let link = self.links.entry(peer).or_insert(Link {
             silent: 0,
+            quiet: 0,
             beat: hello.beat,
             pause: 0,
             omissions: 0,
@@ -83,7 +86,7 @@ impl Links {
             let lost = hello.beat.wrapping_sub(link.beat).saturating_sub(1);
             link.pause = link.pause.max(link.silent.saturating_sub(lost));
         }
-        (link.silent, link.beat) = (0, hello.beat);
+        (link.silent, link.quiet, link.beat) = (0, 0, hello.beat);
         link.hears = hello.hears;
         link.omissions = match hello.hears.contains(me) {
             _ if hello.stops => OMISSIONS,
@@ -92,6 +95,13 @@ impl Links {
         };
         if was_up && !link.is_up() {
             self.lost.insert(peer);
+        }
+    }
+
+    /// A datagram of a peer has come that is no hello. Where much is sent by a narrow link, hellos are late or lost behind that.
+    pub(super) fn on_datagram(&mut self, peer: ServerId) {
+        if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_heard()) {
+            link.quiet = 0;
         }
     }
 
@@ -110,6 +120,7 @@ impl Links {
         for (peer, link) in &mut self.links {
             let was_up = link.is_up();
             link.silent = link.silent.saturating_add(1);
+            link.quiet = link.quiet.saturating_add(1);
             if forgets {
                 link.pause /= 2;
             }

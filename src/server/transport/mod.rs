@@ -367,6 +367,9 @@ impl Transport {
             self.counters.garbage += 1;
             return;
         };
+        if !matches!(content, Datagram::Hello(_)) {
+            self.links.on_datagram(sender);
+        }
         match content {
             Datagram::Messages(messages) => {
                 for message in messages {
