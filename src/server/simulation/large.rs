@@ -14,6 +14,8 @@ use zab::Role;
 const ZNODE: usize = 1_000_000;
 /// In how many seconds a link carries the tree: that is five times initLimit, and a gigabit a second for a gigabyte.
 const TRANSFER: u64 = 10;
+/// But a link carries so many bytes a second at least: or the few large values of clients decide how long the slowest answers take, by chance.
+const LEAST_BANDWIDTH: u64 = 20_000_000;
 /// How long it takes to encode a tree: longer than initLimit.
 const ENCODING: Duration = Duration::from_secs(3);
 
@@ -27,7 +29,7 @@ pub fn on_large_tree(
     megabytes: usize,
     mut tell: impl FnMut(String),
 ) -> Result<(), Failure> {
-    let bandwidth = ((megabytes * ZNODE) as u64 / TRANSFER).max(1 << 20);
+    let bandwidth = ((megabytes * ZNODE) as u64 / TRANSFER).max(LEAST_BANDWIDTH);
     // The files are in memory, and once more in the record of what a power cut would leave.
     let settings = Settings {
         compresses: true,
@@ -141,7 +143,7 @@ impl World {
     }
 
     /// Lets time pass until a server serves, and says how long that took. Once it and a leader have found each other, neither gives the other up.
-    fn learn(&mut self, sid: u8) -> Duration {
+    pub(super) fn learn(&mut self, sid: u8) -> Duration {
         let (since, mut has_joined) = (self.now, false);
         self.within(
             Duration::from_secs(60),

@@ -64,6 +64,18 @@ pub fn snapshots_while_learning(world: &mut World) {
     });
 }
 
+/// A follower has lost its disk, and the tree fills a link whose queue holds what it carries in most of a second. Nobody writes meanwhile.
+pub fn link_full(world: &mut World) {
+    world.direct_clients(Habit::Pings, None);
+    world.grow(3);
+    let [sid, _] = world.followers();
+    world.network.bandwidth = Some(400_000);
+    world.kill(sid);
+    world.machine(sid).empty_disk();
+    world.start(sid);
+    world.learn(sid);
+}
+
 /// For five milliseconds nothing reaches a follower. Two seconds later it is level.
 pub fn proposals_lost(world: &mut World) {
     let sid = load(world);

@@ -79,6 +79,7 @@ pub const INCIDENTS: &[Incident] = &[
     incident("follower-restarted", USUAL, catching_up::follower_restarted),
     incident("follower-far-behind", USUAL, catching_up::follower_far_behind),
     incident("snapshots-while-learning", SNAPSHOTS, catching_up::snapshots_while_learning),
+    incident("link-full", BRISK, catching_up::link_full),
     incident("proposals-lost", USUAL, catching_up::proposals_lost),
     incident("follower-behind", BRISK, catching_up::follower_behind),
     incident("follower-dead", USUAL, catching_up::follower_dead),
