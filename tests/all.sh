@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Everything that tries the protocol and the server, at its full size: a night on two cores. .ci/run does a share of it in half an hour.
 #   tests/all.sh [PART...]      all parts if none is named; --list names them
-# A part that fails does not stop the others. What each has printed is in target/all/PART.log. Needs python3 with venv and a C++
-# compiler, and installs cargo-mutants below target/ if it is missing.
+# A part that fails does not stop the others. What each has printed is in target/all/PART.log. Needs Python 3.11 with venv, a C++
+# compiler and 12 GB of memory, and installs cargo-mutants below target/ if it is missing.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
@@ -24,7 +24,7 @@ parts=(
     "induction: check induct"
     "walks: check simulate"
     "power-cuts: simulate --seed 3 --blackouts"
-    "trials: simulate --seed 1 --trials && simulate --seed 1 --trials --tree 1024"
+    "trials: simulate --seed 1 --trials && simulate --seed 1 --trials --tree 1000"
     "regressions: python3 tests/regressions/run.py"
     "seeds: simulate --runs 10000"
     "kills: tests/kill/kill9.sh 200"

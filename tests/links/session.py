@@ -24,20 +24,21 @@ PAIRS = list(itertools.permutations(IDS, 2))
 
 
 class Server:
-    """A process on a host of its own, with ZooKeeper's default durations."""
+    """A process on a host of its own, with ZooKeeper's default durations. `name` says how a configuration calls a server."""
 
-    def __init__(self, sid, binary, network, folder):
-        self.sid, self.address = sid, network.address(sid)
+    def __init__(self, sid, binary, network, folder, host=None, name=None):
+        host, name = host or sid, name or network.address
+        self.sid, self.address = sid, network.address(host)
         home = os.path.join(folder, str(sid))
-        os.makedirs(home)
+        os.makedirs(home, exist_ok=True)
         lines = ["tickTime=2000", "initLimit=10", "syncLimit=5", f"dataDir={home}", f"clientPort={PORT}", "admin.enableServer=false"]
-        lines += [f"server.{peer}={network.address(peer)}:2888:3888" for peer in IDS]
+        lines += [f"server.{peer}={name(peer)}:2888:3888" for peer in IDS]
         with open(os.path.join(home, "myid"), "w") as file:
             file.write(f"{sid}\n")
         with open(os.path.join(home, "zoo.cfg"), "w") as file:
             file.write("\n".join(lines) + "\n")
         with open(os.path.join(home, "log"), "wb") as log:
-            command = [*network.inside(sid), binary, "server", "--config", os.path.join(home, "zoo.cfg")]
+            command = [*network.inside(host), binary, "server", "--config", os.path.join(home, "zoo.cfg")]
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def mode(self):
@@ -159,4 +160,5 @@ def main():
     print(f"PASSED: {len(graphs)} graphs")
 
 
-main()
+if __name__ == "__main__":
+    main()

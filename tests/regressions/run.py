@@ -54,9 +54,9 @@ def problems(fixes, faults):
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
         if "incident" in fault and f'"{fault["incident"]}"' not in incidents:
             yield f"{name}: there is no incident {fault['incident']}"
-        if "test" in fault:
+        if "incident" not in fault:
             file, test = fault["test"].split("::")
-            if f"fn {test}(" not in (ROOT / file).read_text():
+            if not re.search(rf"(fn|def) {test}\(", (ROOT / file).read_text()):
                 yield f"{name}: {file} has no test {test}"
 
 
@@ -105,7 +105,7 @@ def simulate(fault, is_on):
 def judge(fault):
     """Prints the row of a fault, and says whether it is as the list says."""
     if "incident" not in fault:
-        print(f"{fault['name']:34} {'':14}not simulated ({fault['outside']}): {fault.get('test', 'NO TEST')}")
+        print(f"{fault['name']:34} {'':14}not simulated ({fault['outside']}): {fault['test']}")
         return True
     is_sound, said, seconds = simulate(fault, False)
     if not is_sound:
