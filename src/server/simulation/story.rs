@@ -14,14 +14,14 @@ use zab::Ignored;
 /// How many of the last lines are kept.
 const KEPT: usize = 60;
 
-/// What a start says of a log in which a power cut has left a hole.
+/// What a start says of a log in which a power cut has left a hole. It is counted like a mark; but only one drawn run in 200 has it, so
+/// blackouts have to meet it.
 pub const HOLE: &str = "a sector is missing";
 
 /// What must happen in some run of every few hundred. Each is a rare branch in which mistakes would hide.
 ///
 /// First by words of the log, then by why an input was ignored.
-pub const MARKS: [&str; 23] = [
-    HOLE,
+pub const MARKS: [&str; 22] = [
     "is left of an interrupted write",
     "no snapshot was written",
     "the history is replaced by a snapshot",
@@ -119,7 +119,8 @@ pub fn tell(words: &str) {
     };
     let line = format!("{:>10.6}{who} {words}", elapsed.as_secs_f64());
     STORY.with_borrow_mut(|story| {
-        for mark in MARKS.iter().filter(|mark| words.contains(**mark)) {
+        let counted = MARKS.iter().chain([&HOLE]);
+        for mark in counted.filter(|mark| words.contains(**mark)) {
             *story.marks.entry(mark).or_default() += 1;
         }
         if story.prints {
