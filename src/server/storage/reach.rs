@@ -123,7 +123,8 @@ fn parse(line: &str) -> Option<(Reach, String)> {
         current,
         zxid,
     };
-    Some((reach, words.next()?.to_owned()))
+    // No server has such epochs, and a start would write them to their files.
+    (current <= accepted).then_some((reach, words.next()?.to_owned()))
 }
 
 #[cfg(test)]
@@ -211,6 +212,15 @@ mod tests {
             fs::remove_file(&log).unwrap();
             refusal(&layout);
         }
+    }
+
+    #[test]
+    fn a_current_epoch_above_the_accepted_one_is_refused_before_it_is_written_anywhere() {
+        let dir = scratch();
+        let layout = layout(&dir);
+        one_log(&layout, 1);
+        fs::write(layout.reached(), seal("1 2 100000001 log.100000001")).unwrap();
+        assert!(refusal(&layout).contains("keepright.reached"));
     }
 
     /// What a program does that does not know the file: it accepts an epoch, and may cut the history for it.
