@@ -165,7 +165,7 @@ impl Tree {
         events: &mut Events,
     ) -> Result<Outcome, ErrorCode> {
         let above = path::parent(path).ok_or(ErrorCode::BadArguments)?;
-        if path::basename(path).is_empty() {
+        if path::basename(path).is_empty() || path.starts_with("//") {
             return Err(ErrorCode::BadArguments);
         }
         if let Some(there) = self.node(path) {

@@ -53,7 +53,9 @@ struct Siblings {
 impl Siblings {
     /// Those of this znode, unless it is the root. `None` if that is no path.
     fn of(path: &str) -> Option<Self> {
-        let (parent, _) = path.rsplit_once('/').filter(|(_, name)| !name.is_empty())?;
+        // `//name` would count as a child of the root, which does not list it.
+        let is_path = |(parent, name): &(&str, &str)| *parent != "/" && !name.is_empty();
+        let (parent, _) = path.rsplit_once('/').filter(is_path)?;
         Some(Self {
             prefix: format!("{parent}/"),
             below: nodes::below(path::parent(path)?),
@@ -165,6 +167,21 @@ impl TreeBuilder {
         match tree.contains("/") {
             true => Ok(tree),
             false => Err(BuildError::NoRoot),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_with_an_empty_name_in_it_makes_no_tree() {
+        for path in ["//a", "/b/", "/b//a", "//b/a"] {
+            let mut builder = TreeBuilder::new(Zxid::ZERO);
+            let mut all = ["/", "/b", path].into_iter();
+            let added = all.try_for_each(|path| builder.node(path, Node::initial()));
+            assert!(added.and_then(|()| builder.finish()).is_err(), "{path}");
         }
     }
 }

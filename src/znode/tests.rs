@@ -398,7 +398,7 @@ enum Op {
     FailedMulti,
 }
 
-const PATHS: [&str; 19] = [
+const PATHS: [&str; 20] = [
     "/a",
     "/b",
     "/a/a",
@@ -416,6 +416,7 @@ const PATHS: [&str; 19] = [
     "/zookeeper/config",
     "/",
     "/a/",
+    "//a",
     "a",
     "",
 ];

@@ -82,7 +82,8 @@ impl Naive {
                 lifetime,
                 parent_cversion,
             } => {
-                let valid = path != "/" && path.starts_with('/') && !path.ends_with('/');
+                let valid =
+                    path.starts_with('/') && !path.ends_with('/') && !path.starts_with("//");
                 let (above, _) = path.rsplit_once('/').unwrap_or_default();
                 let above = if above.is_empty() { "/" } else { above };
                 if !valid {
