@@ -157,6 +157,10 @@ fn split_host(text: &str) -> Result<(String, &str), String> {
     if host.is_empty() || host.contains(char::is_whitespace) {
         return Err(format!("`{text}` has no host"));
     }
+    // In a list of members a comma ends a line: no server could read that list again.
+    if host.contains(',') {
+        return Err(format!("`{host}` is no host: it has a comma"));
+    }
     Ok((host.to_owned(), rest))
 }
 

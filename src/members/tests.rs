@@ -32,6 +32,7 @@ fn what_cannot_join_is_refused_in_words() {
     assert!(problem(&[], &["server.4"]).contains("server.4: "));
     assert!(problem(&[], &["server.4=d:1:2"]).contains("server.4 has no port for clients"));
     assert!(problem(&[], &["server.256=d:1:2;9"]).contains("server.256: `256` cannot be used"));
+    assert!(problem(&[], &["server.4=10.0,0.4:1:2;9"]).contains("it has a comma"));
     assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is no server"));
     assert!(problem(&[], &["server.4=a:5:2;6"]).contains("server.4 and server.1 share a:2"));
     assert!(problem(&["1", "2"], &[]).contains("every server is an observer"));
