@@ -22,6 +22,8 @@ mod operators;
 mod strangers;
 #[path = "server/supervisor.rs"]
 mod supervisor;
+#[path = "server/threads.rs"]
+mod threads;
 #[path = "server/told.rs"]
 mod told;
 #[path = "server/tools.rs"]
@@ -85,8 +87,13 @@ impl Server {
             true => "",
             false => "admin.enableServer=false\n",
         };
+        // Whatever the machine has.
+        let threads = match more.contains("clientThreads") {
+            true => "",
+            false => "clientThreads=2\n",
+        };
         let text = format!(
-            "tickTime=200\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n{admin}{more}",
+            "tickTime=200\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n{admin}{threads}{more}",
             dir.path().display(),
         );
         fs::write(dir.path().join("zoo.cfg"), text).unwrap();

@@ -173,7 +173,7 @@ impl Model {
         let Some(service) = service else { return };
         match input {
             Input::Crashes | Input::Starts(_) => {}
-            Input::Client(connection, input) => service.on_client(env, *connection, input.clone()),
+            Input::Client(connection, input) => on_client(service, env, *connection, input),
             Input::Peer(from, message) => service.on_peer(env, *from, message.clone()),
             Input::Told(entry) => {
                 if entry.zxid > copy.history.last_zxid() {
@@ -241,6 +241,29 @@ impl Model {
         };
         self.take(id, &mut server, &mut env, &input);
         server
+    }
+}
+
+/// A server may answer a request from a view, without the service. That is no step of its own here, because it must make no difference.
+fn on_client(service: &mut Service, env: &mut Env, id: Id, input: &ClientInput) {
+    let viewed = match input {
+        ClientInput::Request { xid, request } if env.config.variant == Variant::Faithful => {
+            let view = service.view(env.config);
+            view.and_then(|view| view.sight(id)?.answer(*xid, request))
+        }
+        _ => None,
+    };
+    let expected = viewed.map(|answer| (vec![Effect::ToClient(id, answer)], service.clone()));
+    service.on_client(env, id, input.clone());
+    if let Some((effects, before)) = expected {
+        assert_eq!(
+            env.out, effects,
+            "a view answers otherwise than the service"
+        );
+        assert!(
+            *service == before,
+            "a view answers what changes the service"
+        );
     }
 }
 

@@ -6,7 +6,7 @@
 
 use super::audit;
 use super::channel::{Channels, Identity, Random, system_random};
-use super::client::{ClientPort, ConnectionId, Door, Start, Status, StatusRequest};
+use super::client::{ClientPort, ConnectionId, Door, Held, Start, Status, StatusRequest, Threads};
 use super::clock::Clock;
 use super::config::Config;
 use super::encoding::Encoded;
@@ -34,7 +34,7 @@ use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
@@ -124,7 +124,7 @@ async fn serve(
     opened: Duration,
     journal: Option<&Path>,
     on_hangup: impl Fn(),
-    traces: Option<Rc<Traces>>,
+    traces: Option<Arc<Traces>>,
 ) -> Result<(), RunError> {
     // Before anything else, so that a signal is never lost.
     let mut signals = Signals::listen()?;
@@ -137,7 +137,15 @@ async fn serve(
     let sockets = PeerSockets::open(&config, peer_sender)
         .await
         .map_err(RunError::Socket)?;
-    let port = ClientPort::new(config.clone(), word_sender, traces.clone());
+    // A journal has every request, and has it before the answer leaves.
+    let has_views = journal.is_none();
+    let threads = if has_views {
+        config.throttling.threads
+    } else {
+        0
+    };
+    let (_threads, dispatcher) = Threads::start(threads)?;
+    let port = ClientPort::new(config.clone(), word_sender, traces.clone(), dispatcher);
     let port = port.map_err(RunError::Tls)?;
     let doors = port.bind().await.map_err(RunError::Socket)?;
     log_start(&config, &dir, &doors);
@@ -178,7 +186,9 @@ async fn serve(
     }
     let machine = Machine {
         sockets,
-        port: Rc::clone(&port),
+        port: Arc::clone(&port),
+        held: Held::default(),
+        has_views,
         log,
         clock: Clock::start(Instant::now()),
         flushes: Flushes::new(config.slow_flush),
@@ -195,8 +205,8 @@ async fn serve(
         port.open(door);
     }
     // Beside the loop: a name may take long to be found.
-    spawn_local(http::open(Rc::clone(&port), config.monitoring.clone()));
-    spawn_local(supervisor::tell(Rc::clone(&port)));
+    spawn_local(http::open(Arc::clone(&port), config.monitoring.clone()));
+    spawn_local(supervisor::tell(Arc::clone(&port)));
     // As a task like the connections: else the runtime would ask the system for news whenever one of them hands over to it.
     let mut working = spawn_local(work(config, server, log_events, events));
     loop {
@@ -242,7 +252,7 @@ async fn work(
     if config.audit {
         audit::on_server("serverStart");
     }
-    let port = Rc::clone(&server.around.port);
+    let port = Arc::clone(&server.around.port);
     let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
     // A request may take long. So between two turns of clients everybody else may have as much time, and what was answered goes out.
     let mut others_until = Instant::now();
@@ -400,7 +410,10 @@ pub(super) fn transport(
 /// The machine that the server runs on.
 struct Machine {
     sockets: PeerSockets,
-    port: Rc<ClientPort>,
+    port: Arc<ClientPort>,
+    held: Held,
+    /// Whether reads may be answered without the actor.
+    has_views: bool,
     log: LogWriter<ZooKeeper>,
     clock: Clock,
     flushes: Flushes,
@@ -446,7 +459,7 @@ impl Surroundings for Machine {
     }
 
     fn tell(&mut self, client: ConnectionId, output: ClientOutput) {
-        self.port.send(client, output);
+        self.port.hold(&mut self.held, client, output);
     }
 
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
@@ -464,6 +477,9 @@ impl Surroundings for Machine {
     }
 
     fn on_turn(&mut self, replica: &Replica, state: &State) {
+        let has_views = self.has_views;
+        let view = || has_views.then(|| state.service().view(replica.config()))?;
+        self.port.end_turn(&mut self.held, view);
         let time = self.time_of_day();
         let advance = self.progress.on_turn(Instant::now(), time, replica, state);
         if let Some(writes) = &mut self.writes {
@@ -497,11 +513,12 @@ fn on_datagrams(server: &mut Server) {
 /// Takes requests of clients for a while.
 fn on_requests(server: &mut Server) {
     server.tell_time();
-    let port = Rc::clone(&server.around.port);
+    let port = Arc::clone(&server.around.port);
     let start = Instant::now();
-    let mut before = start;
+    let (mut before, mut last) = (start, None);
     while before - start < SLICE
-        && let Some((connection, input)) = port.next_request(|input| answer_size(server, input))
+        && let Some((connection, input)) =
+            port.next_request(last.take(), |input| answer_size(server, input))
     {
         if let ClientInput::Connect { request, .. } = &input
             && server.state().service().is_behind(request)
@@ -512,8 +529,11 @@ fn on_requests(server: &mut Server) {
         let id = usize::from(Id::from(connection)) as u64;
         server.step(Input::Client(id, input));
         let now = Instant::now();
-        port.on_served(connection, now - before);
+        last = Some((connection, now - before));
         before = now;
+    }
+    if let Some((connection, took)) = last {
+        port.on_served(connection, took);
     }
 }
 

@@ -8,7 +8,7 @@ use std::env;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -23,7 +23,7 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 const PATIENCE: &str = "WATCHDOG_USEC";
 
 /// Tells the supervisor how this server is, as long as it runs. Returns at once if nobody wants to know. Runs on a `LocalSet`.
-pub(super) async fn tell(port: Rc<ClientPort>) {
+pub(super) async fn tell(port: Arc<ClientPort>) {
     if env::var_os(SOCKET).is_none() {
         return;
     }

@@ -29,6 +29,7 @@ pub mod session;
 pub mod stats;
 pub mod unused;
 pub mod variant;
+pub mod view;
 pub mod visible;
 pub mod watch;
 pub mod write;

@@ -57,6 +57,11 @@ impl LocalSessions {
         self.sessions.keys().copied()
     }
 
+    /// The time that they have left.
+    pub(super) fn expiry(&self) -> &Expiry {
+        &self.expiry
+    }
+
     /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.sessions.len()

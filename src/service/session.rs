@@ -90,6 +90,12 @@ impl Expiry {
         }
     }
 
+    /// Whether a word of its client would not prolong a session.
+    pub(super) fn is_fresh(&self, session: SessionId) -> bool {
+        let place = self.sessions.get(&session);
+        place.is_none_or(|place| self.left(place.slot) >= place.timeout)
+    }
+
     /// A tick has passed. Returns the sessions that have no time left; they are forgotten.
     pub fn tick(&mut self) -> OrdSet<SessionId> {
         if self.size == 0 {

@@ -4,26 +4,36 @@
 
 use super::{Service, answer};
 use jute::{KeeperList, KeeperRead, Request};
+use znode::Tree;
 
 impl Service {
     /// About how many bytes the answer to a request will have, if it can have many; 0 if not.
     pub fn answer_size(&self, request: &Request) -> usize {
-        let node = |path: &str| self.tree.node(path);
-        match request {
-            Request::GetData { path, .. } => node(path).map_or(0, |node| node.data.len()),
-            Request::GetChildren { path, .. } => answer::list_size(&self.tree, path),
-            Request::MultiRead(parts) => {
-                let sizes = parts.iter().map(|part| self.answer_size(part));
-                sizes.fold(0, usize::saturating_add)
-            }
-            Request::KeeperRead(KeeperRead {
-                path,
-                list: KeeperList::Filtered(_),
-                ..
-            }) => answer::list_size(&self.tree, path),
-            // To count them costs as much as to list them.
-            Request::GetEphemerals { .. } | Request::KeeperRead(_) => usize::MAX,
-            _ => 0,
-        }
+        of_answer(&self.tree, request)
     }
+}
+
+/// The same by a tree.
+pub(super) fn of_answer(tree: &Tree, request: &Request) -> usize {
+    match request {
+        Request::GetData { path, .. } => tree.node(place(path)).map_or(0, |node| node.data.len()),
+        Request::GetChildren { path, .. } => answer::list_size(tree, place(path)),
+        Request::MultiRead(parts) => {
+            let sizes = parts.iter().map(|part| of_answer(tree, part));
+            sizes.fold(0, usize::saturating_add)
+        }
+        Request::KeeperRead(KeeperRead {
+            path,
+            list: KeeperList::Filtered(_),
+            ..
+        }) => answer::list_size(tree, path),
+        // To count them costs as much as to list them.
+        Request::GetEphemerals { .. } | Request::KeeperRead(_) => usize::MAX,
+        _ => 0,
+    }
+}
+
+/// An empty path is the root's.
+fn place(path: &str) -> &str {
+    if path.is_empty() { "/" } else { path }
 }

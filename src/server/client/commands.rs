@@ -194,9 +194,9 @@ impl ClientPort {
 
     /// The connections of both ports, with their sessions or in short.
     fn connections(&self, in_full: bool) -> Value {
-        let connections = self.connections.borrow();
+        let connections = self.connections.lock();
         let shown = |is_secure: bool| -> Vec<Value> {
-            let all = connections.values().map(|handle| handle.stats.borrow());
+            let all = connections.values().map(|handle| handle.stats.lock());
             let own = all.filter(|stats| stats.is_secure == is_secure);
             own.map(|stats| self.connection(&stats, in_full)).collect()
         };
@@ -254,7 +254,7 @@ impl ClientPort {
 
     async fn server_stats(&self, status: &Status) -> Value {
         let [data, log] = self.sizes().await;
-        let stats = self.stats.borrow();
+        let stats = self.stats.lock();
         let (arrivals, latency) = (&stats.arrivals, stats.latency);
         let answers = buffer(&stats.answers);
         let mut shown = json!({
@@ -290,10 +290,10 @@ impl ClientPort {
 
     /// Whose session each connection is.
     fn sessions(&self) -> BTreeMap<Id, SessionId> {
-        let connections = self.connections.borrow();
+        let connections = self.connections.lock();
         let sessions = connections.iter();
         sessions
-            .map(|(id, handle)| (Id::from(*id), handle.stats.borrow().session))
+            .map(|(id, handle)| (Id::from(*id), handle.stats.lock().session))
             .collect()
     }
 

@@ -5,11 +5,11 @@
 //!
 //! Departs from ZooKeeper: D62 and D95 in `spec/deviations.toml`.
 
-use super::answers::Answers;
 use super::auth::{Admitted, Gate, Sought};
+use super::exchange::Batch;
 use super::frames::Frames;
-use super::operation::Operation;
-use super::stats::ConnectionStats;
+use super::handle::{Handle, Next};
+use super::stats::LENGTH;
 use super::stranger::Stranger;
 use super::throttle::Arrival;
 use super::turns::Turns;
@@ -18,21 +18,17 @@ use super::{ClientPort, ConnectionId};
 use crate::audit::Trail;
 use crate::config::requests;
 use crate::tls;
-use crate::traces::{Answered, Traces};
-use bytes::Buf;
-use jute::{ConnectRequest, Reply, Response};
-use service::{ClientInput, ClientOutput, LongRead};
-use std::cell::{Cell, RefCell};
+use bytes::{Buf, BytesMut};
+use jute::{ConnectRequest, Response};
+use service::{ClientInput, LongRead};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use znode::{AuthId, SessionId};
@@ -51,124 +47,10 @@ const STUCK: Duration = Duration::from_secs(60);
 const STUCK_IN_A_CROWD: Duration = Duration::from_secs(2);
 /// How long a refusal is held back, so that guessing takes time.
 const REFUSAL: Duration = Duration::from_millis(250);
-/// Bytes of events that may wait behind what a client is just being sent. Requests of one that does not read are not taken, but events come from
-/// what others do. None may be left out, so the connection ends: the client's library asks for what it has missed when it is back.
-const EVENTS: usize = 16 << 20;
-
-/// What the event loop has for a connection.
-pub(super) struct Handle {
-    pub(super) stats: RefCell<ConnectionStats>,
-    /// What the connection has not begun to write.
-    answers: RefCell<Answers<Box<LongRead>>>,
-    /// How many of them are events.
-    events: Cell<usize>,
-    /// There are too many.
-    flooded: Notify,
-    /// Whether the connection ends after them.
-    closes: Cell<bool>,
-    /// There is something to write.
-    answered: Notify,
-    /// Something was answered, or taken by the client.
-    room: Notify,
-    /// What is recorded of it (`audit.enable`).
-    trail: Option<RefCell<Trail>>,
-    /// Who is told where its time goes.
-    traces: Option<Rc<Traces>>,
-}
-
-impl Handle {
-    fn new(
-        from: SocketAddr,
-        is_secure: bool,
-        trail: Option<Trail>,
-        traces: Option<Rc<Traces>>,
-    ) -> Self {
-        Self {
-            stats: RefCell::new(ConnectionStats::new(from, is_secure)),
-            answers: RefCell::default(),
-            events: Cell::new(0),
-            flooded: Notify::new(),
-            closes: Cell::new(false),
-            answered: Notify::new(),
-            room: Notify::new(),
-            trail: trail.map(RefCell::new),
-            traces,
-        }
-    }
-
-    /// Adds an answer to what is written next. Says how many requests are answered with it, and its bytes. One that is still to be made has
-    /// answered nothing, but has its bytes: there must be room for them.
-    pub(super) fn answer(&self, output: ClientOutput, server: &mut super::Stats) -> (usize, usize) {
-        let mut stats = self.stats.borrow_mut();
-        let (answers, message) = match output {
-            ClientOutput::Connected(response) => {
-                stats.on_connected(server, &response);
-                let message = jute::encode_connect_response(&response);
-                server.on_answered(message.len());
-                (1, message)
-            }
-            ClientOutput::Reply { session, reply } => {
-                let message = jute::encode_reply(&reply);
-                drop(stats);
-                self.on_reply(server, session, &reply, message.len());
-                (1, message)
-            }
-            ClientOutput::Later(read) => {
-                let size = read.size();
-                self.answers.borrow_mut().push_later(read);
-                self.answered.notify_one();
-                return (0, size);
-            }
-            ClientOutput::Event(event) => {
-                stats.on_event(server, &event);
-                let message = jute::encode_event(&event);
-                server.bytes_of_events += message.len() as u64;
-                self.events.set(self.events.get() + message.len());
-                (0, message)
-            }
-            ClientOutput::Close => {
-                self.closes.set(true);
-                (0, Vec::new())
-            }
-        };
-        let mut waiting = self.answers.borrow_mut();
-        if self.events.get() > EVENTS {
-            *waiting = Answers::default();
-            self.flooded.notify_one();
-            return (answers, 0);
-        }
-        let length = message.len();
-        waiting.push(message);
-        self.answered.notify_one();
-        self.room.notify_one();
-        (answers, length)
-    }
-
-    /// What is written next: bytes, or else an answer that is still to be made.
-    fn take(&self, bytes: &mut Vec<u8>) -> Option<Box<LongRead>> {
-        self.events.set(0);
-        self.answers.borrow_mut().take(bytes)
-    }
-
-    /// A request is answered, with so many bytes.
-    fn on_reply(&self, server: &mut super::Stats, session: SessionId, reply: &Reply, bytes: usize) {
-        let mut stats = self.stats.borrow_mut();
-        let answered = stats.on_reply(server, reply);
-        if let (Some(traces), Some((received, operation))) = (&self.traces, answered) {
-            traces.on_answer(&Answered {
-                client: stats.address,
-                session,
-                operation: operation.full,
-                received,
-                reply,
-            });
-        }
-        if let Some(trail) = &self.trail {
-            trail.borrow_mut().on_reply(session, reply);
-        }
-        server.on_answered(bytes);
-    }
-}
+/// Requests that are handed on together, at most.
+const BATCH: usize = 128;
+/// After so many bytes of answers from views the other connections of a thread have their turn.
+const TURN: usize = 16 << 10;
 
 /// Serves a connection to its end; with TLS if there is an acceptor.
 pub(super) async fn serve(
@@ -185,10 +67,10 @@ pub(super) async fn serve(
         let (read, write) = stream.into_split();
         return converse(port, id, from, None, read, write).await;
     };
-    port.stats.borrow_mut().arrivals.shaking_hands += 1;
+    port.stats.lock().arrivals.shaking_hands += 1;
     let shaken = timeout(port.config.service.silence, tls.accept(stream)).await;
     {
-        let arrivals = &mut port.stats.borrow_mut().arrivals;
+        let arrivals = &mut port.stats.lock().arrivals;
         arrivals.shaking_hands -= 1;
         arrivals.not_shaken += u64::from(!matches!(shaken, Ok(Ok(_))));
     }
@@ -201,7 +83,7 @@ pub(super) async fn serve(
     let proved = match shown.and_then(<[_]>::first).map(tls::subject) {
         Some(Some(subject)) => identities(port, subject),
         Some(None) => {
-            port.stats.borrow_mut().arrivals.unproved += 1;
+            port.stats.lock().arrivals.unproved += 1;
             return port.warn(
                 from,
                 "certificate",
@@ -238,7 +120,7 @@ async fn converse(
         // Nothing was said, so nothing is lost: port scans and health checks do that.
         Ok(Err(_)) => return,
         Err(_) => {
-            port.stats.borrow_mut().arrivals.silent += 1;
+            port.stats.lock().arrivals.silent += 1;
             return;
         }
     };
@@ -275,9 +157,9 @@ async fn converse(
     let is_secure = proved.is_some();
     let proved = proved.unwrap_or_default();
     let trail = is_recorded.then(|| Trail::new(from.ip(), &proved));
-    let handle = Rc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
-    port.newcomers.borrow_mut().remove(&id);
-    port.connections.borrow_mut().insert(id, Rc::clone(&handle));
+    let handle = Arc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
+    port.newcomers.lock().remove(&id);
+    port.connections.lock().insert(id, Arc::clone(&handle));
     let connection = Connection {
         port,
         id,
@@ -287,12 +169,17 @@ async fn converse(
     let end = tokio::select! {
         end = connection.read(frames, first, proved) => end,
         end = connection.write(write) => end,
-        () = handle.flooded.notified() => Err(invalid("it does not take its events")),
+        () = handle.flooded.notified() => Ok(()),
     };
-    let mut stats = handle.stats.borrow_mut();
-    stats.on_closed(&mut port.stats.borrow_mut());
+    let end = match handle.is_flooded() {
+        true => Err(invalid("it does not take its events")),
+        false => end,
+    };
+    let mut server = port.stats.lock();
+    handle.stats.lock().on_closed(&mut server);
+    drop(server);
     if let Some(trail) = &handle.trail {
-        trail.borrow_mut().close();
+        trail.lock().close();
     }
     match end {
         Ok(()) => tracing::debug!("{from}: closed"),
@@ -301,6 +188,13 @@ async fn converse(
         }
         Err(error) => tracing::debug!("{from}: gone: {error}"),
     }
+}
+
+/// Why no more is read of a client.
+enum Stop {
+    Invalid(io::Error),
+    /// It has failed to prove who it is, by this.
+    Refused(ClientInput),
 }
 
 struct Connection<'a> {
@@ -329,15 +223,16 @@ impl Connection<'_> {
         let message = match timeout(self.port.config.service.silence, frames.take(length)).await {
             Ok(read) => read?,
             Err(_) => {
-                self.port.stats.borrow_mut().arrivals.silent += 1;
+                self.port.stats.lock().arrivals.silent += 1;
                 return Err(invalid("its first message does not end"));
             }
         };
         let request = jute::decode_connect(&message)
             .map_err(|error| invalid(format!("its first message is no ConnectRequest: {error}")))?;
-        self.port.stats.borrow_mut().on_read(message.len());
+        let size = LENGTH + message.len();
         drop(message);
         if !self.port.admits(self.arrival(&request)) {
+            self.port.stats.lock().bytes_received += size as u64;
             let problem = "too many clients connect at a time (connection_throttle_tokens)";
             return Err(invalid(problem));
         }
@@ -347,67 +242,113 @@ impl Connection<'_> {
             // By this name whoAmI tells why its client may do everything.
             proved.push(AuthId::new("super", requests::SKIP_ACL));
         }
-        self.bring(ClientInput::Connect {
+        let inputs = vec![ClientInput::Connect {
             request,
             from,
             proved,
-        });
-        let dialect = self.port.config.service.dialect();
-        loop {
-            // A client that is not answered, or does not take its answers, is not heard.
-            if !self.port.turns.borrow().may_read(self.id) {
-                self.port.stats.borrow_mut().held_back += 1;
-                self.until(|turns| turns.may_read(self.id)).await;
+        }];
+        self.bring(Batch { inputs, size });
+        match self.read_requests(&mut frames, &mut gate).await? {
+            Stop::Invalid(error) => Err(error),
+            Stop::Refused(input) => {
+                self.port.stats.lock().arrivals.unproved += 1;
+                sleep(REFUSAL).await;
+                let inputs = vec![input];
+                self.bring(Batch { inputs, size: 0 });
+                // Nothing that it says is heard until the actor has closed the connection.
+                std::future::pending().await
             }
-            let length = self.length(&mut frames).await?;
+        }
+    }
+
+    /// Hands on what the client sends: together what has come together.
+    async fn read_requests(
+        &self,
+        frames: &mut Frames<impl AsyncRead + Unpin>,
+        gate: &mut Gate<'_>,
+    ) -> io::Result<Stop> {
+        let small = LARGE.min(self.port.config.service.max_request);
+        let mut answered = 0;
+        loop {
+            let length = self.length(frames).await?;
+            let mut most = self.room().await.min(BATCH);
             // A large request has to wait for room. That stays taken until there is an answer.
-            let room = match length > LARGE {
-                true => Some(self.port.room_for(length).await),
-                false => None,
-            };
-            let message = frames.take(length);
-            let message = match &room {
-                Some(_) => self.patiently(message, "its request does not end").await?,
-                None => message.await?,
-            };
-            self.port.stats.borrow_mut().on_read(message.len());
-            let (xid, request) = jute::decode_request_in(dialect, &message)
-                .map_err(|error| invalid(format!("a request cannot be read: {error}")))?;
-            drop(message);
-            match gate.admit(request) {
-                Admitted::Request(request) => self.bring(ClientInput::Request { xid, request }),
-                Admitted::Sought(sought) => {
-                    self.port.stats.borrow_mut().arrivals.on_sought(sought);
-                    if sought == Sought::Other {
-                        return Err(invalid("it looks for another ensemble (ensembleAuthName)"));
-                    }
-                    self.bring(ClientInput::Proof {
-                        xid,
-                        proved: Vec::new(),
-                        result: Ok(Response::Empty),
-                    });
+            let (first, room) = match length > LARGE {
+                false => (frames.take(length).await?, None),
+                true => {
+                    most = 1;
+                    let room = self.port.room_for(length).await;
+                    let message = self.patiently(frames.take(length), "its request does not end");
+                    (message.await?, Some(room))
                 }
-                Admitted::Proof { proved, result } => {
-                    let is_refused = result.is_err();
-                    if is_refused {
-                        self.port.stats.borrow_mut().arrivals.unproved += 1;
-                        sleep(REFUSAL).await;
-                    }
-                    self.bring(ClientInput::Proof {
-                        xid,
-                        proved,
-                        result,
-                    });
-                    if is_refused {
-                        // Nothing that it says is heard until the actor has closed the connection.
-                        return std::future::pending().await;
-                    }
-                }
+            };
+            let others = std::iter::from_fn(|| frames.take_now(small));
+            let mut messages = std::iter::once(first).chain(others).take(most);
+            let mut batch = Batch::default();
+            let read = messages.try_for_each(|message| self.admit(gate, &message, &mut batch));
+            answered += self.bring(batch);
+            if let Err(stop) = read {
+                return Ok(*stop);
             }
             if room.is_some() {
                 self.until(|turns| turns.is_answered(self.id)).await;
             }
+            if answered > TURN {
+                answered = 0;
+                yield_now().await;
+            }
         }
+    }
+
+    /// How many requests may be read. A client that is not answered, or does not take its answers, is not heard.
+    async fn room(&self) -> usize {
+        let room = self.port.turns.lock().room(self.id);
+        if room > 0 {
+            return room;
+        }
+        self.port.stats.lock().held_back += 1;
+        self.until(|turns| turns.room(self.id) > 0).await;
+        self.port.turns.lock().room(self.id).max(1)
+    }
+
+    /// Adds a message to a batch, as the actor is to get it.
+    fn admit(
+        &self,
+        gate: &mut Gate<'_>,
+        message: &BytesMut,
+        batch: &mut Batch,
+    ) -> Result<(), Box<Stop>> {
+        let stop = |problem: String| Box::new(Stop::Invalid(invalid(problem)));
+        batch.size += LENGTH + message.len();
+        let (xid, request) = jute::decode_request_in(self.port.config.service.dialect(), message)
+            .map_err(|error| stop(format!("a request cannot be read: {error}")))?;
+        let (proved, result) = match gate.admit(request) {
+            Admitted::Request(request) => {
+                batch.inputs.push(ClientInput::Request { xid, request });
+                return Ok(());
+            }
+            Admitted::Sought(sought) => {
+                self.port.stats.lock().arrivals.on_sought(sought);
+                if sought == Sought::Other {
+                    return Err(stop(
+                        "it looks for another ensemble (ensembleAuthName)".into(),
+                    ));
+                }
+                (Vec::new(), Ok(Response::Empty))
+            }
+            Admitted::Proof { proved, result } => (proved, result),
+        };
+        let is_refused = result.is_err();
+        let proof = ClientInput::Proof {
+            xid,
+            proved,
+            result,
+        };
+        if is_refused {
+            return Err(Box::new(Stop::Refused(proof)));
+        }
+        batch.inputs.push(proof);
+        Ok(())
     }
 
     /// What the client wants to begin with.
@@ -427,37 +368,29 @@ impl Connection<'_> {
         match usize::try_from(length) {
             Ok(length) if length <= limit => Ok(length),
             Ok(length) => {
-                self.port.stats.borrow_mut().too_large += 1;
+                self.port.stats.lock().too_large += 1;
                 Err(too_large(frames, length, limit).await)
             }
             Err(_) => Err(invalid(format!("a message of {length} bytes cannot be"))),
         }
     }
 
-    fn bring(&self, input: ClientInput) {
-        let mut stats = self.handle.stats.borrow_mut();
-        let operation = Operation::of(&input);
-        stats.on_received(&mut self.port.stats.borrow_mut(), operation);
-        if let Some(trail) = &self.handle.trail {
-            trail.borrow_mut().on_input(&input);
-        }
-        self.port.mask.on_input(self.from, &input);
-        self.port.bring(self.id, input);
+    fn bring(&self, batch: Batch) -> usize {
+        self.port.bring(self.id, self.handle, batch)
     }
 
     async fn write(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
         const PROBLEM: &str = "it does not take its answers";
         let mut bytes = Vec::new();
         loop {
-            if let Some(read) = self.handle.take(&mut bytes) {
-                bytes = self.make(read).await?;
-            }
-            if bytes.is_empty() {
-                if self.handle.closes.get() {
-                    return writer.shutdown().await;
+            match self.handle.take(&mut bytes) {
+                Next::Write => {}
+                Next::Make(read) => bytes = self.make(read).await?,
+                Next::Close => return writer.shutdown().await,
+                Next::Wait => {
+                    self.handle.answered.notified().await;
+                    continue;
                 }
-                self.handle.answered.notified().await;
-                continue;
             }
             let mut rest = &bytes[..];
             while !rest.is_empty() {
@@ -481,18 +414,22 @@ impl Connection<'_> {
         let _turn = self.port.long_reads.acquire().await;
         let lists = Arc::clone(&self.port.lists);
         let (message, reply) = spawn_blocking(move || lists.answer(&read)).await?;
-        let server = &mut self.port.stats.borrow_mut();
-        self.handle.on_reply(server, session, &reply, message.len());
+        {
+            let (mut server, mut stats) = (self.port.stats.lock(), self.handle.stats.lock());
+            let now = Instant::now();
+            self.handle
+                .on_reply(&mut stats, &mut server, session, &reply, now);
+            server.on_answered(message.len());
+        }
         // Now it is known how large it is.
+        self.port.turns.lock().on_answer(self.id, 1, message.len());
         self.port.on_taken(self.id, expected);
-        let mut turns = self.port.turns.borrow_mut();
-        turns.on_answer(self.id, 1, message.len());
         Ok(message)
     }
 
     /// Waits until something is so that changes with each answer, and with what the client takes.
     async fn until(&self, condition: impl Fn(&Turns) -> bool) {
-        while !condition(&self.port.turns.borrow()) {
+        while !condition(&self.port.turns.lock()) {
             self.handle.room.notified().await;
         }
     }
@@ -538,49 +475,4 @@ async fn too_large(
 
 fn invalid(problem: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, problem.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use jute::{EventType, WatchEvent};
-    use types::Zxid;
-
-    fn handle() -> Handle {
-        Handle::new(([10, 0, 0, 1], 7).into(), false, None, None)
-    }
-
-    /// An event of a megabyte.
-    fn event() -> ClientOutput {
-        ClientOutput::Event(WatchEvent {
-            kind: EventType::DataChanged,
-            path: format!("/{}", "a".repeat(1 << 20)),
-            zxid: Zxid(1),
-        })
-    }
-
-    #[test]
-    fn who_takes_its_events_may_have_any_number_of_them() {
-        let (handle, mut stats) = (handle(), super::super::Stats::default());
-        for _ in 0..40 {
-            handle.answer(event(), &mut stats);
-            let mut bytes = Vec::new();
-            assert!(handle.take(&mut bytes).is_none());
-            assert!(bytes.len() > 1 << 20);
-        }
-    }
-
-    #[test]
-    fn events_that_nobody_takes_end_the_connection_and_leave_its_memory() {
-        let (handle, mut stats) = (handle(), super::super::Stats::default());
-        let mut tell = || handle.answer(event(), &mut stats);
-        for _ in 0..15 {
-            tell();
-        }
-        assert!(handle.answers.borrow().len() > 15 << 20);
-        tell();
-        assert_eq!(handle.answers.borrow().len(), 0, "nobody will read them");
-        tell();
-        assert_eq!(handle.answers.borrow().len(), 0);
-    }
 }

@@ -94,7 +94,7 @@ pub(super) fn uptime(status: &Status) -> Option<i64> {
 }
 
 fn clients(port: &ClientPort) -> Vec<Metric> {
-    let (stats, turns) = (port.stats.borrow(), port.turns.borrow());
+    let (stats, turns) = (port.stats.lock(), port.turns.lock());
     let arrivals = &stats.arrivals;
     let [last, least, most] = stats.answers.shown();
     list([
@@ -161,7 +161,7 @@ fn data(status: &Status) -> Vec<Metric> {
 }
 
 fn sessions_and_watches(port: &ClientPort, status: &Status) -> Vec<Metric> {
-    let (stats, clients) = (&status.stats, port.stats.borrow());
+    let (stats, clients) = (&status.stats, port.stats.lock());
     let mut metrics = list([
         ("global_sessions", count(stats.sessions)),
         ("local_sessions", count(stats.local_sessions)),
@@ -249,7 +249,7 @@ fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
             count(others.saturating_sub(stats.synced_followers)),
         ),
         ("synced_observers", count(observers)),
-        ("pending_syncs", Gauge(port.stats.borrow().syncs as i64)),
+        ("pending_syncs", Gauge(port.stats.lock().syncs as i64)),
         ("last_proposal_size", Gauge(last)),
         ("min_proposal_size", Gauge(least)),
         ("max_proposal_size", Gauge(most)),
@@ -280,6 +280,7 @@ fn own(port: &ClientPort, status: &Status) -> Vec<Metric> {
     let mut metrics = list([
         ("peer_datagrams_refused", Counter(status.datagrams.garbage)),
         ("peer_messages_dropped", Counter(status.datagrams.dropped)),
+        ("reads_from_view", Counter(port.stats.lock().from_view)),
         ("peers_in_clear", Gauge(exposed.into())),
         ("current_epoch", Gauge(i64::from(status.epoch.0))),
         (

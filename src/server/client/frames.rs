@@ -54,6 +54,16 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Ok(message)
     }
 
+    /// Takes the next message if it has come whole, and has at most so many bytes.
+    pub fn take_now(&mut self, most: usize) -> Option<BytesMut> {
+        let (length, rest) = self.buffer.split_first_chunk()?;
+        let length = usize::try_from(i32::from_be_bytes(*length)).ok()?;
+        (length <= most.min(rest.len())).then(|| {
+            self.buffer.advance(4);
+            self.buffer.split_to(length)
+        })
+    }
+
     /// Waits until there is more than there was. The buffer grows with what has come, so that many requests take one call.
     async fn more(&mut self) -> io::Result<()> {
         let wanted = (2 * self.last).clamp(LEAST, BUSY);
@@ -127,6 +137,17 @@ mod tests {
             client.write_all(&[7; 500_000]).await.unwrap();
             frames.take(500_000).await.unwrap();
             assert_eq!(frames.buffer.capacity(), 0);
+        });
+    }
+
+    #[test]
+    fn without_waiting_only_what_has_come_whole_and_is_small_enough_is_taken() {
+        run(async {
+            let mut frames = Frames::new(&b"\0\0\0\x02ab\0\0\0\x02c"[..]);
+            frames.peek().await.unwrap();
+            assert_eq!(frames.take_now(1), None);
+            assert_eq!(frames.take_now(2).unwrap(), b"ab"[..]);
+            assert_eq!(frames.take_now(2), None);
         });
     }
 

@@ -6,8 +6,8 @@
 use super::operation::Operation;
 use jute::Request;
 use service::ClientInput;
-use std::cell::Cell;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 const REQUESTS: i64 = 1 << 1;
 const PINGS: i64 = 1 << 3;
@@ -15,21 +15,21 @@ const SESSIONS: i64 = 1 << 5;
 
 /// ZooKeeper's mask. It begins with requests, sessions, and two kinds of lines that are not here.
 #[derive(Debug)]
-pub(super) struct TraceMask(Cell<i64>);
+pub(super) struct TraceMask(AtomicI64);
 
 impl Default for TraceMask {
     fn default() -> Self {
-        Self(Cell::new(REQUESTS | SESSIONS | 1 << 4 | 1 << 8))
+        Self(AtomicI64::new(REQUESTS | SESSIONS | 1 << 4 | 1 << 8))
     }
 }
 
 impl TraceMask {
     pub(super) fn get(&self) -> i64 {
-        self.0.get()
+        self.0.load(Relaxed)
     }
 
     pub(super) fn set(&self, mask: i64) {
-        self.0.set(mask);
+        self.0.store(mask, Relaxed);
     }
 
     /// A client has asked for something.

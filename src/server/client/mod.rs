@@ -3,8 +3,8 @@
 //! Spec: `spec/6-server.md`, "Clients". What it must never do: panic on what a client sends, let one
 //! client take memory without bound, or change the order of a connection's requests and answers.
 //!
-//! All of it runs on the thread of the event loop. Requests wait in `turns.rs` until the loop takes them; answers wait beside their
-//! connection until its client does.
+//! Connections are accepted by the thread of the event loop, and served by that or by those of `threads.rs`. Requests wait in `turns.rs` until
+//! the loop takes them, unless a view answers them (`exchange.rs`); answers wait beside their connection until its client takes them.
 
 mod answers;
 mod auth;
@@ -12,8 +12,13 @@ mod commands;
 mod connection;
 mod descriptors;
 mod digest_md5;
+mod exchange;
 mod figures;
 pub mod frames;
+mod handle;
+mod handover;
+#[cfg(test)]
+mod handover_tests;
 mod listings;
 mod lists;
 mod mask;
@@ -24,33 +29,38 @@ mod quorum;
 mod stats;
 mod status;
 mod stranger;
+mod threads;
 mod throttle;
 pub(crate) mod turns;
 mod words;
 
+pub use exchange::Held;
 pub use overview::{Overview, Requests};
 pub use stats::Stats;
 pub use status::{Start, Status};
+pub use threads::Threads;
 
 use super::config::Config;
 use super::tls::FreshAcceptor;
 use crate::traces::Traces;
-use connection::Handle;
+use exchange::Published;
+use handle::Handle;
+use handover::Handover;
 use mask::TraceMask;
 use members::Endpoint;
 use notices::Notices;
+use parking_lot::Mutex;
 use service::stats::Mode;
-use service::{ClientInput, ClientOutput};
 use stateright::actor::Id;
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, RwLock};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
+use threads::Dispatcher;
 use throttle::{Arrival, Throttle};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
@@ -58,7 +68,6 @@ use tokio::task::JoinHandle;
 use turns::Turns;
 use types::Zxid;
 use zab::Memory;
-use znode::SessionId;
 
 /// A client connection: never used twice while the server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -96,39 +105,41 @@ pub type StatusRequest = oneshot::Sender<Status>;
 pub struct ClientPort {
     config: Config,
     /// What takes the connections of the secure port, if there is one.
-    tls: Option<Rc<FreshAcceptor>>,
+    tls: Option<Arc<FreshAcceptor>>,
     /// To the event loop.
     words: mpsc::UnboundedSender<StatusRequest>,
     /// Who is told where the time of requests goes, if somebody wants to know.
-    traces: Option<Rc<Traces>>,
-    next: Cell<u64>,
+    traces: Option<Arc<Traces>>,
+    dispatcher: Dispatcher,
+    handover: Handover<Published>,
+    next: AtomicU64,
     begun: Instant,
-    connections: RefCell<BTreeMap<ConnectionId, Rc<Handle>>>,
+    connections: Mutex<BTreeMap<ConnectionId, Arc<Handle>>>,
     /// Those that have not asked for a session yet; four-letter words never do.
-    newcomers: RefCell<BTreeMap<ConnectionId, SocketAddr>>,
+    newcomers: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
     /// How many sockets each address has at each port; also those that have not said anything yet.
-    sockets: RefCell<HashMap<(Port, IpAddr), u32>>,
+    sockets: Mutex<HashMap<(Port, IpAddr), u32>>,
     /// How many that are together, and how many there may be.
-    socket_count: Cell<u64>,
+    socket_count: AtomicU64,
     most_sockets: u64,
-    stats: RefCell<Stats>,
+    stats: Mutex<Stats>,
     /// The requests that wait for the event loop.
-    turns: RefCell<Turns>,
+    turns: Mutex<Turns>,
     /// There may be one.
     requested: Notify,
     /// The bytes that large requests may still have.
     large_requests: Semaphore,
     /// Each of those who wait for some has a clone.
-    waiting: Rc<()>,
+    waiting: Arc<()>,
     /// One for each processor: who makes an answer that takes long has it.
     long_reads: Semaphore,
     lists: Arc<lists::Lists>,
-    throttle: RefCell<Throttle>,
+    throttle: Mutex<Throttle>,
     notices: Notices,
     mask: TraceMask,
     /// Who takes connections without TLS, and where; an empty host stands for all addresses.
-    doorman: RefCell<Option<JoinHandle<()>>>,
-    place: RefCell<Option<Endpoint>>,
+    doorman: Mutex<Option<JoinHandle<()>>>,
+    place: Mutex<Option<Endpoint>>,
 }
 
 /// One of the two ports.
@@ -167,34 +178,37 @@ impl ClientPort {
     pub fn new(
         config: Config,
         words: mpsc::UnboundedSender<StatusRequest>,
-        traces: Option<Rc<Traces>>,
-    ) -> Result<Rc<Self>, String> {
+        traces: Option<Arc<Traces>>,
+        dispatcher: Dispatcher,
+    ) -> Result<Arc<Self>, String> {
         let tls = config.security.tls.as_ref().map(FreshAcceptor::new);
         let throttling = &config.throttling;
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
-        Ok(Rc::new(Self {
+        Ok(Arc::new(Self {
             tls: tls.transpose()?,
             words,
             traces,
-            next: Cell::new(ConnectionId::FIRST.0),
+            dispatcher,
+            handover: Handover::new(),
+            next: AtomicU64::new(ConnectionId::FIRST.0),
             begun: Instant::now(),
-            connections: RefCell::default(),
-            newcomers: RefCell::default(),
-            sockets: RefCell::default(),
-            socket_count: Cell::new(0),
+            connections: Mutex::default(),
+            newcomers: Mutex::default(),
+            sockets: Mutex::default(),
+            socket_count: AtomicU64::new(0),
             most_sockets: descriptors::for_clients(),
-            stats: RefCell::default(),
-            turns: RefCell::new(Turns::new(throttling.outstanding, throttling.at_a_time)),
+            stats: Mutex::default(),
+            turns: Mutex::new(Turns::new(throttling.outstanding, throttling.at_a_time)),
             requested: Notify::new(),
             large_requests: Semaphore::new(throttling.large_requests),
-            waiting: Rc::default(),
+            waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
             lists: Arc::default(),
-            throttle: RefCell::new(throttle),
+            throttle: Mutex::new(throttle),
             notices: Notices::default(),
             mask: TraceMask::default(),
-            doorman: RefCell::default(),
-            place: RefCell::new(config.client_port.map(|port| Endpoint {
+            doorman: Mutex::default(),
+            place: Mutex::new(config.client_port.map(|port| Endpoint {
                 host: config.client_address.clone().unwrap_or_default(),
                 port,
             })),
@@ -223,34 +237,33 @@ impl ClientPort {
     }
 
     /// Accepts connections from now on. Runs on a `LocalSet`.
-    pub fn open(self: &Rc<Self>, door: Door) {
+    pub fn open(self: &Arc<Self>, door: Door) {
         let is_plain = door.port == Port::Plain;
         if let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) {
             tls.follow();
         }
-        let doorman = tokio::task::spawn_local(Rc::clone(self).listen(door));
-        if is_plain && let Some(former) = self.doorman.replace(Some(doorman)) {
+        let doorman = tokio::task::spawn_local(Arc::clone(self).listen(door));
+        if is_plain && let Some(former) = self.doorman.lock().replace(doorman) {
             former.abort();
         }
     }
 
     /// Takes connections without TLS at this place, as soon as that can be had, if it is another one. Connections that there are go on. Runs on
     /// a `LocalSet`.
-    pub fn move_to(self: &Rc<Self>, mut place: Endpoint) {
+    pub fn move_to(self: &Arc<Self>, mut place: Endpoint) {
         if place.host.is_empty() {
             place.host = self.config.client_address.clone().unwrap_or_default();
         }
-        let former = self.place.replace(Some(place.clone()));
+        let former = self.place.lock().replace(place.clone());
         if former.as_ref() == Some(&place) {
             return;
         }
-        let own = Rc::clone(self);
+        let own = Arc::clone(self);
         tokio::task::spawn_local(async move {
             // A port that is kept cannot be had twice: "all addresses" and one of them are in each other's way.
             let kept = former.filter(|former| former.port == place.port);
-            if kept.is_some()
-                && let Some(doorman) = own.doorman.take()
-            {
+            let doorman = own.doorman.lock().take_if(|_| kept.is_some());
+            if let Some(doorman) = doorman {
                 doorman.abort();
                 // It has ended when its socket is closed.
                 let _ = doorman.await;
@@ -267,7 +280,7 @@ impl ClientPort {
     }
 
     /// Accepts connections without TLS there, and nowhere else.
-    async fn serve_at(self: &Rc<Self>, place: &Endpoint) -> Result<SocketAddr, String> {
+    async fn serve_at(self: &Arc<Self>, place: &Endpoint) -> Result<SocketAddr, String> {
         let host = Some(place.host.as_str()).filter(|host| !host.is_empty());
         let listener = bind(place.port, host, "clientPort").await?;
         let at = listener.local_addr().map_err(|error| error.to_string())?;
@@ -276,7 +289,7 @@ impl ClientPort {
         Ok(at)
     }
 
-    async fn listen(self: Rc<Self>, door: Door) {
+    async fn listen(self: Arc<Self>, door: Door) {
         let at = door.listener.local_addr();
         let at = at.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
         loop {
@@ -291,29 +304,31 @@ impl ClientPort {
         }
     }
 
-    fn accept(self: &Rc<Self>, port: Port, stream: TcpStream, from: SocketAddr) {
+    fn accept(self: &Arc<Self>, port: Port, stream: TcpStream, from: SocketAddr) {
         // An IPv4 address is shown as one, though the socket is for both families.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         let source = (port, from.ip());
         if let Err(reason) = self.let_in(source) {
-            self.stats.borrow_mut().arrivals.rejected += 1;
+            self.stats.lock().arrivals.rejected += 1;
             return self.warn(from, "refused", &format!("refused, {reason}"));
         }
-        let id = ConnectionId(self.next.get());
-        self.next.set(id.0 + 1);
+        let id = ConnectionId(self.next.fetch_add(1, Relaxed));
         if port == Port::Plain {
-            let arrivals = &mut self.stats.borrow_mut().arrivals;
+            let arrivals = &mut self.stats.lock().arrivals;
             match from.ip().is_loopback() {
                 true => arrivals.clear_local += 1,
                 false => arrivals.clear_remote += 1,
             }
         }
-        self.newcomers.borrow_mut().insert(id, from);
+        self.newcomers.lock().insert(id, from);
         let tls = self.tls.as_ref().filter(|_| port == Port::Secure);
         let tls = tls.map(|acceptor| acceptor.tls());
-        let own = Rc::clone(self);
-        tokio::task::spawn_local(async move {
-            connection::serve(&own, id, stream, from, tls).await;
+        let own = Arc::clone(self);
+        self.dispatcher.spawn(stream, async move |stream| {
+            match stream {
+                Ok(stream) => connection::serve(&own, id, stream, from, tls).await,
+                Err(error) => own.warn(from, "accept", &format!("cannot be served: {error}")),
+            }
             own.forget(id, source);
         });
     }
@@ -322,7 +337,7 @@ impl ClientPort {
     fn let_in(&self, source: (Port, IpAddr)) -> Result<(), String> {
         let limit = self.config.max_client_cnxns;
         let most = self.config.max_cnxns;
-        let count = self.socket_count.get();
+        let count = self.socket_count.load(Relaxed);
         if most > 0 && count >= most.into() {
             return Err(format!("there are {most} connections (maxCnxns)"));
         }
@@ -332,7 +347,7 @@ impl ClientPort {
                  (ulimit -Hn, or LimitNOFILE of systemd)"
             ));
         }
-        let mut sockets = self.sockets.borrow_mut();
+        let mut sockets = self.sockets.lock();
         let own = sockets.entry(source).or_default();
         if limit > 0 && *own >= limit {
             let address = source.1;
@@ -341,31 +356,33 @@ impl ClientPort {
             ));
         }
         *own += 1;
-        self.socket_count.set(count + 1);
+        self.socket_count.fetch_add(1, Relaxed);
         Ok(())
     }
 
     fn forget(&self, id: ConnectionId, source: (Port, IpAddr)) {
-        let mut sockets = self.sockets.borrow_mut();
+        let mut sockets = self.sockets.lock();
         if let Some(count) = sockets.get_mut(&source) {
             *count -= 1;
             if *count == 0 {
                 sockets.remove(&source);
             }
         }
-        self.socket_count.set(self.socket_count.get() - 1);
-        self.newcomers.borrow_mut().remove(&id);
-        if self.connections.borrow_mut().remove(&id).is_some() {
-            self.turns.borrow_mut().leave(id);
+        drop(sockets);
+        self.socket_count.fetch_sub(1, Relaxed);
+        self.newcomers.lock().remove(&id);
+        let handle = self.connections.lock().remove(&id);
+        if handle.is_some() {
+            self.turns.lock().leave(id);
             self.requested.notify_one();
         }
     }
 
     /// Whether another client may connect now.
     fn admits(&self, arrival: Arrival) -> bool {
-        let mut throttle = self.throttle.borrow_mut();
+        let mut throttle = self.throttle.lock();
         let deficit = throttle.deficit(Instant::now(), arrival);
-        let arrivals = &mut self.stats.borrow_mut().arrivals;
+        let arrivals = &mut self.stats.lock().arrivals;
         arrivals.sessions += 1;
         arrivals.renewed += u64::from(arrival == Arrival::Renewed);
         arrivals.deficit.add(deficit);
@@ -378,70 +395,13 @@ impl ClientPort {
         let length = length.min(self.config.throttling.large_requests);
         // The semaphore is never closed.
         let length = u32::try_from(length).unwrap_or(u32::MAX);
-        let _waiting = Rc::clone(&self.waiting);
+        let _waiting = Arc::clone(&self.waiting);
         self.large_requests.acquire_many(length).await.ok()
     }
 
     /// Whether somebody waits for memory that others hold.
     fn is_crowded(&self) -> bool {
-        Rc::strong_count(&self.waiting) > 1 || self.turns.borrow().is_full()
-    }
-
-    /// Puts a request into its line.
-    fn bring(&self, from: ConnectionId, input: ClientInput) {
-        self.turns.borrow_mut().push(from, input);
-        self.requested.notify_one();
-    }
-
-    /// Waits until there is a request for the event loop.
-    pub async fn requests(&self) {
-        while !self.has_requests() {
-            self.requested.notified().await;
-        }
-    }
-
-    /// Whether there is one.
-    pub fn has_requests(&self) -> bool {
-        self.turns.borrow().is_ready()
-    }
-
-    /// Takes the next request. `size` says about how many bytes its answer will have. To be followed by [`Self::on_served`].
-    pub fn next_request(
-        &self,
-        size: impl Fn(&ClientInput) -> usize,
-    ) -> Option<(ConnectionId, ClientInput)> {
-        self.turns.borrow_mut().next(size)
-    }
-
-    /// The last request of a connection has taken so long.
-    pub fn on_served(&self, connection: ConnectionId, took: Duration) {
-        self.turns.borrow_mut().on_served(connection, took);
-    }
-
-    /// Sends an answer to a connection, which may be gone.
-    pub fn send(&self, to: ConnectionId, output: ClientOutput) {
-        if let Some(handle) = self.connections.borrow().get(&to) {
-            if let ClientOutput::Connected(response) = &output
-                && response.session == SessionId::default()
-            {
-                let from = handle.stats.borrow().address;
-                self.warn(
-                    from,
-                    "session",
-                    "its session is not known: it has expired, or is another ensemble's",
-                );
-            }
-            let (answers, bytes) = handle.answer(output, &mut self.stats.borrow_mut());
-            self.turns.borrow_mut().on_answer(to, answers, bytes);
-        }
-    }
-
-    /// A client has taken so many bytes of what it was sent.
-    fn on_taken(&self, id: ConnectionId, bytes: usize) {
-        self.turns.borrow_mut().on_taken(id, bytes);
-        if self.has_requests() {
-            self.requested.notify_one();
-        }
+        Arc::strong_count(&self.waiting) > 1 || self.turns.lock().is_full()
     }
 
     /// Says what is wrong with a client, unless the like was said of its address a moment ago.
@@ -468,7 +428,7 @@ impl ClientPort {
 
     /// The AdminServer speaks TLS, and is asked in the clear.
     pub fn on_clear_admin(&self) {
-        self.stats.borrow_mut().arrivals.clear_admin += 1;
+        self.stats.lock().arrivals.clear_admin += 1;
     }
 
     /// The metrics for Prometheus, with those of the process or without; `None` if the server is just stopping.
@@ -487,8 +447,8 @@ impl ClientPort {
 
     /// A client is sent away because it has seen a later transaction than this server: after a restore all of them are.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
-        if let Some(handle) = self.connections.borrow().get(&id) {
-            let from = handle.stats.borrow().address;
+        if let Some(handle) = self.connections.lock().get(&id) {
+            let from = handle.stats.lock().address;
             let (seen, here) = (seen.0, here.0);
             let problem = format!(
                 "sent away: it has seen zxid 0x{seen:x}, and this server is at 0x{here:x}. A server that is behind serves it in a moment; \
@@ -500,7 +460,7 @@ impl ClientPort {
 
     /// How many connections there are, with those that have no session yet.
     fn connection_count(&self) -> u64 {
-        self.socket_count.get()
+        self.socket_count.load(Relaxed)
     }
 
     /// A moment in milliseconds of a clock that only goes forward; 0 if there was none.
@@ -564,17 +524,23 @@ mod tests {
         let text = "clientPort=2181\nmaxClientCnxns=2\nmaxCnxns=3\ndataDir=";
         std::fs::write(&file, format!("{text}{}\n", dir.path().display())).unwrap();
         let (words, _) = mpsc::unbounded_channel();
-        let port = ClientPort::new(Config::load(&file).unwrap(), words, None).unwrap();
+        let port = ClientPort::new(
+            Config::load(&file).unwrap(),
+            words,
+            None,
+            Dispatcher::default(),
+        )
+        .unwrap();
         let [one, other] = [1, 2].map(|last| (Port::Plain, IpAddr::from([10, 0, 0, last])));
         for _ in 0..3 {
             let let_in = [one, one, one, other, other].map(|source| port.let_in(source).is_ok());
             assert_eq!(let_in, [true, true, false, true, false]);
             for (id, source) in (0..).map(ConnectionId).zip([one, one, other]) {
                 let address = SocketAddr::new(source.1, 7);
-                port.newcomers.borrow_mut().insert(id, address);
+                port.newcomers.lock().insert(id, address);
                 port.forget(id, source);
             }
-            assert!(port.newcomers.borrow().is_empty() && port.sockets.borrow().is_empty());
+            assert!(port.newcomers.lock().is_empty() && port.sockets.lock().is_empty());
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Spec: `spec/6-server.md`, "Greedy clients". What it must never do: let a client fill the disk by way of the log, or keep quiet about the
 //! first of its kind.
 
-use std::cell::RefCell;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -16,13 +16,13 @@ const MOST: usize = 10_000;
 /// What was said of whom, and when.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
-    said: RefCell<HashMap<(IpAddr, &'static str), Instant>>,
+    said: Mutex<HashMap<(IpAddr, &'static str), Instant>>,
 }
 
 impl Notices {
     /// Whether a warning of this kind about this address is due. If so, the next one is a minute later.
     pub(super) fn is_due(&self, now: Instant, about: IpAddr, kind: &'static str) -> bool {
-        let mut said = self.said.borrow_mut();
+        let mut said = self.said.lock();
         let is_old = |at: &Instant| now.duration_since(*at) >= PERIOD;
         if said.get(&(about, kind)).is_some_and(|at| !is_old(at)) {
             return false;
@@ -69,6 +69,6 @@ mod tests {
         }
         assert!(!notices.is_due(start, address(MOST), "a"));
         assert!(notices.is_due(start + PERIOD, address(MOST), "a"));
-        assert_eq!(notices.said.borrow().len(), 1);
+        assert_eq!(notices.said.lock().len(), 1);
     }
 }

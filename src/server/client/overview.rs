@@ -96,7 +96,7 @@ impl Insight {
 impl ClientPort {
     /// What clients have asked for so far.
     pub fn requests_so_far(&self) -> Requests {
-        let stats = self.stats.borrow();
+        let stats = self.stats.lock();
         Requests {
             reads: stats.reads.all.count,
             writes: stats.updates.all.count,
@@ -109,11 +109,7 @@ impl ClientPort {
         let quorum = &status.quorum;
         let others = status.servers.iter().filter(|(id, _)| **id != quorum.sid);
         let others = others.map(|(id, server)| (*id, server.clone()));
-        let usual_port = self
-            .place
-            .borrow()
-            .as_ref()
-            .map_or(2181, |place| place.port);
+        let usual_port = self.place.lock().as_ref().map_or(2181, |place| place.port);
         let (leader, learners) = match &quorum.standing {
             Standing::Leading { active, .. } => (None, Some((active.clone(), quorum.last))),
             Standing::Following { leader, .. } => (Some(*leader), None),
@@ -135,7 +131,7 @@ impl ClientPort {
     }
 
     fn own(&self, status: &Status) -> Server {
-        let (quorum, stats) = (&status.quorum, self.stats.borrow());
+        let (quorum, stats) = (&status.quorum, self.stats.lock());
         let note = match (quorum.mismatch, quorum.memory) {
             (Some(_), _) => Some("its tree is not that of the others: see its log"),
             (None, Memory::Forgot) => {
@@ -169,7 +165,7 @@ impl ClientPort {
 
     /// Where clients find this server.
     fn own_place(&self, status: &Status) -> Option<Endpoint> {
-        let mut place = self.place.borrow().clone()?;
+        let mut place = self.place.lock().clone()?;
         if ["", "0.0.0.0", "::"].contains(&place.host.as_str()) {
             place.host = match status.servers.get(&status.quorum.sid) {
                 Some(own) => own.peer().host.clone(),
@@ -181,7 +177,7 @@ impl ClientPort {
 
     fn overview_figures(&self, status: &Status) -> Value {
         const MEBIBYTE: f64 = 1_048_576.0;
-        let (stats, clients) = (&status.stats, self.stats.borrow());
+        let (stats, clients) = (&status.stats, self.stats.lock());
         let worst = |spread: &Spread| spread.quantiles([990]).map(|[worst]| worst);
         json!({
             "sessions": stats.sessions,

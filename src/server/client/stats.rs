@@ -16,7 +16,7 @@ use znode::SessionId;
 const PING: i32 = -2;
 
 /// The bytes before each message that say how long it is.
-const LENGTH: usize = 4;
+pub(super) const LENGTH: usize = 4;
 
 /// Counts of the whole server.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +40,8 @@ pub struct Stats {
     pub too_large: u64,
     /// How often a connection was not read because too much was under way.
     pub held_back: u64,
+    /// Reads that were answered without the event loop.
+    pub from_view: u64,
 }
 
 impl Stats {
@@ -53,11 +55,6 @@ impl Stats {
     pub(super) fn on_word(&mut self) {
         self.received += 1;
         self.bytes_received += LENGTH as u64;
-    }
-
-    /// A message of so many bytes has come, without its length.
-    pub(super) fn on_read(&mut self, bytes: usize) {
-        self.bytes_received += (bytes + LENGTH) as u64;
     }
 
     /// An answer has so many bytes, with its length.
@@ -203,18 +200,23 @@ impl ConnectionStats {
         self.waiting.len()
     }
 
-    pub(super) fn on_received(&mut self, server: &mut Stats, operation: Operation) {
+    pub(super) fn on_received(&mut self, server: &mut Stats, operation: Operation, now: Instant) {
         self.received += 1;
-        self.waiting.push_back((Instant::now(), operation));
+        self.waiting.push_back((now, operation));
         server.received += 1;
         server.outstanding += 1;
         server.syncs += u64::from(operation.kind == Kind::Sync);
     }
 
-    pub(super) fn on_connected(&mut self, server: &mut Stats, response: &ConnectResponse) {
+    pub(super) fn on_connected(
+        &mut self,
+        server: &mut Stats,
+        response: &ConnectResponse,
+        now: Instant,
+    ) {
         self.session = response.session;
         self.timeout_ms = response.timeout_ms;
-        self.on_answer(server);
+        self.on_answer(server, now);
     }
 
     /// Says what is answered, and since when it was there.
@@ -222,18 +224,18 @@ impl ConnectionStats {
         &mut self,
         server: &mut Stats,
         reply: &Reply,
+        now: Instant,
     ) -> Option<(Instant, Operation)> {
         if reply.xid != PING {
             self.last_xid = reply.xid;
         }
         self.last_zxid = reply.zxid;
-        self.on_answer(server)
+        self.on_answer(server, now)
     }
 
-    fn on_answer(&mut self, server: &mut Stats) -> Option<(Instant, Operation)> {
+    fn on_answer(&mut self, server: &mut Stats, now: Instant) -> Option<(Instant, Operation)> {
         self.sent += 1;
         server.sent += 1;
-        let now = Instant::now();
         self.last_response = Some(now);
         let (start, operation) = self.waiting.pop_front()?;
         let millis = now.duration_since(start).as_millis() as u64;

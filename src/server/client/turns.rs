@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Answers above this, in bytes, are made one at a time.
-pub(crate) const LARGE: usize = 16 << 10;
+pub(crate) const LARGE: usize = service::view::SMALL;
 /// Requests of one connection that may wait for an answer.
 const OUTSTANDING: usize = 500;
 /// A connection that has not taken so many bytes of its answers is not read.
@@ -212,14 +212,25 @@ impl Turns {
         self.open - self.unanswered
     }
 
-    /// Whether another request of a connection may be read.
-    pub(crate) fn may_read(&self, id: ConnectionId) -> bool {
-        let Some(line) = self.lines.get(&id) else {
-            return true;
+    /// How many more requests of a connection may be read.
+    pub(crate) fn room(&self, id: ConnectionId) -> usize {
+        let line = self.lines.get(&id);
+        let (open, untaken) = line.map_or((0, 0), |line| (line.open(), line.untaken));
+        let until_crowded = match self.crowd {
+            0 => OUTSTANDING,
+            crowd => (crowd + 1).saturating_sub(self.open),
         };
-        let is_crowded = self.crowd > 0 && self.open > self.crowd;
-        let most = if is_crowded { 1 } else { OUTSTANDING };
-        line.open() < most && line.untaken < UNTAKEN
+        let room = until_crowded.max(usize::from(open == 0));
+        match untaken < UNTAKEN {
+            true => room.min(OUTSTANDING.saturating_sub(open)),
+            false => 0,
+        }
+    }
+
+    /// Whether there is room for one.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn may_read(&self, id: ConnectionId) -> bool {
+        self.room(id) > 0
     }
 
     /// Whether a connection has no request that waits for its answer.

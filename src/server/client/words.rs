@@ -98,9 +98,9 @@ pub(super) fn is_allowed(port: &ClientPort, word: Word) -> bool {
 
 /// The answer to a word.
 pub(super) async fn answer(port: &ClientPort, asker: ConnectionId, word: Word) -> String {
-    port.stats.borrow_mut().on_word();
+    port.stats.lock().on_word();
     let text = text(port, asker, word).await;
-    port.stats.borrow_mut().sent += 1;
+    port.stats.lock().sent += 1;
     text
 }
 
@@ -141,13 +141,13 @@ async fn text(port: &ClientPort, asker: ConnectionId, word: Word) -> String {
         Word::Mntr if status.stats.digest_mismatches > 0 => metrics::mntr(&figures(port, &status)),
         _ if !serves => NOT_SERVING.to_owned(),
         Word::Reset("crst") => {
-            let connections = port.connections.borrow();
+            let connections = port.connections.lock();
             let all = connections.values();
-            all.for_each(|handle| handle.stats.borrow_mut().reset());
+            all.for_each(|handle| handle.stats.lock().reset());
             "Connection stats reset.\n".to_owned()
         }
         Word::Reset(_) => {
-            port.stats.borrow_mut().reset();
+            port.stats.lock().reset();
             "Server stats reset.\n".to_owned()
         }
         Word::Stat => stat(port, &status, Some(asker)),
@@ -164,7 +164,7 @@ async fn text(port: &ClientPort, asker: ConnectionId, word: Word) -> String {
 
 /// Everything at once, for the log: the quorum, the figures of `mntr`, queues and threads.
 pub(super) fn report(port: &ClientPort, status: &Status) -> String {
-    let waiting = port.turns.borrow().waiting();
+    let waiting = port.turns.lock().waiting();
     let queues = format!(
         "Requests that wait: {waiting}\nSaves that are not durable: {}\n",
         status.unsaved
@@ -194,15 +194,15 @@ fn stat(port: &ClientPort, status: &Status, asker: Option<ConnectionId>) -> Stri
     if let Some(asker) = asker {
         text += "Clients:\n";
         text += &newcomers(port, asker);
-        for handle in port.connections.borrow().values() {
-            let stats = handle.stats.borrow();
+        for handle in port.connections.lock().values() {
+            let stats = handle.stats.lock();
             let (queued, received, sent) = (stats.queued(), stats.received, stats.sent);
             let address = stats.address;
             text += &format!(" /{address}[1](queued={queued},recved={received},sent={sent})\n");
         }
         text += "\n";
     }
-    let stats = port.stats.borrow();
+    let stats = port.stats.lock();
     let latency = &stats.latency;
     text += &format!(
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\n\
@@ -227,7 +227,7 @@ fn stat(port: &ClientPort, status: &Status, asker: Option<ConnectionId>) -> Stri
 
 /// Lines of those that have not asked for a session. The one that asks now waits for its answer, and is not listened to.
 fn newcomers(port: &ClientPort, asker: ConnectionId) -> String {
-    let newcomers = port.newcomers.borrow();
+    let newcomers = port.newcomers.lock();
     let lines = newcomers.iter().map(|(id, address)| {
         let asks = u8::from(*id == asker);
         let listens = 1 - asks;
@@ -282,8 +282,8 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
 
 fn cons(port: &ClientPort, asker: ConnectionId) -> String {
     let mut text = newcomers(port, asker);
-    for handle in port.connections.borrow().values() {
-        let stats = handle.stats.borrow();
+    for handle in port.connections.lock().values() {
+        let stats = handle.stats.lock();
         let latency = stats.latency;
         text += &format!(
             " /{}[1](queued={},recved={},sent={},sid={},lop={},est={},to={},lcxid=0x{:x},lzxid=0x{:x},\

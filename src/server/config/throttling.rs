@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The keys that hold a number, and the range that makes sense.
-pub(super) const NUMBERS: [(&str, u64, u64); 9] = [
+pub(super) const NUMBERS: [(&str, u64, u64); 10] = [
+    ("clientThreads", 0, 16),
     ("globalOutstandingLimit", 1, i32::MAX as u64),
     ("request_throttle_max_requests", 0, i32::MAX as u64),
     ("largeRequestMaxBytes", 1 << 20, i32::MAX as u64),
@@ -51,6 +52,8 @@ pub(super) fn known_as(key: &str) -> &str {
 /// How much clients may ask for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Throttling {
+    /// Threads that serve connections (`clientThreads`); with 0 that of the event loop does.
+    pub threads: usize,
     /// Requests that may be unanswered before each connection may have only one (`globalOutstandingLimit`).
     pub outstanding: usize,
     /// Requests that are worked on at a time (`request_throttle_max_requests`); 0 is no limit.
@@ -91,6 +94,7 @@ impl Throttling {
             local: value("connection_throttle_local_session_weight", 1),
         };
         Self {
+            threads: value("clientThreads", usual_threads()) as usize,
             outstanding: value("globalOutstandingLimit", 1000) as usize,
             at_a_time: value("request_throttle_max_requests", 0) as usize,
             large_requests: value("largeRequestMaxBytes", 100 << 20) as usize,
@@ -102,4 +106,10 @@ impl Throttling {
             },
         }
     }
+}
+
+/// One for each processor that the event loop and the log writer leave, up to 8.
+fn usual_threads() -> u64 {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    processors.saturating_sub(2).min(8) as u64
 }

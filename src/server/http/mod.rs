@@ -21,6 +21,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use overview::StatusPage;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -47,7 +48,7 @@ enum Site {
 
 /// How a port speaks that speaks TLS.
 struct Secure {
-    acceptor: Rc<FreshAcceptor>,
+    acceptor: Arc<FreshAcceptor>,
     also_clear: bool,
 }
 
@@ -66,7 +67,7 @@ fn secure(admin: &AdminServer) -> Result<Option<Secure>, String> {
 }
 
 /// Serves what the configuration asks for. A port that cannot be had is a warning. Runs on a `LocalSet`.
-pub async fn open(port: Rc<ClientPort>, monitoring: Monitoring) {
+pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
     let Monitoring { admin, metrics, .. } = monitoring;
     let admin = admin.and_then(|admin| match secure(&admin) {
         Ok(secure) => {
@@ -92,7 +93,7 @@ pub async fn open(port: Rc<ClientPort>, monitoring: Monitoring) {
                 let at = at.map_or(place.port, |address| address.port());
                 tracing::info!("{protocol} for {name} on port {at}");
                 tokio::task::spawn_local(accept(
-                    Rc::clone(&port),
+                    Arc::clone(&port),
                     listener,
                     Rc::new((site, secure)),
                 ));
@@ -115,7 +116,7 @@ fn tell_missing(name: &str, place: &HttpPlace, error: &std::io::Error) {
     }
 }
 
-async fn accept(port: Rc<ClientPort>, listener: TcpListener, site: Rc<(Site, Option<Secure>)>) {
+async fn accept(port: Arc<ClientPort>, listener: TcpListener, site: Rc<(Site, Option<Secure>)>) {
     let places = Rc::new(Semaphore::new(CONNECTIONS));
     loop {
         let stream = match listener.accept().await {
@@ -126,7 +127,7 @@ async fn accept(port: Rc<ClientPort>, listener: TcpListener, site: Rc<(Site, Opt
                 continue;
             }
         };
-        let (port, site, places) = (Rc::clone(&port), Rc::clone(&site), Rc::clone(&places));
+        let (port, site, places) = (Arc::clone(&port), Rc::clone(&site), Rc::clone(&places));
         tokio::task::spawn_local(async move {
             let Ok(_place) = places.try_acquire() else {
                 return;

@@ -15,6 +15,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -36,8 +37,8 @@ pub(super) struct StatusPage {
 
 impl StatusPage {
     /// Counts what clients ask for, as long as the server runs. Runs on a `LocalSet`.
-    pub(super) fn start(self: &Rc<Self>, port: &Rc<ClientPort>) {
-        let (page, port) = (Rc::downgrade(self), Rc::clone(port));
+    pub(super) fn start(self: &Rc<Self>, port: &Arc<ClientPort>) {
+        let (page, port) = (Rc::downgrade(self), Arc::clone(port));
         tokio::task::spawn_local(async move {
             while let Some(page) = page.upgrade() {
                 let requests = port.requests_so_far();

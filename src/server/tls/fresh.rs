@@ -4,8 +4,8 @@
 
 use super::acceptor::{Acceptor, acceptor};
 use crate::config::{Tls, modified};
-use std::cell::RefCell;
-use std::rc::Rc;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::sleep;
@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// What takes the TLS connections of a port.
 pub struct FreshAcceptor {
     tls: Tls,
-    current: RefCell<Acceptor>,
+    current: Mutex<Acceptor>,
 }
 
 impl FreshAcceptor {
@@ -25,25 +25,25 @@ impl FreshAcceptor {
     ///
     /// # Errors
     /// If a file cannot be used: which, and how to mend that.
-    pub fn new(tls: &Tls) -> Result<Rc<Self>, String> {
-        Ok(Rc::new(Self {
-            current: RefCell::new(acceptor(tls)?),
+    pub fn new(tls: &Tls) -> Result<Arc<Self>, String> {
+        Ok(Arc::new(Self {
+            current: Mutex::new(acceptor(tls)?),
             tls: tls.clone(),
         }))
     }
 
     pub fn tls(&self) -> TlsAcceptor {
-        self.current.borrow().tls.clone()
+        self.current.lock().tls.clone()
     }
 
     /// When the certificate that it shows ends, in seconds since the Unix epoch.
     pub fn valid_until(&self) -> Option<i64> {
-        self.current.borrow().valid_until
+        self.current.lock().valid_until
     }
 
     /// Follows the files from now on. Runs on a `LocalSet`, and ends with it.
-    pub fn follow(self: &Rc<Self>) {
-        let own = Rc::clone(self);
+    pub fn follow(self: &Arc<Self>) {
+        let own = Arc::clone(self);
         spawn_local(async move {
             let files = || modified([&own.tls.key_store].into_iter().chain(&own.tls.trust_store));
             let mut known = files();
@@ -57,7 +57,7 @@ impl FreshAcceptor {
                 let tls = own.tls.clone();
                 match spawn_blocking(move || acceptor(&tls)).await {
                     Ok(Ok(new)) => {
-                        own.current.replace(new);
+                        *own.current.lock() = new;
                         let port = own.tls.port;
                         tracing::info!("port {port} shows the new certificate from now on");
                     }

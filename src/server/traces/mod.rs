@@ -23,7 +23,7 @@ use opentelemetry_sdk::trace::{
 };
 use ring::digest::{SHA256, digest};
 use std::net::SocketAddr;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use types::{ServerId, Zxid};
 use wanted::Wanted;
@@ -87,7 +87,7 @@ struct Part {
 
 impl Traces {
     /// What the variables of the environment ask for that OpenTelemetry has defined; `None` if they ask for nothing.
-    pub fn of_environment(server: ServerId) -> Option<Rc<Self>> {
+    pub fn of_environment(server: ServerId) -> Option<Arc<Self>> {
         match wanted::wanted(|name| std::env::var(name).ok()) {
             Wanted::No => return None,
             Wanted::Yes => {}
@@ -99,7 +99,7 @@ impl Traces {
         match export::processor(server) {
             Ok(processor) => {
                 tracing::info!("traces are sent by OpenTelemetry, as the variables OTEL_* say");
-                Some(Rc::new(Self {
+                Some(Arc::new(Self {
                     server,
                     sampler: Config::default().sampler,
                     random: RandomIdGenerator::default(),

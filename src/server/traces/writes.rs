@@ -8,7 +8,7 @@ use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanId;
 use service::ZooKeeper;
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::SystemTime;
 use types::Zxid;
 use zab::{Entry, History};
@@ -16,7 +16,7 @@ use znode::Txn;
 
 /// Watches the writes that are traced.
 pub struct Writes {
-    traces: Rc<Traces>,
+    traces: Arc<Traces>,
     on_the_way: VecDeque<Write>,
 }
 
@@ -31,7 +31,7 @@ struct Write {
 }
 
 impl Writes {
-    pub fn new(traces: Rc<Traces>) -> Self {
+    pub fn new(traces: Arc<Traces>) -> Self {
         Self {
             traces,
             on_the_way: VecDeque::new(),

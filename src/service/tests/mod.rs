@@ -21,6 +21,7 @@ mod requests;
 mod sessions;
 mod start;
 mod succession;
+mod views;
 mod watches;
 
 use super::*;

@@ -1,0 +1,125 @@
+//! Views: what they answer makes no difference to the service.
+
+use super::*;
+use crate::view::SMALL;
+use proptest::prelude::*;
+
+impl Bench {
+    /// Says a request, and whether a view has answered it: then as the service does, which stays as it is.
+    fn say_beside_view(&mut self, id: Id, xid: i32, request: Request) -> bool {
+        self.look();
+        self.hear(id);
+        let (config, before) = self.servers[&self.at[&id]].clone();
+        let view = before.view(&config);
+        let viewed = view.and_then(|view| view.sight(id)?.answer(xid, &request));
+        self.say(id, xid, request);
+        let Some(answer) = viewed else { return false };
+        assert_eq!(self.hear(id), [answer]);
+        assert!(*self.service(self.at[&id]) == before);
+        true
+    }
+
+    fn configure(&mut self, change: impl Fn(&mut Config)) {
+        let servers = self.servers.values_mut();
+        servers.for_each(|(config, _)| change(config));
+    }
+}
+
+fn children(path: &str, watch: bool) -> Request {
+    Request::GetChildren {
+        path: path.into(),
+        watch,
+        with_stat: true,
+    }
+}
+
+#[test]
+fn the_first_read_after_a_session_tick_is_for_the_service_which_prolongs_the_session() {
+    for (sid, is_local) in [(LEADER, false), (2, false), (2, true)] {
+        let mut bench = Bench::new(2);
+        bench.configure(|config| config.local_sessions = is_local);
+        let id = bench.connect(sid, 1).id;
+        bench.session_ticks(1);
+        for _ in 0..10 {
+            bench.session_ticks(1);
+            let viewed = [1, 2, 3].map(|xid| bench.say_beside_view(id, xid, get("/", false)));
+            assert_eq!(viewed, [false, true, true], "{sid} {is_local}");
+        }
+    }
+}
+
+#[test]
+fn what_waits_or_watches_or_is_large_is_for_the_service() {
+    let mut bench = Bench::new(2);
+    let client = bench.connect(2, 1);
+    for (path, size) in [("/small", SMALL), ("/large", SMALL + 1)] {
+        let request = with_data(create(path, CreateMode::Persistent), vec![0; size].into());
+        bench.ask(&client, 1, request).unwrap();
+    }
+    let many = |count| Request::MultiRead(vec![get("/", false); count]);
+    for (request, is_viewed) in [
+        (get("/small", false), true),
+        (exists("/none", false), true),
+        (children("/", false), true),
+        (many(128), true),
+        (many(129), false),
+        (get("/large", false), false),
+        (get("/small", true), false),
+        (Request::MultiRead(vec![children("/", true)]), false),
+        (Request::Ping, false),
+        (set("/small", "", -1), false),
+        (get("/small", false), false),
+    ] {
+        let viewed = bench.say_beside_view(client.id, 2, request.clone());
+        assert_eq!(viewed, is_viewed, "{request:?}");
+    }
+    bench.settle();
+    assert!(bench.say_beside_view(client.id, 3, get("/small", false)));
+    bench.configure(|config| config.reads_through_quorum = true);
+    assert!(!bench.say_beside_view(client.id, 4, get("/small", false)));
+}
+
+fn request() -> impl Strategy<Value = Request> {
+    let paths = vec!["", "/", "/a", "/zookeeper", secret::PATH, "/keeper"];
+    let path = prop::sample::select(paths);
+    (0..8, path, prop::bool::weighted(0.2)).prop_map(|(kind, path, watch)| match kind {
+        0 | 1 => get(path, watch),
+        2 => exists(path, watch),
+        3 => children(path, watch),
+        4 => Request::MultiRead(vec![get(path, watch), children(path, false)]),
+        5 => create(path, CreateMode::Ephemeral),
+        6 => delete(path),
+        _ => Request::SetAcl {
+            path: path.into(),
+            acl: vec![Acl {
+                perms: Perms::ALL,
+                who: AuthId::digest(b"ann:secret"),
+            }],
+            version: -1,
+        },
+    })
+}
+
+proptest! {
+    #[test]
+    fn a_view_answers_as_the_service_does(
+        (keeper, local) in any::<(bool, bool)>(),
+        steps in prop::collection::vec((0..2_usize, request(), 0..10), 0..60),
+    ) {
+        let mut bench = Bench::new(2);
+        bench.configure(|config| {
+            config.keeper_operations = keeper;
+            (config.local_sessions, config.local_sessions_upgrading) = (local, local);
+        });
+        let ids = [LEADER, 2].map(|sid| bench.connect(sid, sid.into()).id);
+        for (xid, (client, request, then)) in (1..).zip(steps) {
+            bench.say_beside_view(ids[client], xid, request);
+            match then {
+                0 => bench.session_ticks(1),
+                1 => bench.prove(ids[client], vec![AuthId::digest(b"ann:secret")], Ok(Response::Empty)),
+                2..6 => bench.settle(),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads that are answered without the event loop, by its thread or by others.
+
+use super::client::{Client, create, get, read_message};
+use super::{LIMIT, Server};
+use jute::{Request, Response, decode_event, decode_reply};
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Instant;
+
+const WRITES: i32 = 300;
+
+fn version(client: &mut Client) -> i32 {
+    match client.ask(&get("/a")).result {
+        Ok(Response::Data(_, stat)) => stat.version,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn from_view(server: &Server) -> u64 {
+    let mntr = server.word("mntr");
+    let count = |line: &str| line.strip_prefix("zk_reads_from_view\t")?.parse().ok();
+    mntr.lines().find_map(count).unwrap()
+}
+
+/// Reads on and on, with a watch that stays: each read shows as many writes as it was told of before.
+fn watch_and_read(client: &mut Client) {
+    let (mut events, read) = (0, get("/a"));
+    while events < WRITES {
+        (0..4).for_each(|_| client.send(&read));
+        let mut xid = client.xid - 4;
+        while xid < client.xid {
+            let message = read_message(&mut client.stream).unwrap();
+            if message.starts_with(&(-1_i32).to_be_bytes()) {
+                decode_event(&message).unwrap();
+                events += 1;
+                continue;
+            }
+            let reply = decode_reply(&message, &read).unwrap();
+            xid += 1;
+            let shows_them =
+                matches!(reply.result, Ok(Response::Data(_, stat)) if stat.version == events);
+            assert!(shows_them && reply.xid == xid, "{events} {xid} {reply:?}");
+        }
+    }
+}
+
+#[test]
+fn a_read_shows_what_any_client_of_its_server_was_told_and_nothing_before_its_event() {
+    for threads in [0, 3] {
+        let more = format!("clientThreads={threads}\n4lw.commands.whitelist=*\n");
+        let mut server = Server::start(&more);
+        let [mut writer, mut watcher, mut reader] = [(); 3].map(|()| server.client());
+        writer.ask(&create("/a", b"")).result.unwrap();
+        let (path, mode) = ("/a".to_owned(), 0);
+        let watch = Request::AddWatch { path, mode };
+        watcher.ask(&watch).result.unwrap();
+        let (acknowledged, start) = (AtomicI32::new(0), Instant::now());
+        std::thread::scope(|scope| {
+            scope.spawn(|| watch_and_read(&mut watcher));
+            scope.spawn(|| {
+                while let known @ ..WRITES = acknowledged.load(Ordering::SeqCst) {
+                    assert!(version(&mut reader) >= known && start.elapsed() < LIMIT * 4);
+                }
+            });
+            for written in 1..=WRITES {
+                let set = Request::SetData {
+                    path: "/a".to_owned(),
+                    data: Vec::new().into(),
+                    version: -1,
+                };
+                writer.ask(&set).result.unwrap();
+                acknowledged.store(written, Ordering::SeqCst);
+                assert_eq!(version(&mut writer), written);
+            }
+        });
+        assert!(from_view(&server) > 0, "with {threads} threads");
+    }
+}
+
+#[test]
+fn a_client_that_only_reads_keeps_its_session() {
+    let mut server = Server::start("maxSessionTimeout=2000\n4lw.commands.whitelist=*\n");
+    let [mut reader, mut silent] = [(); 2].map(|()| server.client());
+    reader.ask(&create("/a", b"")).result.unwrap();
+    silent.ask(&get("/a")).result.unwrap();
+    std::thread::scope(|scope| {
+        let expiry = scope.spawn(|| read_message(&mut silent.stream).unwrap_err());
+        while !expiry.is_finished() {
+            version(&mut reader);
+        }
+    });
+    reader.ask(&create("/b", b"")).result.unwrap();
+    assert!(from_view(&server) > 0);
+}
