@@ -50,6 +50,14 @@ impl Program {
         }
     }
 
+    /// The same, with so many threads for the connections.
+    pub fn with_threads(mut self, threads: u8) -> Self {
+        self.name = format!("{}, clientThreads={threads}", self.name);
+        self.arguments
+            .insert(1, format!("-DclientThreads={threads}"));
+        self
+    }
+
     /// Apache ZooKeeper 3.8 or 3.9, which is installed if it is missing.
     pub fn zookeeper(version: &str) -> Result<Self, Box<dyn Error>> {
         let script = support::root().join("tests/zookeeper/classpath.sh");

@@ -36,6 +36,9 @@ pub struct Options {
     /// This build with a key as well, by which the servers encrypt what they say to each other
     #[arg(long)]
     encrypted: bool,
+    /// This build with so many threads for the connections as well
+    #[arg(long, value_delimiter = ',')]
+    threads: Vec<u8>,
     /// What clients do: set, get, mix (nine gets to one set) or create; clients times requests on the way; bytes, if not 100
     #[arg(long, value_delimiter = ',', default_value = LOADS)]
     loads: Vec<Load>,
@@ -102,6 +105,8 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     } = *options;
     let mut programs = options.others.programs()?;
     programs.extend(options.encrypted.then(|| this_build().encrypted()));
+    let threads = options.threads.iter();
+    programs.extend(threads.map(|threads| this_build().with_threads(*threads)));
     programs.extend(options.etcd.then(Program::etcd).transpose()?);
     programs.extend(options.bare.then(Program::bare).transpose()?);
     let ensembles = Ensemble::start_all(programs, shape)?;
