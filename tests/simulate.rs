@@ -119,11 +119,13 @@ fn runs_that_were_shared_out_are_reported_as_one_simulation() {
     assert!(merged.contains(last), "{merged}");
     assert_eq!(code, Some(0));
 
-    let (missing, _) = check(&format!("merge {} {}", tallies[0], tallies[2]));
-    assert!(
-        missing.contains("STOPPED: ensemble, seeds 1 to 230"),
-        "{missing}"
-    );
+    for [one, other] in [[0, 1], [0, 2], [1, 2]] {
+        let (missing, _) = check(&format!("merge {} {}", tallies[one], tallies[other]));
+        assert!(
+            missing.contains("STOPPED: ensemble, seeds 1 to 230"),
+            "{missing}"
+        );
+    }
     let (twice, code) = check(&format!("merge {0} {0}", tallies[0]));
     assert!(twice.contains("is there twice"), "{twice}");
     assert_eq!(code, Some(2));

@@ -12,6 +12,7 @@ use search::engine::Limits;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read, Write as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub struct Part {
     /// The seed of the first run, and that after the last one.
     pub first: u64,
     pub end: u64,
+    /// The seeds of all parts.
+    pub of: Range<u64>,
     pub seconds: f64,
     #[serde(flatten)]
     pub what: What,
@@ -124,8 +127,8 @@ fn report(what: &What, parts: &[Part], limits: Limits, output: &Files) -> Result
             MODELS.iter().map(|(name, _)| *name),
         )
     })?;
-    let first = parts.first().map_or(0, |part| part.first);
-    let end = parts.last().map_or(0, |part| part.end);
+    let first = parts.iter().map(|part| part.of.start).min().unwrap_or(0);
+    let end = parts.iter().map(|part| part.of.end).max().unwrap_or(0);
     let options = Options {
         model: Some(what.model.clone()),
         seed: first,

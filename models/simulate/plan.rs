@@ -71,6 +71,8 @@ pub struct Plan<'a> {
     simulation: Box<dyn Simulation>,
     options: &'a Options,
     seeds: Range<u64>,
+    /// Those of the other shards, too.
+    all: Range<u64>,
     /// Whether these are all the runs that there are by default, so that everything should happen.
     is_whole: bool,
     limits: Limits,
@@ -106,6 +108,7 @@ impl<'a> Plan<'a> {
             )?,
             options,
             seeds: options.shard.map_or(all.clone(), |shard| shard.part(&all)),
+            all,
             is_whole,
             limits,
             started: Instant::now(),
@@ -168,6 +171,7 @@ impl<'a> Plan<'a> {
             let part = Part {
                 first: self.seeds.start,
                 end: self.seeds.end,
+                of: self.all.clone(),
                 seconds: self.started.elapsed().as_secs_f64(),
                 what: What {
                     model: self.model.to_owned(),
