@@ -54,6 +54,7 @@ expect "epochs 2/2; [-]" "the servers, a line each"
 expect "- s2 FOLLOWING 3 in epoch 2; epochs 1/2; [1.1=w1]" "what the last step has changed, as it was"
 expect "+ s2 FOLLOWING 3 in epoch 2; epochs 1/2; [-]" "and as it is"
 expect "has been delivered, and is on the disk of" "why it is broken"
+python3 "$root/tests/explorer/explorer.py" "$url"
 
 go_on
 expect "Nothing differs." "a step that changes nothing"
