@@ -29,7 +29,7 @@ use stateright::{Expectation, Model, Property};
 use std::hash::Hash;
 use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use together::Shared;
 
@@ -350,19 +350,15 @@ impl Outcome {
 
 /// Runs `work` on this thread while `report` is called on another one, a few times a second.
 pub fn with_reports<R>(work: impl FnOnce() -> R, mut report: impl FnMut() + Send) -> R {
-    let (done, wake) = (Mutex::new(false), Condvar::new());
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let mut guard = done.lock().expect("the lock is held for moments only");
-            while !*guard {
+        // It is dropped however the work ends, also by a panic.
+        let (_at_work, end) = channel::<()>();
+        scope.spawn(move || {
+            report();
+            while end.recv_timeout(Duration::from_millis(250)) == Err(RecvTimeoutError::Timeout) {
                 report();
-                let waited = wake.wait_timeout(guard, Duration::from_millis(250));
-                guard = waited.expect("the lock is held for moments only").0;
             }
         });
-        let result = work();
-        *done.lock().expect("the lock is held for moments only") = true;
-        wake.notify_all();
-        result
+        work()
     })
 }

@@ -1,6 +1,6 @@
 //! The engine on a small model, in which threads can be made to wait.
 
-use super::{End, Expand, Limits, Progress, search};
+use super::{End, Expand, Limits, Progress, search, with_reports};
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 use std::thread;
@@ -65,4 +65,10 @@ fn what_is_discovered_first_does_not_depend_on_which_thread_is_first() {
     for threads in [1, 2, 4] {
         assert_eq!(discovered(threads), expected, "{threads} threads");
     }
+}
+
+#[test]
+fn reports_end_with_work_that_panics() {
+    let work = || panic!("a handler has a bug");
+    assert!(std::panic::catch_unwind(|| with_reports::<()>(work, || {})).is_err());
 }
