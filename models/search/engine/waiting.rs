@@ -23,7 +23,15 @@ pub struct Level<S> {
 
 enum Part<S> {
     Here(Batch<S>),
-    Away { offset: u64, bytes: usize },
+    Away(Away),
+}
+
+/// Where a [`Batch`] stands in the file. No other process reads that, so numbers stay numbers.
+struct Away {
+    offset: u64,
+    bytes: usize,
+    /// How many states these are, if they are numbers; else they are packed.
+    numbered: Option<usize>,
 }
 
 /// Some states in memory.
@@ -199,20 +207,24 @@ impl<S> Level<S> {
             Some(file) => file,
             None => tempfile::tempfile_in(directory)?,
         };
-        let is_away = |part: &Part<S>| matches!(part, Part::Away { .. });
+        let is_away = |part: &Part<S>| matches!(part, Part::Away(_));
         let first = self.parts.iter().take_while(|part| is_away(part)).count();
-        let here = self.parts.split_off(first).into_iter();
-        let here = here.filter_map(|part| match part {
-            Part::Here(part) => Some(part.open(model)),
-            Part::Away { .. } => None,
-        });
-        let here: Vec<S> = here.flatten().collect();
-        for states in here.chunks(CHUNK) {
-            let bytes = model.pack(states).ok_or_else(unpackable)?;
+        for part in self.parts.range_mut(first..) {
+            let (bytes, numbered) = match part {
+                Part::Here(Batch::Numbered { states, numbers }) => {
+                    let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
+                    (bytes.collect(), Some(*states))
+                }
+                Part::Here(Batch::Whole(states)) => {
+                    (model.pack(states).ok_or_else(unpackable)?, None)
+                }
+                Part::Away(_) => continue,
+            };
             file.write_all(&bytes)?;
-            self.parts.push_back(Part::Away {
+            *part = Part::Away(Away {
                 offset: self.written,
                 bytes: bytes.len(),
+                numbered,
             });
             self.written += bytes.len() as u64;
         }
@@ -236,17 +248,28 @@ impl<S> Level<S> {
                     self.here -= part.len();
                     part
                 }
-                Part::Away { offset, bytes } => {
-                    let states = self.read(offset, bytes).map(|bytes| model.unpack(&bytes));
-                    let lost = || Failure("states that were put aside cannot be read".to_owned());
-                    Batch::Whole(states.ok().flatten().ok_or_else(lost)?)
-                }
+                Part::Away(away) => self.fetch(model, &away).map_err(|error| {
+                    Failure(format!(
+                        "states that were put aside cannot be read: {error}"
+                    ))
+                })?,
             };
             size += part.len();
             slab.push(part);
         }
         self.states -= size;
         Ok(slab)
+    }
+
+    fn fetch<M: Expand<State = S>>(&self, model: &M, away: &Away) -> io::Result<Batch<S>> {
+        let bytes = self.read(away.offset, away.bytes)?;
+        let Some(states) = away.numbered else {
+            let states = model.unpack(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+            return Ok(Batch::Whole(states));
+        };
+        let numbers = bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes);
+        let numbers = numbers.collect();
+        Ok(Batch::Numbered { states, numbers })
     }
 
     #[cfg(unix)]
@@ -271,14 +294,13 @@ impl<S> Level<S> {
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         for part in &self.parts {
-            match part {
-                Part::Here(part) => {
-                    for piece in part.pieces(CHUNK) {
-                        let packed = piece.open(model, |states| model.pack(states));
-                        take(&packed.ok_or_else(unpackable)?)?;
-                    }
-                }
-                Part::Away { offset, bytes } => take(&self.read(*offset, *bytes)?)?,
+            let part = match part {
+                Part::Here(part) => part,
+                Part::Away(away) => &self.fetch(model, away)?,
+            };
+            for piece in part.pieces(CHUNK) {
+                let packed = piece.open(model, |states| model.pack(states));
+                take(&packed.ok_or_else(unpackable)?)?;
             }
         }
         Ok(())
