@@ -1,6 +1,7 @@
 //! Five mistakes that searches for liveness have made, each on a graph that shows it, and what is found on larger ones.
 
 use super::{Class, Graph, Lasso, Step, Taken, Wish};
+use stateright::{Checker as _, Model, Property};
 
 /// A graph by its steps: for each state where they lead, and their classes.
 fn graph(states: &[&[(u32, Option<u8>)]]) -> Graph {
@@ -155,4 +156,60 @@ fn progress_will_do_and_what_was_not_explored_is_no_end() {
     cut_off.add([step(1, false)]);
     let lasso: Option<Lasso> = cut_off.against(&[0], Wish::InTheEndForEver(&never)).0;
     assert_eq!(lasso, None, "nobody knows where state 1 leads");
+}
+
+/// For each state where it leads. Every run should come to state 1.
+#[derive(Clone, Copy)]
+struct Ways(&'static [&'static [u32]]);
+
+impl Model for Ways {
+    type State = u32;
+    type Action = u32;
+
+    fn init_states(&self) -> Vec<u32> {
+        vec![0]
+    }
+
+    fn actions(&self, state: &u32, actions: &mut Vec<u32>) {
+        actions.extend(self.0[*state as usize]);
+    }
+
+    fn next_state(&self, _: &u32, to: u32) -> Option<u32> {
+        Some(to)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![Property::eventually("there", |_, state| *state == 1)]
+    }
+}
+
+impl Ways {
+    fn passes_with_stateright(self) -> bool {
+        self.checker().spawn_bfs().join().discoveries().is_empty()
+    }
+
+    /// The run that never comes there. Who has come there has arrived, and stays.
+    fn astray(self) -> Option<(Vec<u32>, Vec<u32>)> {
+        let steps = |to: &&[u32]| to.iter().map(|to| (*to, SERVER)).collect();
+        let mut states: Vec<Vec<_>> = self.0.iter().map(steps).collect();
+        states[1].clear();
+        let states: Vec<_> = states.iter().map(Vec::as_slice).collect();
+        let is_there: Vec<_> = (0..states.len()).map(|state| state == 1).collect();
+        against(&graph(&states), Wish::AgainAndAgain(&is_there))
+    }
+}
+
+#[test]
+fn a_run_that_joins_a_good_one_too_late_is_found_though_stateright_overlooks_it() {
+    assert!(!Ways(&[&[1, 2], &[], &[3], &[]]).passes_with_stateright());
+    let joins = Ways(&[&[1, 2], &[3], &[3], &[]]);
+    assert!(joins.passes_with_stateright());
+    assert_eq!(joins.astray(), Some((vec![2, 3], vec![])));
+}
+
+#[test]
+fn a_run_in_a_circle_is_found_though_stateright_overlooks_it() {
+    let turns = Ways(&[&[1, 2], &[], &[0]]);
+    assert!(turns.passes_with_stateright());
+    assert_eq!(turns.astray(), Some((vec![], vec![2, 0])));
 }
