@@ -4,7 +4,7 @@
 //! it. So between two levels some states are moved, packed. What is found does not depend on where that is.
 
 use super::Expand;
-use super::level::share;
+use super::level::{most_in_memory, share};
 use super::together::Shared;
 use super::waiting::{Batch, CHUNK, Level};
 use crate::team::Failure;
@@ -14,7 +14,8 @@ use std::hash::Hash;
 fn gifts(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
     let fair = sizes.iter().sum::<usize>() / sizes.len();
     let mut gifts = Vec::new();
-    if sizes.iter().all(|size| *size <= fair + fair / 16 + least) {
+    // All wait for who has most: what it has more is time that is lost.
+    if sizes.iter().all(|size| *size <= fair + fair / 64 + least) {
         return gifts;
     }
     let mut missing: Vec<usize> = sizes
@@ -69,7 +70,9 @@ where
         }
         let mut given = vec![Vec::new(); sizes.len()];
         for (_, to, count) in gifts.iter().filter(|(from, ..)| *from == self.team.index()) {
-            for states in level.take_last(model, *count).chunks(CHUNK) {
+            // A gift is in memory as a whole, and whole states are large. The rest is given after the next level.
+            let count = most_in_memory(slab).min(*count);
+            for states in level.take_last(model, count).chunks(CHUNK) {
                 let packed = model.pack(states).unwrap_or_default();
                 given[*to].extend(words(&packed));
             }
@@ -112,7 +115,8 @@ mod tests {
                 "{after:?}"
             );
         }
-        assert!(gifts(&[1000, 1050], 4).is_empty());
+        assert!(gifts(&[1000, 1030], 4).is_empty());
+        assert_eq!(gifts(&[1000, 1100], 4), [(1, 0, 50)]);
     }
 
     #[test]

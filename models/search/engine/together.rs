@@ -85,6 +85,8 @@ pub struct Shared<'s, 'a, M: Expand> {
     fresh: Visited,
     /// How many states of the next level each process has: who has least is given what several have found.
     loads: Vec<u64>,
+    /// Empty ones, with the room that they had in earlier rounds.
+    spare: Vec<Offers<M::State>>,
 }
 
 /// The process that a hash belongs to. (The first bits say where it stands in a table.)
@@ -126,6 +128,7 @@ where
             team,
             fresh: Visited::default(),
             loads: vec![0; team.count()],
+            spare: Vec::new(),
         }
     }
 
@@ -177,7 +180,10 @@ where
         };
         let all = self.tell_all(&self.counts())?;
         for (number, counter) in self.search.model.counters().into_iter().enumerate() {
-            let own = all.iter().map(|counts| counts[number] - common[number]);
+            // Threads may have counted a step twice in one process, and once in another.
+            let own = all
+                .iter()
+                .map(|counts| counts[number].saturating_sub(common[number]));
             counter.store(common[number] + own.sum::<u64>(), Relaxed);
         }
         self.fetch_paths()?;
@@ -393,7 +399,7 @@ where
 
     /// What some states lead to, and how many successors there are.
     fn expand_all(
-        &self,
+        &mut self,
         slab: &[Batch<M::State>],
         depth: usize,
         least: &mut [u64],
@@ -439,7 +445,7 @@ where
 
     /// Adds to the next level what is new of the states that were offered.
     fn keep_new(
-        &self,
+        &mut self,
         mut offers: Vec<Offers<M::State>>,
         come: &[Told<'_>],
         next: &mut Level<M::State>,
@@ -453,11 +459,16 @@ where
                 }
             }
         }
-        for offers in offers {
-            let new = offers.states.into_iter().filter(|(_, is_kept)| *is_kept);
-            let new = new.map(|(state, _)| state).collect();
+        for mut offers in offers {
+            let is_kept = |(_, is_kept): &(M::State, bool)| *is_kept;
+            let mut new = Vec::with_capacity(offers.states.iter().filter(|o| is_kept(o)).count());
+            let kept = offers.states.drain(..).filter(is_kept);
+            new.extend(kept.map(|(state, _)| state));
             let share = share(self.search.limits.slab);
             next.add(Batch::of(self.search.model, new), share);
+            offers.keys.iter_mut().for_each(Vec::clear);
+            offers.least.fill(u64::MAX);
+            self.spare.push(offers);
         }
     }
 
@@ -479,12 +490,12 @@ where
         1 + usize::from(self.search.visited.has_parents())
     }
 
-    fn no_offers(&self) -> Offers<M::State> {
-        Offers {
+    fn no_offers(&mut self) -> Offers<M::State> {
+        self.spare.pop().unwrap_or_else(|| Offers {
             states: Vec::new(),
             keys: vec![Vec::new(); self.team.count()],
             least: vec![u64::MAX; self.search.properties.len()],
-        }
+        })
     }
 
     /// Finds what some states lead to, and how many successors there are.
