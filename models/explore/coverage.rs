@@ -61,6 +61,11 @@ impl Tally {
         tally
     }
 
+    /// All its numbers, for processes that add them up.
+    pub fn counters(&self) -> Vec<&AtomicU64> {
+        self.places.iter().flatten().collect()
+    }
+
     fn place(&self, input: usize, standing: usize) -> &Place {
         &self.places[input * self.axes.standings.len() + standing]
     }

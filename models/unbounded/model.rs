@@ -328,7 +328,7 @@ impl Expand for Unbounded {
     }
 
     fn counters(&self) -> Vec<&AtomicU64> {
-        vec![&self.left_out]
+        [vec![&self.left_out], self.environment.counters()].concat()
     }
 
     fn pack(&self, worlds: &[World]) -> Option<Vec<u8>> {

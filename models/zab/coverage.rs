@@ -2,7 +2,7 @@
 //!
 //! A step of a server is computed once for each of its states and each input, and looked up from then on; so what
 //! is counted here are distinct steps, and counting costs nothing beside exploring. (Two threads that come upon a step at
-//! the same moment count it twice.) What it must never do: change what a handler does.
+//! the same moment count it twice, and so do two processes.) What it must never do: change what a handler does.
 
 use explore::coverage::{self, Axes, Tally};
 use stateright::actor::{Actor, Command, Id};

@@ -16,6 +16,7 @@ use search::intern::Interned;
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
 use stateright::Property;
+use std::sync::atomic::AtomicU64;
 use types::ServerId;
 use zab::invariants::Record;
 
@@ -254,6 +255,10 @@ impl Expand for Environment {
             state.fingerprint = Self::fingerprint_after(&worlds[*parent], &sums[*parent], state);
             *hash = engine::fingerprint(&state.fingerprint);
         }
+    }
+
+    fn counters(&self) -> Vec<&AtomicU64> {
+        self.tally.counters()
     }
 
     fn pack(&self, worlds: &[World]) -> Option<Vec<u8>> {
