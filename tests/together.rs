@@ -41,8 +41,28 @@ fn what_is_counted_does_not_depend_on_how_many_processes_search() {
         let together = check(&workers).output().expect("it can be started");
         let told = String::from_utf8_lossy(&together.stderr);
         assert!(told.contains("3 processes have sent"), "{told}");
+        assert!(told.contains("of memory"), "{told}");
         assert_eq!(found(&together), alone, "{options}");
     }
+}
+
+#[test]
+fn what_is_exercised_does_not_depend_on_how_many_processes_search() {
+    // The numbers do: a step that two come upon counts twice.
+    let exercised = |options: &str| {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
+        let run = "run zab --writes 1 --timeouts 1 --crashes 1 --coverage".split(' ');
+        let output = program.args(run).args(options.split(' ')).output();
+        let text = String::from_utf8(output.expect("it can be started").stdout).expect("text");
+        let cells = text
+            .split_whitespace()
+            .filter(|cell| *cell == "." || cell.contains('/'));
+        let happened = cells.map(|cell| cell.split('/').map(|steps| steps != "0").collect());
+        happened.collect::<Vec<Vec<_>>>()
+    };
+    let alone = exercised("--threads 1");
+    assert!(alone.len() > 100, "{alone:?}");
+    assert_eq!(exercised("--workers 4"), alone);
 }
 
 /// Two processes that search together, with these options beside.

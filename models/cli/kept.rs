@@ -12,13 +12,18 @@ use std::time::Duration;
 #[derive(Args)]
 pub struct Kept {
     /// Write down in this directory how far the search has come, now and then between two levels
-    #[arg(long, value_name = "DIR", conflicts_with = "coverage")]
+    #[arg(long, value_name = "DIR", group = "directory")]
     keep: Option<PathBuf>,
     /// How much time is between that, at least
-    #[arg(long, value_name = "SECONDS", requires = "keep", default_value_t = 600)]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        requires = "directory",
+        default_value_t = 600
+    )]
     keep_every: u64,
     /// Go on with what is written down in this directory, and write down there how far the search has come
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["coverage", "keep"])]
+    #[arg(long, value_name = "DIR", group = "directory")]
     resume: Option<PathBuf>,
     /// Put states that wait to be explored into a file in this directory, but for a million: for searches that need all memory for what they have
     /// visited
@@ -32,10 +37,14 @@ impl Kept {
         self.keep.as_ref().or(self.resume.as_ref())
     }
 
-    /// Where states are put that wait, if they are.
-    pub fn spilled(&self) -> Option<&'static Path> {
-        let directory = self.spill.clone()?;
-        Some(Box::leak(directory.into_boxed_path()))
+    /// Where states are put that wait, if they are. It is made now: it may be hours until it is needed.
+    pub fn spilled(&self) -> Result<Option<&'static Path>, String> {
+        let Some(directory) = self.spill.clone() else {
+            return Ok(None);
+        };
+        std::fs::create_dir_all(&directory)
+            .map_err(|error| format!("--spill: {}: {error}", directory.display()))?;
+        Ok(Some(Box::leak(directory.into_boxed_path())))
     }
 
     /// Where the search is kept, if it is. `planned` is what so many processes are to search, one after the other: what is kept must be of

@@ -441,13 +441,13 @@ fn run_together(
     how: &How,
     mut output: Output,
 ) -> Result<run::Done, String> {
-    let mut limits = how.limits();
-    if let Some(threads) = together.threads().filter(|_| how.pace.threads.is_none()) {
-        limits.threads = threads;
-    }
     let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
-    let keep = together.kept.keep(&planned, together.processes()?)?;
-    let joined = together.join(limits.threads)?;
+    let limits = Limits {
+        keep: together.kept.keep(&planned, together.processes()?)?,
+        spill: together.kept.spilled()?,
+        ..together.limits(how)
+    };
+    let joined = together.join(&planned, limits)?;
     if !together.writes() {
         output.files = Files::default();
     }
@@ -456,14 +456,13 @@ fn run_together(
         .map(|joined| joined.member as &'static dyn Team);
     let limits = Limits {
         team,
-        keep,
-        spill: together.kept.spilled(),
-        ways_within: MANY,
+        // Among processes the ways double what is sent, and mostly nobody asks for them.
+        ways_within: if team.is_some() { 0 } else { MANY },
         ..limits
     };
     let done = run::run_all(plan, together.engine, limits, &output)?;
     if let Some(joined) = joined {
-        joined.leave(done.runs.iter().map(|run| run.outcome.distinct).sum());
+        joined.leave(&done.runs);
     }
     Ok(done)
 }

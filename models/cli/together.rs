@@ -2,16 +2,18 @@
 //!
 //! What it must never do: leave processes behind, or let two of them write one file.
 
+use super::how::How;
 use super::kept::Kept;
 use super::run::Engine;
 use clap::Args;
 use console::note;
+use explore::run::Run;
+use search::engine::Limits;
 use search::intern::fingerprint;
 use search::team::Team as _;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::thread::available_parallelism;
 use team::{Hosts, Member, connect};
 
 /// Who searches.
@@ -21,16 +23,11 @@ pub struct Together {
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["workers", "hosts", "keep", "resume", "spill"])]
     pub engine: Engine,
     /// Search with so many processes on this machine
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..), conflicts_with_all = ["hosts", "coverage"])]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "hosts")]
     workers: Option<u16>,
     /// Search with processes on several machines, each started with the same options: their addresses as HOST:PORT,HOST:PORT, or a file with one
     /// in each line. Whoever can reach these ports can disturb the search
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "process",
-        conflicts_with = "coverage"
-    )]
+    #[arg(long, value_name = "FILE", requires = "process")]
     hosts: Option<String>,
     /// The number of this process among the hosts, from 0
     #[arg(long, value_name = "I", requires = "hosts")]
@@ -58,14 +55,19 @@ impl Together {
         Ok(hosts.map_or(self.workers.unwrap_or(1).into(), |hosts| hosts.count()))
     }
 
-    /// How many threads each process on this machine has, if the command line does not say it.
-    pub fn threads(&self) -> Option<usize> {
-        let cores = available_parallelism().map_or(1, usize::from);
-        self.workers.map(|workers| cores.div_ceil(workers.into()))
+    /// The limits of this process. Those that one command starts share its memory, and the cores unless it says how many threads each has.
+    pub fn limits(&self, how: &How) -> Limits {
+        let (all, workers) = (how.limits(), self.workers.unwrap_or(1));
+        let share = all.threads.div_ceil(workers.into());
+        Limits {
+            threads: how.pace.threads.unwrap_or(share),
+            max_memory: all.max_memory.map(|bytes| bytes / u64::from(workers)),
+            ..all
+        }
     }
 
-    /// Starts the others, or waits for them. `None` if this process searches alone.
-    pub fn join(&self, threads: usize) -> Result<Option<Joined>, String> {
+    /// Starts the others, or waits for them, to search what is planned. `None` if this process searches alone.
+    pub fn join(&self, planned: &[String], limits: Limits) -> Result<Option<Joined>, String> {
         let (hosts, index, mut children) = match (self.workers, &self.hosts) {
             (None, None) if self.kept.directory().is_none() => return Ok(None),
             (None, None) => {
@@ -77,14 +79,16 @@ impl Together {
             }
             (Some(workers), _) => {
                 let hosts = free_ports(workers.into())?;
-                let children = (1..usize::from(workers)).map(|index| start(&hosts, index, threads));
+                let children = (1..usize::from(workers)).map(|index| start(&hosts, index, limits));
                 let children = children.collect::<Result<_, _>>()?;
                 (Hosts::new(hosts), 0, children)
             }
             (None, Some(hosts)) => (parse(hosts)?, self.process.unwrap_or_default(), Vec::new()),
         };
-        let version = fingerprint(env!("CARGO_PKG_VERSION"));
-        let member = connect(&hosts, index, version, &mut || are_alive(&mut children));
+        // Who keeps a search, or goes on with one, has more to say to the others.
+        let resumes = limits.keep.map(|keep| keep.resume);
+        let purpose = fingerprint(&(env!("CARGO_PKG_VERSION"), planned, resumes));
+        let member = connect(&hosts, index, purpose, &mut || are_alive(&mut children));
         let member = match member {
             Ok(member) => Box::leak(Box::new(member)),
             Err(error) => {
@@ -97,14 +101,22 @@ impl Together {
 }
 
 impl Joined {
-    /// Waits for the others, and says what was sent.
-    pub fn leave(mut self, states: usize) {
-        if let Some(bytes) = self.member.leave()
+    /// Waits for the others, and says what the runs have cost; or tells the others what has failed.
+    pub fn leave(mut self, runs: &[Run]) {
+        let outcomes = || runs.iter().map(|run| &run.outcome);
+        if let Some(failure) = outcomes().find_map(|outcome| outcome.failure.as_ref()) {
+            return self.member.give_up(failure);
+        }
+        if let Some(cost) = self.member.leave()
             && self.member.count() > 1
         {
-            let each = bytes as f64 / states.max(1) as f64;
+            let states: usize = outcomes().map(|outcome| outcome.distinct).sum();
+            let [sent, memory] =
+                [cost.sent, cost.memory].map(|bytes| bytes as f64 / states.max(1) as f64);
             let count = self.member.count();
-            note!("{count} processes have sent each other {each:.1} bytes for each state");
+            note!(
+                "{count} processes have sent each other {sent:.1} bytes for each state, and taken {memory:.1} of memory"
+            );
             for child in &mut self.children {
                 // It has nothing left to do; how it ends changes nothing.
                 let _ended = child.wait();
@@ -148,23 +160,29 @@ fn free_ports(count: usize) -> Result<Vec<String>, String> {
         .map_err(|error| format!("no free port on this machine: {error}"))
 }
 
-/// Starts another process with the options of this one.
-fn start(hosts: &[String], index: usize, threads: usize) -> Result<Child, String> {
+/// The options that those who are started get otherwise, or not at all.
+const SHARED_OUT: [&str; 3] = ["--workers", "--threads", "--max-memory"];
+
+/// Starts another process with the options and the limits of this one.
+fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child, String> {
     let program =
         std::env::current_exe().map_err(|error| format!("this program is gone: {error}"))?;
     let mut options = Vec::new();
     let mut given = std::env::args_os().skip(1);
     while let Some(option) = given.next() {
-        match option.to_str() {
-            Some("--workers" | "--threads") => drop(given.next()),
-            Some(text) if text.starts_with("--workers=") || text.starts_with("--threads=") => {}
+        let text = option.to_str().unwrap_or_default();
+        match text.split_once('=') {
+            None if SHARED_OUT.contains(&text) => drop(given.next()),
+            Some((name, _)) if SHARED_OUT.contains(&name) => {}
             _ => options.push(option),
         }
     }
+    let megabytes = limits.max_memory.map(|bytes| bytes.div_ceil(1 << 20));
     Command::new(program)
         .args(options)
         .args(["--hosts", &hosts.join(","), "--process", &index.to_string()])
-        .args(["--threads", &threads.to_string()])
+        .args(["--threads", &limits.threads.to_string()])
+        .args(megabytes.map(|megabytes| format!("--max-memory={megabytes}")))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -182,4 +200,19 @@ fn are_alive(children: &mut [Child]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cli::{Cli, Command};
+    use clap::Parser as _;
+
+    #[test]
+    fn workers_share_the_memory() {
+        let cli = Cli::parse_from("check run --workers 4 --max-memory 100".split(' '));
+        let Some(Command::Run { together, how, .. }) = cli.command else {
+            panic!("it is a run");
+        };
+        assert_eq!(together.limits(&how).max_memory, Some(25 << 20));
+    }
 }

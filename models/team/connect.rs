@@ -3,7 +3,7 @@
 //! There is no authentication, as in timely dataflow itself: the port is for a network in which everybody is trusted.
 
 use super::Member;
-use super::link::{Gone, Link};
+use super::link::{Gone, Link, watch};
 use console::note;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -93,6 +93,7 @@ impl Greeting {
     pub fn exchange(self, stream: &mut TcpStream) -> io::Result<Self> {
         stream.set_nonblocking(false)?;
         stream.set_nodelay(true)?;
+        watch(stream)?;
         stream.set_read_timeout(Some(GREETING))?;
         let words = [MAGIC, self.purpose, self.index, self.count];
         stream.write_all(words.map(u64::to_le_bytes).as_flattened())?;

@@ -9,6 +9,7 @@ mod tests;
 
 pub use connect::{Hosts, connect};
 use link::Gone;
+use search::memory;
 use search::team::{Failure, Team};
 use std::collections::VecDeque;
 use std::fmt;
@@ -23,12 +24,23 @@ use timely_communication::{Allocator, AllocatorBuilder, Bytesable, Config, initi
 /// For each process the words that it is given, or has given.
 type Words = Vec<Vec<u64>>;
 
+/// What a process has for the others: words, or why it gives up.
+type Call = Result<Words, Failure>;
+
+/// What the searches have cost all processes together, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    pub sent: u64,
+    /// Of each process the most that it has used.
+    pub memory: u64,
+}
+
 /// One of the processes, with the way to the others.
 pub struct Member {
     index: usize,
     count: usize,
     /// The thread that speaks with the others: it takes what is for them, and gives back what they have for us.
-    courier: Mutex<(Sender<Words>, Receiver<Words>)>,
+    courier: Mutex<(Sender<Call>, Receiver<Words>)>,
     gone: Arc<Gone>,
     /// How many bytes this process has given to others.
     sent: AtomicU64,
@@ -51,15 +63,28 @@ impl Member {
             .ok_or_else(|| "no thread".to_owned())
     }
 
-    /// Waits until all have come to their end, so that none goes while another still needs it. Returns how many bytes all have sent, or `None` if
-    /// one has gone before it could say that.
-    pub fn leave(&self) -> Option<u64> {
-        let all = self
-            .exchange(vec![vec![self.sent.load(Relaxed)]; self.count])
-            .ok()?;
+    /// Waits until all have come to their end, so that none goes while another still needs it. `None` if one has gone before it could say
+    /// what it has spent.
+    pub fn leave(&self) -> Option<Cost> {
+        let own = vec![self.sent.load(Relaxed), memory::peak().unwrap_or_default()];
+        let all = self.exchange(vec![own; self.count]).ok()?;
         // Whoever has this has had all of the call before. If somebody has gone by then, nothing is missing.
         let _: Result<Words, Failure> = self.exchange(vec![Vec::new(); self.count]);
-        Some(all.iter().flatten().sum())
+        let [sent, memory] = [0, 1].map(|place| all.iter().map(|words| words[place]).sum());
+        Some(Cost { sent, memory })
+    }
+
+    /// Instead of that: tells the others why this process cannot go on, wherever they are, and waits until one of them has ended, too.
+    pub fn give_up(&self, why: &Failure) {
+        if self.count > 1 && self.call(Err(why.clone())).is_ok() {
+            while self.take().is_ok() {}
+        }
+    }
+
+    fn call(&self, call: Call) -> Result<(), Failure> {
+        let courier = self.courier.lock().unwrap_or_else(PoisonError::into_inner);
+        // If the thread has ended, it has noted who is gone.
+        courier.0.send(call).map_err(|_| Failure(self.gone.who()))
     }
 }
 
@@ -76,9 +101,7 @@ impl Team for Member {
         let others = words.iter().enumerate().filter(|(to, _)| *to != self.index);
         let sent: usize = others.map(|(_, words)| words.len() * 8).sum();
         self.sent.fetch_add(sent as u64, Relaxed);
-        let courier = self.courier.lock().unwrap_or_else(PoisonError::into_inner);
-        // If the thread has ended, it has noted who is gone.
-        courier.0.send(words).map_err(|_| Failure(self.gone.who()))
+        self.call(Ok(words))
     }
 
     fn take(&self) -> Result<Words, Failure> {
@@ -91,6 +114,21 @@ impl Team for Member {
 struct Parcel {
     from: usize,
     words: Vec<u64>,
+}
+
+impl Parcel {
+    /// From nobody who takes part any more: each word is a letter.
+    fn of_last_words(text: &str) -> Self {
+        Self {
+            from: usize::MAX,
+            words: text.chars().map(u64::from).collect(),
+        }
+    }
+
+    fn last_words(&self) -> String {
+        let letters = self.words.iter().map(|word| char::from_u32(*word as u32));
+        letters.flatten().collect()
+    }
 }
 
 impl Bytesable for Parcel {
@@ -154,14 +192,24 @@ fn members(
 }
 
 /// Carries what is exchanged, until nobody calls any more or somebody is gone.
-fn carry(mut allocator: Allocator, calls: &Receiver<Words>, answers: &Sender<Words>, gone: &Gone) {
+fn carry(mut allocator: Allocator, calls: &Receiver<Call>, answers: &Sender<Words>, gone: &Gone) {
     let index = allocator.index();
     let (mut to, mut from) = allocator.allocate::<Parcel>(0);
     // What has come from each; who is quicker may be one call ahead.
     let mut come: Vec<VecDeque<Vec<u64>>> = to.iter().map(|_| VecDeque::new()).collect();
-    for words in calls {
-        for (to, words) in to.iter_mut().zip(words) {
-            to.send(Parcel { from: index, words });
+    for mut call in calls {
+        for (other, to) in to.iter_mut().enumerate() {
+            to.send(match &mut call {
+                Ok(words) => Parcel {
+                    from: index,
+                    words: std::mem::take(&mut words[other]),
+                },
+                // So it waits below until somebody is gone.
+                Err(_) if other == index => continue,
+                Err(Failure(why)) => {
+                    Parcel::of_last_words(&format!("process {index} has given up: {why}"))
+                }
+            });
             to.done();
         }
         allocator.release();
@@ -171,8 +219,9 @@ fn carry(mut allocator: Allocator, calls: &Receiver<Words>, answers: &Sender<Wor
             let mut is_idle = true;
             while let Some(parcel) = from.recv() {
                 is_idle = false;
-                if let Some(come) = come.get_mut(parcel.from) {
-                    come.push_back(parcel.words);
+                match come.get_mut(parcel.from) {
+                    Some(come) => come.push_back(parcel.words),
+                    None => gone.note(parcel.last_words()),
                 }
             }
             if is_idle {

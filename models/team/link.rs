@@ -3,16 +3,36 @@
 //! The threads that read and write panic if a connection breaks. To them it seems to be open for ever; who waits for the other side looks at
 //! [`Gone`].
 
+use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use timely_communication::allocator::zero_copy::stream::Stream;
+
+/// A machine that does not answer for so long is gone. Its system answers, however busy the process is.
+const SILENCE: Duration = Duration::from_secs(30);
+
+/// Lets a connection break when the other machine is silent: one that has lost its power or its network closes nothing.
+pub fn watch(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    // Without this, what is under way is sent again for a quarter of an hour.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(SILENCE))?;
+    let pause = SILENCE / 10;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))
+}
 
 /// The first process that was found to have gone.
 #[derive(Debug, Default)]
 pub struct Gone(OnceLock<String>);
 
 impl Gone {
+    /// Notes that one has, unless another one was before it.
+    pub fn note(&self, text: String) {
+        self.0.get_or_init(|| text);
+    }
+
     /// Whether one has.
     pub fn is_any(&self) -> bool {
         self.0.get().is_some()
@@ -35,8 +55,7 @@ pub struct Link {
 
 impl Link {
     fn note(&self, why: &str) {
-        let text = format!("{} is gone: {why}", self.name);
-        self.gone.0.get_or_init(|| text);
+        self.gone.note(format!("{} is gone: {why}", self.name));
     }
 }
 

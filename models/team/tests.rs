@@ -3,7 +3,7 @@
 use super::connect::Greeting;
 use super::{Hosts, Member, connect, members};
 use search::engine::{self, End, Expand, Keep, Limits, Outcome, Progress, Trail};
-use search::team::Team;
+use search::team::{Failure, Team};
 use stateright::{Model, Property};
 use std::path::Path;
 use std::sync::Arc;
@@ -63,6 +63,16 @@ impl Expand for Numbers {
     fn unpack(&self, bytes: &[u8]) -> Option<Vec<u64>> {
         let (words, _) = bytes.as_chunks::<8>();
         Some(words.iter().map(|word| u64::from_le_bytes(*word)).collect())
+    }
+
+    /// Of some and not of others, so that both forms wait side by side.
+    fn numbers(&self, states: &[u64]) -> Option<Vec<u32>> {
+        let numbers = states.iter().map(|state| *state as u32);
+        (states.len() % 2 == 1).then(|| numbers.collect())
+    }
+
+    fn numbered(&self, numbers: &[u32]) -> Vec<u64> {
+        numbers.iter().copied().map(u64::from).collect()
     }
 }
 
@@ -152,7 +162,7 @@ fn what_is_found_does_not_depend_on_how_many_search() {
                 End::Violation
             }
         );
-        for count in [2, 3, 8] {
+        for count in [2, 3, 4, 8] {
             assert_eq!(told(count), alone, "{count} members");
         }
     }
@@ -289,6 +299,17 @@ fn nobody_goes_on_from_a_damaged_file() {
     std::fs::remove_dir_all(directory).expect("removable");
 }
 
+#[test]
+fn who_gives_up_tells_the_others_why() {
+    let [first, second] = team(2)[..] else {
+        panic!("there are two");
+    };
+    let gives_up = thread::spawn(|| second.give_up(&Failure("the disk is full".to_owned())));
+    let why = Failure("process 1 has given up: the disk is full".to_owned());
+    assert_eq!(first.exchange(vec![vec![7]; 2]), Err(why));
+    gives_up.join().expect("no panic");
+}
+
 /// Free ports on this machine, as hosts.
 fn hosts(count: usize) -> Hosts {
     let listeners: Vec<_> = (0..count)
@@ -370,6 +391,9 @@ fn who_has_gone_is_named_and_nobody_waits_for_it() {
         count: 2,
     };
     greeting.exchange(&mut stream).expect("a greeting");
+    // A machine that has lost its power closes nothing.
+    let is_watched = socket2::SockRef::from(&stream).keepalive();
+    assert!(is_watched.expect("it is a socket"));
     let member = waits.join().expect("no panic");
     drop(stream);
     let lost = member
