@@ -3,6 +3,7 @@
 mod exploration;
 mod induction;
 mod reductions;
+mod together;
 mod traces;
 
 use crate::liveness::converge;

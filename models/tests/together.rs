@@ -1,0 +1,42 @@
+//! A broken variant of the protocol, searched by several members of a team.
+
+use crate::mutants::cases;
+use search::engine::{self, Limits, Progress};
+use std::net::TcpListener;
+use std::thread;
+use team::{Hosts, connect};
+
+/// How many states the first of so many members has counted, and its way to the violation.
+fn found(count: usize) -> (usize, String) {
+    // Its levels are large enough to be shared out.
+    let bug = cases::all().find(|(name, _)| *name == "zk3911");
+    let (_, case) = bug.expect("it is a bug of the past");
+    let free = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let address = |port: TcpListener| port.local_addr().expect("bound").to_string();
+    let hosts = Hosts::new(Vec::from_iter(free).into_iter().map(address).collect());
+    let search = |index| {
+        let member = connect(&hosts, index, 0, &mut || Ok(())).expect("they meet");
+        let limits = Limits {
+            team: Some(Box::leak(Box::new(member))),
+            ways_within: 0, // As check run has it.
+            ..Limits::none(1)
+        };
+        let model = case.environment();
+        let outcome = engine::search(&model, limits, &Progress::default());
+        let way = outcome.path(&model, &outcome.discoveries[0]);
+        (outcome.distinct, way.address())
+    };
+    thread::scope(|scope| {
+        for index in 1..count {
+            scope.spawn(move || search(index));
+        }
+        search(0)
+    })
+}
+
+#[test]
+fn a_counterexample_does_not_depend_on_how_many_search() {
+    let alone = found(1);
+    assert!(alone.0 > 50_000, "{alone:?}");
+    assert_eq!(found(4), alone);
+}
