@@ -38,7 +38,7 @@ pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
     let parts = [path.as_bytes(), &node.data, &stat];
     if node.data.len() <= SHORT {
         // The sum of one short piece takes half as long as that of three.
-        return pieces::join(&parts, crc32fast::hash);
+        return pieces::join::<{ pieces::USUAL }, _>(&parts, crc32fast::hash);
     }
     let mut crc = crc32fast::Hasher::new();
     parts.iter().for_each(|part| crc.update(part));

@@ -7,16 +7,17 @@
 
 pub mod acl;
 mod apply;
-mod beside;
 mod data;
 pub mod digest;
 pub mod error;
+mod family;
 mod identities;
+mod index;
 mod lifetime;
-mod names;
 mod node;
 mod nodes;
 mod packed;
+mod page;
 pub mod path;
 mod pieces;
 pub mod quota;

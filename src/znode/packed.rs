@@ -1,38 +1,34 @@
-//! How the tree keeps a znode: in one piece of memory, and as short as can be.
+//! How the tree keeps a znode: as a few bytes in a [page](super::page).
 //!
-//! Servers have millions of znodes, and most of them are small and were never changed. So a znode is one allocation:
+//! Servers have millions of znodes, and most of them are small and were never changed. So a znode is as short as can be:
 //!
 //! | bytes | |
 //! | --- | --- |
-//! | 8 + 8 | how many trees share it, and the length of all that follows ([`ThinArc`]) |
-//! | 8 | [`Beside`]: its ACL and the path of its parent, which it shares with its siblings |
+//! | 2 and more | the length of its name, and that of all after the name |
+//! | | the name |
 //! | 1 | the kind of its data, and which groups of numbers follow |
 //! | 4 | its part of the [digest], which is taken out again with the next change |
-//! | 1 and more | the length of its name, and the name |
 //! | about 11 | its numbers: when it was created, and the groups in which anything is not as it was then |
 //! | the rest | its data, if they are short |
 //!
 //! Numbers have seven bits in a byte, and the last byte says so (LEB128): small ones take one byte, and none is ever cut. Zxids
 //! and times are written as what has passed since the creation.
 //!
-//! A change makes a new piece. So long data are beside it: who adds a child to a znode of a megabyte copies no megabyte.
+//! A change packs it anew. So long data are beside it: who adds a child to a znode of a megabyte copies no megabyte.
 //!
 //! What it must never do: pack two equal znodes differently. They are compared and hashed as they are.
 
-use super::beside::Beside;
 use super::data::DataRef;
 use super::node::{Node, Numbers};
-use super::{SessionId, digest, pieces};
+use super::{AclList, SessionId, digest, pieces};
 use bytes::Bytes;
-use std::fmt;
-use std::hash::{Hash, Hasher};
-use triomphe::ThinArc;
+use smallvec::SmallVec;
 use types::Zxid;
 
 /// Longer data are beside the znode.
 pub(super) const SHORT: usize = 1024;
 
-/// The first byte: what kind of data there is ...
+/// The byte after the name: what kind of data there is ...
 const NULL: u8 = 0;
 const WITHIN: u8 = 1;
 const BESIDE: u8 = 2;
@@ -46,14 +42,15 @@ const PARENT: u8 = 16;
 /// ... and of its ACL (aversion).
 const PERMITTED: u8 = 32;
 
-/// A znode with its path. A clone shares it.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Znode(ThinArc<Beside, u8>);
+/// A znode on its way into a page.
+pub(super) struct Packed {
+    bytes: SmallVec<[u8; pieces::USUAL]>,
+    long: Option<Bytes>,
+}
 
-impl Znode {
-    /// Packs a znode, whose parent and ACL are those of `beside`.
-    pub(super) fn new(path: &str, node: &Node<'_>, beside: &Beside) -> Self {
-        let name = &path.as_bytes()[beside.prefix().len()..];
+impl Packed {
+    /// Packs all of a znode but its ACL and the path of its parent. `name` is the end of `path`.
+    pub(super) fn new(path: &str, name: &[u8], node: &Node<'_>) -> Self {
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),
             data if data.len() <= SHORT => (WITHIN, data.bytes(), None),
@@ -61,92 +58,111 @@ impl Znode {
             DataRef::Shared(data) => (BESIDE, &[][..], Some(data.clone())),
         };
         let mut digits = Digits::default();
-        digits.put(name.len() as u64);
-        let before_name = digits.length;
         let groups = digits.put_all(&node.numbers);
-        let (length, numbers) = digits.bytes[..digits.length].split_at(before_name);
         let [a, b, c, d] = digest::of_node(path, node).to_le_bytes();
-        let parts = [&[kind | groups, a, b, c, d], length, name, numbers, within];
-        pieces::join(&parts, |bytes| {
-            Self(ThinArc::from_header_and_slice(beside.with(long), bytes))
+        let fixed = [kind | groups, a, b, c, d];
+        let count = digits.length;
+        digits.put(name.len() as u64);
+        digits.put((fixed.len() + count + within.len()) as u64);
+        let (numbers, lengths) = digits.bytes[..digits.length].split_at(count);
+        let parts = [lengths, name, &fixed, numbers, within];
+        let bytes = pieces::join::<{ pieces::USUAL }, _>(&parts, SmallVec::from_slice);
+        Self { bytes, long }
+    }
+
+    /// The znode that it is with this ACL.
+    pub(super) fn znode<'a>(&'a self, acl: &'a AclList) -> Znode<'a> {
+        Znode::take(&mut &self.bytes[..], acl, self.long.as_ref()).expect("it was packed")
+    }
+
+    /// Its bytes, if it has nothing beside them.
+    pub(super) fn whole(&self) -> Option<&[u8]> {
+        self.long.is_none().then_some(&self.bytes)
+    }
+}
+
+impl From<Znode<'_>> for Packed {
+    fn from(znode: Znode<'_>) -> Self {
+        let (bytes, long) = (SmallVec::from_slice(znode.bytes), znode.long.cloned());
+        Self { bytes, long }
+    }
+}
+
+/// A packed znode, where it lies.
+#[derive(Clone, Copy)]
+pub(super) struct Znode<'a> {
+    /// All of them.
+    pub(super) bytes: &'a [u8],
+    /// The end of its path; what is only to be compared or sent need not be a string.
+    pub(super) name: &'a [u8],
+    after_name: &'a [u8],
+    pub(super) acl: &'a AclList,
+    /// Its data, if they are beside it.
+    pub(super) long: Option<&'a Bytes>,
+}
+
+impl<'a> Znode<'a> {
+    /// Takes the first of some packed znodes, if any is left.
+    #[inline]
+    pub(super) fn take(
+        all: &mut &'a [u8],
+        acl: &'a AclList,
+        long: Option<&'a Bytes>,
+    ) -> Option<Self> {
+        let mut rest = Some(*all).filter(|all| !all.is_empty())?;
+        let (name, after_name) = (take(&mut rest) as usize, take(&mut rest) as usize);
+        let (name, after_name) = (rest.split_off(..name)?, rest.split_off(..after_name)?);
+        let bytes = all.split_off(..all.len() - rest.len())?;
+        Some(Self {
+            bytes,
+            name,
+            after_name,
+            acl,
+            long,
         })
     }
 
-    /// Whether this is the znode at `path`.
-    pub(super) fn is_at(&self, path: &str) -> bool {
-        path.as_bytes().strip_prefix(self.beside().prefix()) == Some(self.name())
-    }
-
-    /// The end of its path; what is only to be compared need not be a string.
-    pub(super) fn name(&self) -> &[u8] {
-        self.parts().1
-    }
-
-    /// Something of it, for who wants to have it at hand.
-    pub(super) fn first_byte(&self) -> u8 {
-        self.0.slice[0]
-    }
-
-    pub(super) fn path(&self) -> String {
-        // It was a string when it was packed.
-        String::from_utf8([self.beside().prefix(), self.name()].concat()).unwrap_or_default()
+    pub(super) fn name_as_str(self) -> &'a str {
+        // It was one when it was packed.
+        str::from_utf8(self.name).unwrap_or_default()
     }
 
     /// Its part of the digest of the tree.
-    pub(super) fn digest(&self) -> u64 {
-        u32::from_le_bytes([1, 2, 3, 4].map(|at| self.0.slice[at])).into()
+    pub(super) fn digest(self) -> u64 {
+        u32::from_le_bytes([1, 2, 3, 4].map(|at| self.after_name[at])).into()
     }
 
-    pub(super) fn beside(&self) -> &Beside {
-        &self.0.header.header
-    }
-
-    pub(super) fn node(&self) -> Node<'_> {
-        let (kind, _, mut rest) = self.parts();
-        let beside = self.beside();
+    pub(super) fn node(self) -> Node<'a> {
+        let (kind, mut rest) = (self.after_name[0], &self.after_name[1 + size_of::<u32>()..]);
         let numbers = take_all(kind, &mut rest);
         Node {
-            data: match beside.data() {
+            data: match self.long {
                 _ if kind & KIND == NULL => DataRef::Null,
                 Some(data) => DataRef::Shared(data),
                 None => DataRef::Bytes(rest),
             },
-            acl: beside.acl(),
+            acl: self.acl,
             numbers,
         }
     }
 
     /// Whether it ever had a child.
-    pub(super) fn was_parent(&self) -> bool {
-        self.first_byte() & PARENT != 0
+    pub(super) fn was_parent(self) -> bool {
+        self.after_name[0] & PARENT != 0
     }
 
-    /// Whether it is a child of the znode at `parent`.
-    pub(super) fn is_below(&self, parent: &str) -> bool {
-        let parent = if parent == "/" { "" } else { parent };
-        self.beside().prefix().strip_suffix(b"/") == Some(parent.as_bytes())
-            && !self.name().is_empty()
-    }
-
-    /// The first byte, the name, and what comes after it.
-    fn parts(&self) -> (u8, &[u8], &[u8]) {
-        let mut rest = &self.0.slice[1 + size_of::<u32>()..];
-        let length = take(&mut rest) as usize;
-        let (name, rest) = rest.split_at(length);
-        (self.first_byte(), name, rest)
+    /// Whether this is its ACL.
+    pub(super) fn has(self, acl: &AclList) -> bool {
+        AclList::ptr_eq(self.acl, acl) || self.acl == acl
     }
 }
 
-impl Hash for Znode {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.beside().hash(state);
-        self.0.slice.hash(state); // With its length.
-    }
-}
-
-impl fmt::Debug for Znode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {:?}", self.path(), self.node())
+impl PartialEq for Znode<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        // To compare a megabyte would take as long as to copy it.
+        let place = |znode: &Self| znode.long.map(|data| data.as_ptr_range());
+        let has_data = || place(self) == place(other) || self.long == other.long;
+        self.bytes == other.bytes && self.has(other.acl) && has_data()
     }
 }
 
@@ -166,8 +182,8 @@ impl Default for Digits {
 }
 
 impl Digits {
-    /// Seven numbers of 64 bits, four of 32.
-    const MOST: usize = 7 * 10 + 4 * 5;
+    /// Six numbers of 64 bits and two lengths, four numbers of 32 bits.
+    const MOST: usize = 8 * 10 + 4 * 5;
 
     /// Writes a number, seven bits in a byte, the lowest first. All bytes but the last have the highest bit.
     fn put(&mut self, mut number: u64) {
@@ -228,6 +244,7 @@ fn take_all(groups: u8, bytes: &mut &[u8]) -> Numbers {
 }
 
 /// Reads a number that [`Digits::put`] wrote.
+#[inline]
 fn take(bytes: &mut &[u8]) -> u64 {
     let mut number = 0;
     let mut shift = 0;
@@ -281,15 +298,14 @@ mod tests {
                 None => vec![DataRef::Null],
                 Some(bytes) => vec![DataRef::Bytes(bytes), DataRef::Shared(bytes)],
             };
-            let beside = Beside::new("/", acl.clone());
-            let packed = all.iter().map(|data| {
-                let node = Node { data: *data, acl: &acl, numbers };
-                let znode = Znode::new(&path, &node, &beside);
-                assert_eq!((znode.path(), znode.node()), (path.clone(), node));
-                znode
-            });
-            let packed: Vec<Znode> = packed.collect();
-            prop_assert!(packed.windows(2).all(|two| two[0] == two[1]));
+            let name = &path.as_bytes()[1..];
+            let nodes = all.iter().map(|data| Node { data: *data, acl: &acl, numbers });
+            let packed: Vec<_> = nodes.map(|node| (Packed::new(&path, name, &node), node)).collect();
+            for (one, node) in &packed {
+                let znode = one.znode(&acl);
+                prop_assert_eq!((znode.name, znode.node()), (name, *node));
+                prop_assert!(znode == packed[0].0.znode(&acl));
+            }
         }
     }
 
@@ -301,14 +317,10 @@ mod tests {
             data: DataRef::Shared(&data),
             ..Node::initial()
         };
-        let first = Znode::new("/a", &node, &Beside::new("/", acl));
-        node = first.node();
+        let first = Packed::new("/a", b"a", &node);
+        node = first.znode(&acl).node();
         node.num_children = 1;
-        let second = Znode::new("/a", &node, first.beside());
-        assert_eq!(second.node().data.as_ptr(), data.as_ptr());
-        assert!(std::ptr::eq(
-            first.beside().prefix(),
-            second.beside().prefix()
-        ));
+        let second = Packed::new("/a", b"a", &node);
+        assert_eq!(second.znode(&acl).node().data.as_ptr(), data.as_ptr());
     }
 }

@@ -100,22 +100,16 @@ pub fn parent(path: &str) -> Option<&str> {
 
 /// The last name of the path; empty for the root.
 pub fn basename(path: &str) -> &str {
-    split(path).1
+    &path[last_slash(path).map_or(0, |slash| slash + 1)..]
 }
 
-/// The path of the znode above and the last name; an empty text where there is none.
-pub(super) fn split(path: &str) -> (&str, &str) {
-    match last_slash(path) {
-        None => ("", path),
-        Some(0) if path.len() == 1 => ("", ""),
-        Some(0) => path.split_at(1),
-        Some(slash) => (&path[..slash], &path[slash + 1..]),
-    }
-}
-
-/// The path up to and with its last slash, which siblings have in common; and the last name.
+/// The path up to and with its last slash, which siblings have in common; and the last name. The root is not among its own children: it is
+/// the name `/` after nothing.
 pub(super) fn prefix_and_name(path: &str) -> (&str, &str) {
-    path.split_at(last_slash(path).map_or(0, |slash| slash + 1))
+    match path {
+        "/" => ("", path),
+        _ => path.split_at(path.len() - basename(path).len()),
+    }
 }
 
 /// Names are short: what `str::rfind` does first, to be fast in a long text, takes longer than this.
@@ -125,10 +119,8 @@ fn last_slash(path: &str) -> Option<usize> {
 
 /// The path of the child `name` of `parent`.
 pub fn join(parent: &str, name: &str) -> String {
-    match parent {
-        "/" => format!("/{name}"),
-        _ => format!("{parent}/{name}"),
-    }
+    let parent = if parent == "/" { "" } else { parent };
+    [parent, "/", name].concat()
 }
 
 #[cfg(test)]
@@ -201,7 +193,7 @@ mod tests {
         assert_eq!(parent("a"), None);
         assert_eq!(basename("/"), "");
         assert_eq!(basename("/a/b"), "b");
-        assert_eq!(split("/"), ("", ""));
+        assert_eq!(prefix_and_name("/"), ("", "/"));
     }
 
     proptest! {
@@ -214,7 +206,7 @@ mod tests {
 
         #[test]
         fn parent_and_name_make_the_path(path in "(/[a-c.]{1,3}){1,4}") {
-            prop_assert_eq!(split(&path), (parent(&path).unwrap(), basename(&path)));
+            prop_assert_eq!(prefix_and_name(&path), (&*join(parent(&path).unwrap(), ""), basename(&path)));
             prop_assert_eq!(join(parent(&path).unwrap(), basename(&path)), path);
         }
 

@@ -3,11 +3,11 @@
 //! Spec: `spec/5-service.md`, "The tree". What it must never do: allocate where the pieces are those of a usual znode.
 
 /// Most znodes are shorter, path and all.
-const USUAL: usize = 256;
+pub(super) const USUAL: usize = 256;
 
-/// Hands on what the pieces are together.
-pub(super) fn join<R>(pieces: &[&[u8]], take: impl FnOnce(&[u8]) -> R) -> R {
-    let mut joined = [0; USUAL];
+/// Hands on what the pieces are together. Up to `ROOM` bytes need no allocation.
+pub(super) fn join<const ROOM: usize, R>(pieces: &[&[u8]], take: impl FnOnce(&[u8]) -> R) -> R {
+    let mut joined = [0; ROOM];
     let mut end = 0;
     for piece in pieces {
         let start = end;
@@ -28,7 +28,7 @@ mod tests {
     fn pieces_are_joined_however_long_they_are() {
         for length in [0, 1, USUAL - 3, USUAL - 2, USUAL - 1, 3 * USUAL] {
             let long = vec![7; length];
-            let joined = join(&[b"a", &long, b"", b"b"], <[u8]>::to_vec);
+            let joined = join::<USUAL, _>(&[b"a", &long, b"", b"b"], <[u8]>::to_vec);
             assert_eq!(joined, [b"a", &*long, b"b"].concat());
         }
     }

@@ -3,11 +3,15 @@
 //! Spec: `spec/6-server.md`, "Snapshots". What it must never do: make a tree that transactions could
 //! not have made, such as a znode without a parent, whatever the parts say.
 
-use super::beside::Beside;
+use super::family::{Family, Key};
+use super::index::Item;
 use super::node::Node;
-use super::nodes::{self, Nodes};
-use super::packed::Znode;
-use super::{SessionId, Tree, path};
+use super::nodes::Nodes;
+use super::packed::{Packed, Znode};
+use super::page::{Filler, Page, Pages};
+use super::{AclList, SessionId, Tree, path};
+use std::cmp::Ordering;
+use std::fmt;
 use thiserror::Error;
 use types::Zxid;
 
@@ -28,55 +32,38 @@ pub enum BuildError {
     NoRoot,
 }
 
-/// Makes a [`Tree`] of sessions and znodes.
-#[derive(Debug)]
+/// Makes a [`Tree`] of sessions and znodes. They may come in any order. In that of [`Tree::walk`] each is written once, into its page.
 pub struct TreeBuilder {
     /// With all but the znodes.
     tree: Tree,
-    nodes: Vec<(u64, Znode)>,
-    /// Those that came one after the other: most often all that a parent has.
-    siblings: Vec<Siblings>,
-    /// What the last znode and those above it share with their siblings, which come after all that is below them.
-    above: Vec<Beside>,
+    /// The siblings of the last znode and of those above it: more of them come after all that is below them.
+    open: Vec<Open>,
+    runs: Vec<Run>,
+    /// The ACL of the last znodes, and how many of them the tree has not counted among its users.
+    acl: Option<(AclList, u64)>,
 }
 
-/// Some children of one parent.
-#[derive(Debug)]
-struct Siblings {
+/// Some children of one parent, and more may come.
+#[derive(Default)]
+struct Open {
     /// What their paths begin with: up to the last slash.
     prefix: String,
-    /// The least hash that they can have.
-    below: u64,
+    filler: Filler,
     count: u32,
+    is_mixed: bool,
 }
 
-impl Siblings {
-    /// Those of this znode, unless it is the root. `None` if that is no path.
-    fn of(path: &str) -> Option<Self> {
-        // `//name` would count as a child of the root, which does not list it.
-        let is_path = |(parent, name): &(&str, &str)| *parent != "/" && !name.is_empty();
-        let (parent, _) = path.rsplit_once('/').filter(is_path)?;
-        Some(Self {
-            prefix: format!("{parent}/"),
-            below: nodes::below(path::parent(path)?),
-            count: 0,
-        })
-    }
-
-    fn parent(&self) -> &str {
-        match self.prefix.strip_suffix('/') {
-            Some(parent) if !parent.is_empty() => parent,
-            Some(_) | None => "/",
-        }
-    }
-
-    /// Counts this znode and says its hash, if it is one of them.
-    fn count(&mut self, path: &str) -> Option<u64> {
-        let name = path.strip_prefix(&*self.prefix)?;
-        let is_one = !name.is_empty() && !name.contains('/');
-        self.count += u32::from(is_one);
-        is_one.then(|| nodes::hash_below(self.below, name))
-    }
+/// Some children of one parent: most often all that it has.
+struct Run {
+    /// That of the key, where it is at hand.
+    hash: u64,
+    key: Key,
+    pages: Pages,
+    count: u32,
+    /// Whether their parent has counted them.
+    is_counted: bool,
+    /// Whether they are not in the order of their names.
+    is_mixed: bool,
 }
 
 impl TreeBuilder {
@@ -86,15 +73,15 @@ impl TreeBuilder {
         tree.last_zxid = last_zxid;
         Self {
             tree,
-            nodes: Vec::new(),
-            siblings: Vec::new(),
-            above: Vec::new(),
+            open: Vec::new(),
+            runs: Vec::new(),
+            acl: None,
         }
     }
 
-    /// Makes room for so many znodes more.
+    /// Makes room for so many znodes more, most of which have siblings.
     pub fn reserve(&mut self, znodes: usize) {
-        self.nodes.reserve_exact(znodes);
+        self.runs.reserve(znodes / 16);
     }
 
     /// Adds an open session and its timeout in milliseconds.
@@ -107,48 +94,44 @@ impl TreeBuilder {
     /// # Errors
     /// If the path is none.
     pub fn node(&mut self, path: &str, mut node: Node<'_>) -> Result<(), BuildError> {
-        let last = self.siblings.last_mut();
-        let hash = match last.and_then(|siblings| siblings.count(path)) {
-            Some(hash) => hash,
-            None if path == "/" => nodes::hash(path),
-            None => {
-                let siblings = Siblings::of(path).map(|mut new| (new.count(path), new));
-                let Some((Some(hash), siblings)) = siblings else {
-                    return Err(BuildError::Path(path.to_owned()));
-                };
-                self.siblings.push(siblings);
-                hash
+        let (prefix, name) = path::prefix_and_name(path);
+        // `//name` would count as a child of the root, which does not list it.
+        if path != "/" && (matches!(prefix, "" | "//") || name.is_empty()) {
+            return Err(BuildError::Path(path.to_owned()));
+        }
+        node.num_children = 0;
+        let packed = Packed::new(path, name.as_bytes(), &node);
+        let (acl, users) = match self.acl.take() {
+            Some((acl, users)) if packed.znode(node.acl).has(&acl) => (acl, users + 1),
+            other => {
+                other.map(|(acl, users)| self.tree.intern(&acl, users));
+                (self.tree.intern(node.acl, 1), 0)
             }
         };
-        node.num_children = 0;
-        let (prefix, _) = path::prefix_and_name(path);
-        let above = self
-            .above
-            .partition_point(|beside| beside.prefix().len() < prefix.len());
-        let shared = self
-            .above
-            .drain(above..)
-            .next()
-            .filter(|beside| beside.is_for(prefix, node.acl));
-        let znode = self.tree.register(path, &node, shared);
-        self.above.push(znode.beside().clone());
-        self.nodes.push((hash, znode));
+        let znode = packed.znode(&acl);
+        self.tree.register(path, &node, znode);
+        self.siblings(prefix).push(znode);
+        self.acl = Some((acl, users));
         Ok(())
     }
 
     /// Brings the znodes in the order of the tree. [`Self::finish`] would do that, too, but may have many parts to bring in order, which
     /// several threads have filled.
     pub fn sort(&mut self) {
-        self.nodes.sort_unstable_by_key(|(hash, _)| *hash);
+        if let Some((acl, users)) = self.acl.take() {
+            self.tree.intern(&acl, users);
+        }
+        self.close_while(|_| true);
+        // A stable sort is the faster one where long parts are in order.
+        self.runs.sort_by(Run::order);
     }
 
     /// Adds the znodes of others.
     pub fn add(&mut self, parts: Vec<Self>) {
-        self.reserve(parts.iter().map(|part| part.nodes.len()).sum());
-        for part in parts {
+        for mut part in parts {
+            part.sort();
             self.tree.count_in(part.tree);
-            self.nodes.extend(part.nodes);
-            self.siblings.extend(part.siblings);
+            self.runs.extend(part.runs);
         }
     }
 
@@ -156,19 +139,152 @@ impl TreeBuilder {
     ///
     /// # Errors
     /// If znodes come twice, or have no parent.
-    pub fn finish(self) -> Result<Tree, BuildError> {
+    pub fn finish(mut self) -> Result<Tree, BuildError> {
+        self.sort();
         let mut tree = self.tree;
-        tree.nodes = Nodes::of(self.nodes).map_err(BuildError::Twice)?;
-        for siblings in self.siblings {
-            let parent = siblings.parent();
-            let counted = tree.edit(parent, |parent| parent.num_children += siblings.count);
-            counted.ok_or_else(|| BuildError::Orphan(parent.to_owned()))?;
+        let count = self.runs.iter().map(|run| run.count as usize).sum();
+        let (mut families, mut faults) = (Vec::new(), Vec::new());
+        let are_siblings = |one: &Run, other: &Run| one.hash == other.hash && one.key == other.key;
+        for runs in self.runs.chunk_by_mut(are_siblings) {
+            match family(runs) {
+                Ok(family) => families.push(family),
+                Err(path) => faults.push(path),
+            }
         }
-        match tree.contains("/") {
-            true => Ok(tree),
-            false => Err(BuildError::NoRoot),
+        // The least: which comes first here depends on the build of the program.
+        if let Some(path) = faults.drain(..).min() {
+            return Err(BuildError::Twice(path));
+        }
+        tree.nodes = Nodes::of(families, count);
+        for run in self.runs.iter().filter(|run| !run.is_counted) {
+            let prefix = String::from_utf8_lossy(run.key.prefix());
+            let parent = match prefix.strip_suffix('/') {
+                None => continue,
+                Some("") => "/",
+                Some(parent) => parent,
+            };
+            if tree
+                .edit(parent, |parent| parent.num_children += run.count)
+                .is_none()
+            {
+                faults.push(parent.to_owned());
+            }
+        }
+        match faults.into_iter().min() {
+            Some(parent) => Err(BuildError::Orphan(parent)),
+            None if tree.contains("/") => Ok(tree),
+            None => Err(BuildError::NoRoot),
         }
     }
+
+    /// Where a znode goes whose path begins so. Those that were further down get no more siblings.
+    fn siblings(&mut self, prefix: &str) -> &mut Open {
+        self.close_while(|open| open.len() >= prefix.len() && open != prefix);
+        if self
+            .open
+            .last()
+            .is_none_or(|open| open.prefix.len() < prefix.len())
+        {
+            let prefix = prefix.to_owned();
+            self.open.push(Open {
+                prefix,
+                ..Open::default()
+            });
+        }
+        self.open.last_mut().expect("one was found or made")
+    }
+
+    /// Ends the last runs, as long as this is true of their prefixes.
+    fn close_while(&mut self, is_done: impl Fn(&str) -> bool) {
+        while let Some(done) = self.open.pop_if(|open| is_done(&open.prefix)) {
+            let key = Key::new(&done.prefix);
+            self.runs.push(Run {
+                hash: key.hash(),
+                key,
+                is_counted: self
+                    .open
+                    .last_mut()
+                    .is_some_and(|above| above.count_children(&done)),
+                pages: done.filler.finish(),
+                count: done.count,
+                is_mixed: done.is_mixed,
+            });
+        }
+    }
+}
+
+impl fmt::Debug for TreeBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TreeBuilder").finish_non_exhaustive()
+    }
+}
+
+impl Open {
+    fn push(&mut self, znode: Znode<'_>) {
+        self.is_mixed |= self
+            .filler
+            .last()
+            .is_some_and(|last| last.name >= znode.name);
+        self.count += 1;
+        self.filler.push(znode);
+    }
+
+    /// Lets the last znode count these, if they are its children: it would take far longer to find it in the tree. Says whether they are.
+    fn count_children(&mut self, below: &Self) -> bool {
+        let parent = below.prefix.strip_suffix('/').unwrap_or_default();
+        let name = parent.strip_prefix(&self.prefix).unwrap_or_default();
+        let is_last = self
+            .filler
+            .last()
+            .is_some_and(|last| last.name == name.as_bytes());
+        if is_last {
+            self.filler.edit_last(|last| {
+                let mut node = last.node();
+                node.num_children += below.count;
+                Packed::new(parent, last.name, &node)
+            });
+        }
+        is_last
+    }
+}
+
+impl Run {
+    fn order(&self, other: &Self) -> Ordering {
+        let by_key = self
+            .hash
+            .cmp(&other.hash)
+            .then_with(|| self.key.cmp(&other.key));
+        by_key.then_with(|| self.pages[0].key().cmp(other.pages[0].key()))
+    }
+
+    /// Whether all its names come before the first of the next one.
+    fn is_before(&self, next: &Self) -> bool {
+        let last = self.pages.last().and_then(|page| page.znodes().last());
+        last.is_none_or(|last| last.name < next.pages[0].key())
+    }
+}
+
+/// Takes the pages of all runs of one parent; or says which path comes twice.
+fn family(runs: &mut [Run]) -> Result<Family, String> {
+    let key = runs[0].key.clone();
+    let is_mixed = runs.iter().any(|run| run.is_mixed)
+        || !runs.windows(2).all(|two| two[0].is_before(&two[1]));
+    let pages = runs
+        .iter_mut()
+        .flat_map(|run| std::mem::take(&mut run.pages));
+    if !is_mixed {
+        return Ok(Family::of(key, pages));
+    }
+    // ZooKeeper writes children in the order of a hash table.
+    let pages: Vec<Page> = pages.collect();
+    let mut znodes: Vec<Znode<'_>> = pages.iter().flat_map(Page::znodes).collect();
+    znodes.sort_unstable_by_key(|znode| znode.name);
+    if let Some(two) = znodes.windows(2).find(|two| two[0].name == two[1].name) {
+        return Err(String::from_utf8_lossy(&[key.prefix(), two[0].name].concat()).into_owned());
+    }
+    let mut filler = Filler::default();
+    znodes.into_iter().for_each(|znode| filler.push(znode));
+    Ok(Family::of(key, filler.finish()))
 }
 
 #[cfg(test)]

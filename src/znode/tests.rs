@@ -2,9 +2,8 @@
 //! other means: it keeps what clients see, not what ZooKeeper keeps.
 
 mod naive;
+mod pages;
 
-use super::beside::Beside;
-use super::packed::Znode;
 use super::*;
 use naive::Naive;
 use proptest::prelude::*;
@@ -325,19 +324,6 @@ fn equal_acls_are_kept_once() {
     assert_eq!(tree.acls().len(), 2);
 }
 
-#[test]
-fn children_of_another_path_with_the_same_hash_are_not_listed() {
-    let mut tree = Tree::default();
-    let impostor = Znode::new(
-        "/other/child",
-        &Node::initial(),
-        &Beside::new("/other/", acl::open_unsafe()),
-    );
-    tree.nodes.insert(nodes::hash("/zookeeper/child"), impostor);
-    assert_eq!(tree.children("/zookeeper").unwrap(), ["config", "quota"]);
-    assert_eq!(tree.descendants("/zookeeper"), Some(2));
-}
-
 /// What a server needs beside the names and the data of its znodes decides how many it can have. That does not depend on how long the path
 /// of their parent is, in whatever way the tree came to be; and to send the tree, or to take it, needs no second copy of it.
 #[test]
@@ -360,25 +346,8 @@ fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     let own = (NAME + tree.node(&parent).unwrap().data.len()) as i64;
     let beside = [grown, loaded].map(|all| all.bytes_current / i64::from(COUNT) - own);
     let most = [sent, loaded].map(|all| all.bytes_max / u64::from(COUNT));
-    assert!(beside[0] < 85 && beside[1] < 65, "{beside:?}");
-    assert!(most[0] < 50 && most[1] < 110, "{most:?}");
-}
-
-#[test]
-fn two_trees_share_a_znode_only_if_it_is_the_same_in_both() {
-    let [mut one, mut other] = [Tree::default(), Tree::default()];
-    for tree in [&mut one, &mut other] {
-        create(tree, 1, "/same");
-        create(tree, 2, "/other");
-    }
-    // That is not in the digest.
-    other.replace_acl("/other", &acl::read_unsafe());
-    let before = one.clone();
-    let shared = ["/same", "/other"].map(|path| {
-        one.share_with(&other, path);
-        one.node(path).unwrap().data.as_ptr() == other.node(path).unwrap().data.as_ptr()
-    });
-    assert_eq!((shared, one), ([true, false], before));
+    assert!(beside[0] < 22 && beside[1] < 22, "{beside:?}");
+    assert!(most[0] < 1 && most[1] < 40, "{most:?}");
 }
 
 /// What a random run does; which paths and versions follow from the state.

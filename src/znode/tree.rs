@@ -4,27 +4,18 @@
 //! so that two trees that applied the same ones are equal and hash equally; or recurse along a path,
 //! whose depth a client chooses.
 //!
-//! All znodes stand in one map ([`Nodes`]), each in one piece of memory ([`Znode`]). Nested maps of children would
-//! drop, compare and hash recursively, along paths as deep as a client likes.
+//! The znodes are in [`Nodes`]; all else here follows from them, or is about sessions.
 
 use super::acl::{self, AclList};
-use super::beside::Beside;
 use super::data::DataRef;
 use super::node::Node;
-use super::nodes::{self, Nodes};
-use super::packed::Znode;
-use super::{Lifetime, SessionId, Stat, names, path, quota};
+use super::nodes::Nodes;
+use super::packed::{Packed, Znode};
+use super::{Lifetime, SessionId, Stat, path, quota};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
-
-/// Siblings lie all over the memory. The processor waits for so many of them at a time, if it is asked for them before they are
-/// read.
-const TOGETHER: usize = 16;
-
-/// So many siblings are asked whether they have the ACL of a new znode.
-const ASKED: usize = 4;
 
 /// The znode that shows the members of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
@@ -120,10 +111,17 @@ impl Tree {
 
     /// The names of the children of the znode at `path`, sorted.
     pub fn children(&self, path: &str) -> Option<Vec<String>> {
-        let children = self.sorted_children(self.nodes.get(path)?).into_iter();
-        // Each was a string when it was packed.
-        let name = |child: &Znode| str::from_utf8(child.name()).unwrap_or_default().to_owned();
-        Some(children.map(name).collect())
+        let names = || {
+            self.nodes
+                .below(path)
+                .map(|child| child.name_as_str().to_owned())
+        };
+        self.contains(path).then(|| names().collect())
+    }
+
+    /// The same where they lie, for who sends them; none if there is no such znode.
+    pub fn names(&self, path: &str) -> impl Iterator<Item = &[u8]> + use<'_> {
+        self.nodes.below(path).map(|child| child.name)
     }
 
     /// The sessions that are open, each with its timeout in milliseconds.
@@ -157,12 +155,12 @@ impl Tree {
 
     /// How many znodes are below the one at `path`, at any depth.
     pub fn descendants(&self, path: &str) -> Option<usize> {
-        let mut ahead = vec![self.nodes.get(path)?];
+        let mut parents = vec![self.contains(path).then(|| path.to_owned())?];
         let mut count = 0;
-        while let Some(node) = ahead.pop() {
-            let before = ahead.len();
-            ahead.extend(self.unsorted_children(node));
-            count += ahead.len() - before;
+        while let Some(parent) = parents.pop() {
+            let children = self.nodes.below(&parent).inspect(|_| count += 1);
+            let children = children.filter(|child| child.was_parent());
+            parents.extend(children.map(|child| path::join(&parent, child.name_as_str())));
         }
         Some(count)
     }
@@ -212,46 +210,31 @@ impl Tree {
 
     /// Every znode with its path; parents before children, siblings by name.
     pub fn walk(&self) -> impl Iterator<Item = (String, Node<'_>)> {
-        let mut ahead: Vec<&Znode> = self.nodes.get("/").into_iter().collect();
-        std::iter::from_fn(move || {
-            let node = ahead.pop()?;
-            ahead.extend(self.sorted_children(node).into_iter().rev());
-            Some((node.path(), node.node()))
-        })
+        let root = self.node("/").map(|root| ("/".to_owned(), root));
+        // The parents on the way to the last znode: how much of its path is theirs, and their children that are left.
+        let mut above = vec![(0, self.nodes.below("/"))];
+        let mut path = String::new();
+        root.into_iter().chain(std::iter::from_fn(move || {
+            loop {
+                let (length, children) = above.last_mut()?;
+                let Some(child) = children.next() else {
+                    above.pop();
+                    continue;
+                };
+                path.truncate(*length);
+                path.extend(["/", child.name_as_str()]);
+                if child.was_parent() {
+                    above.push((path.len(), self.nodes.below(&path)));
+                }
+                return Some((path.clone(), child.node()));
+            }
+        }))
     }
 
-    /// The children of a znode, in an order that nobody may see.
-    fn unsorted_children(&self, node: &Znode) -> Vec<&Znode> {
-        if !node.was_parent() {
-            return Vec::new();
-        }
-        let path = node.path();
-        // Among them are those of other paths with the same hash, if there are any.
-        let below: Vec<&Znode> = self.nodes.below(&path).collect();
-        let mut children = Vec::with_capacity(below.len());
-        for some in below.chunks(TOGETHER) {
-            let first_bytes = some.iter().map(|child| child.first_byte());
-            std::hint::black_box(first_bytes.fold(0, |all, byte| all ^ byte));
-            children.extend(some.iter().filter(|child| child.is_below(&path)));
-        }
-        children
-    }
-
-    /// The same by name.
-    fn sorted_children(&self, node: &Znode) -> Vec<&Znode> {
-        let mut children = self.unsorted_children(node);
-        names::sort(&mut children, Znode::name);
-        children
-    }
-
-    /// Keeps the znode at `path` once for both trees, if it is the same in both. Nothing changes that could be seen.
+    /// Keeps once for both trees what a change of the znode at `path` has made, if that is the same in both. Nothing changes that could be
+    /// seen. A tree that follows another one, and does so after each change, has no znode for itself when it has caught up.
     pub fn share_with(&mut self, other: &Self, path: &str) {
-        if let (Some(own), Some(theirs)) = (self.nodes.get_mut(path), other.nodes.get(path))
-            && own.digest() == theirs.digest()
-            && own == theirs
-        {
-            own.clone_from(theirs);
-        }
+        self.nodes.share_with(&other.nodes, path);
     }
 
     /// A tree without even a root.
@@ -259,7 +242,7 @@ impl Tree {
         Self {
             last_zxid: Zxid::ZERO,
             sessions: OrdMap::new(),
-            nodes: Nodes::new(),
+            nodes: Nodes::of(Vec::new(), 0),
             owned: OrdMap::new(),
             quotas: OrdSet::new(),
             acls: OrdMap::new(),
@@ -268,7 +251,7 @@ impl Tree {
         }
     }
 
-    /// Counts znodes that another tree has registered, and that are in the map of neither.
+    /// Counts znodes that another tree has registered, and that are among the nodes of neither.
     pub(super) fn count_in(&mut self, other: Self) {
         self.digest = self.digest.wrapping_add(other.digest);
         self.data_size += other.data_size;
@@ -300,22 +283,23 @@ impl Tree {
         data: Option<DataRef<'_>>,
         change: impl FnOnce(&mut Node<'_>) -> R,
     ) -> Option<(R, i64)> {
-        let place = self.nodes.get_mut(path)?;
-        let before = place.node();
-        let mut after = Node {
-            data: data.unwrap_or(before.data),
-            ..before
-        };
-        let result = change(&mut after);
-        let new = Znode::new(path, &after, place.beside());
-        self.digest = self
-            .digest
-            .wrapping_sub(place.digest())
-            .wrapping_add(new.digest());
-        let (before, after) = (before.data.len(), after.data.len());
-        *place = new;
-        self.data_size = self.data_size - before as u64 + after as u64;
-        Some((result, after as i64 - before as i64))
+        let mut edited = None;
+        self.nodes.edit(path, |znode| {
+            let before = znode.node();
+            let mut after = Node {
+                data: data.unwrap_or(before.data),
+                ..before
+            };
+            let result = change(&mut after);
+            let packed = Packed::new(path, znode.name, &after);
+            let others = self.digest.wrapping_sub(znode.digest());
+            self.digest = others.wrapping_add(packed.znode(znode.acl).digest());
+            let (before, after) = (before.data.len(), after.data.len());
+            self.data_size = self.data_size - before as u64 + after as u64;
+            edited = Some((result, after as i64 - before as i64));
+            packed
+        });
+        edited
     }
 
     /// Adds a znode where there is none, under a parent that is there (unless it is the root). That is changed once: it counts the
@@ -332,17 +316,14 @@ impl Tree {
                 change(parent);
             });
         }
-        let znode = self.register(path, node, self.beside_sibling(path, node.acl));
-        self.nodes.insert(nodes::hash(path), znode);
+        let packed = Packed::new(path, path::prefix_and_name(path).1.as_bytes(), node);
+        let acl = self.intern(node.acl, 1);
+        self.register(path, node, packed.znode(&acl));
+        self.nodes.insert(path, packed.znode(&acl));
     }
 
-    /// Packs a new znode, and counts it wherever the tree keeps more of it than itself. `shared` is what it has in common with a sibling.
-    pub(super) fn register(
-        &mut self,
-        path: &str,
-        node: &Node<'_>,
-        shared: Option<Beside>,
-    ) -> Znode {
+    /// Counts a new znode wherever the tree keeps more of it than itself, but among the users of its ACL.
+    pub(super) fn register(&mut self, path: &str, node: &Node<'_>, znode: Znode<'_>) {
         self.data_size += (path.len() + node.data.len()) as u64;
         if node.lifetime() != Lifetime::Persistent {
             let paths = self.owned.entry(node.ephemeral_owner).or_default();
@@ -351,26 +332,7 @@ impl Tree {
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.insert(limited.into());
         }
-        let znode = self.pack(path, node, shared);
         self.digest = self.digest.wrapping_add(znode.digest());
-        znode
-    }
-
-    /// Packs a znode, which is one more user of its ACL.
-    fn pack(&mut self, path: &str, node: &Node<'_>, shared: Option<Beside>) -> Znode {
-        let acl = self.intern(node.acl);
-        let beside = shared.unwrap_or_else(|| Beside::new(path::prefix_and_name(path).0, acl));
-        Znode::new(path, node, &beside)
-    }
-
-    /// What a znode with this ACL can share with a sibling, if one is at hand.
-    fn beside_sibling(&self, path: &str, acl: &AclList) -> Option<Beside> {
-        let (prefix, _) = path::prefix_and_name(path);
-        let siblings = self.nodes.below(path::parent(path)?).take(ASKED);
-        siblings
-            .map(Znode::beside)
-            .find(|beside| beside.is_for(prefix, acl))
-            .cloned()
     }
 
     /// Changes the data of a znode, if it is there, and nothing else.
@@ -380,17 +342,11 @@ impl Tree {
 
     /// Changes the ACL of a znode, if it is there, and nothing else.
     pub(super) fn replace_acl(&mut self, path: &str, acl: &AclList) {
-        let Some(before) = self.nodes.get(path).cloned() else {
-            return;
-        };
-        let node = Node {
-            acl,
-            ..before.node()
-        };
-        let after = self.pack(path, &node, self.beside_sibling(path, acl));
-        self.release(before.node().acl);
-        if let Some(znode) = self.nodes.get_mut(path) {
-            *znode = after; // It is not in the digest.
+        let keep = |znode: Znode<'_>| (Packed::from(znode), znode.acl.clone());
+        if let Some((packed, before)) = self.nodes.remove(path, keep) {
+            let acl = self.intern(acl, 1);
+            self.release(&before);
+            self.nodes.insert(path, packed.znode(&acl)); // It is not in the digest.
         }
     }
 
@@ -400,18 +356,20 @@ impl Tree {
         path: &str,
         change: impl FnOnce(&mut Node<'_>) -> R,
     ) -> Option<R> {
-        let znode = self.nodes.remove(path)?;
-        let node = znode.node();
-        self.digest = self.digest.wrapping_sub(znode.digest());
+        let (acl, owner) = self.nodes.remove(path, |znode| {
+            let node = znode.node();
+            self.digest = self.digest.wrapping_sub(znode.digest());
+            self.data_size -= (path.len() + node.data.len()) as u64;
+            (node.acl.clone(), node.ephemeral_owner)
+        })?;
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.remove(limited);
         }
-        self.release(node.acl);
-        self.data_size -= (path.len() + node.data.len()) as u64;
-        if let Some(paths) = self.owned.get_mut(&node.ephemeral_owner) {
+        self.release(&acl);
+        if let Some(paths) = self.owned.get_mut(&owner) {
             paths.remove(path);
             if paths.is_empty() {
-                self.owned.remove(&node.ephemeral_owner);
+                self.owned.remove(&owner);
             }
         }
         self.edit(path::parent(path)?, |parent| {
@@ -420,15 +378,15 @@ impl Tree {
         })
     }
 
-    /// What the znodes with this ACL share, for one more of them.
-    fn intern(&mut self, acl: &AclList) -> AclList {
+    /// What the znodes with this ACL share, for so many more of them.
+    pub(super) fn intern(&mut self, acl: &AclList, count: u64) -> AclList {
         if let Some(users) = self.acls.get_mut(acl) {
-            users.count += 1;
+            users.count += count;
             return users.share.clone();
         }
         let share = acl.clone();
         let users = Users {
-            count: 1,
+            count,
             share: share.clone(),
         };
         self.acls.insert(acl.clone(), users);

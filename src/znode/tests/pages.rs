@@ -1,0 +1,242 @@
+//! Families of many pages, which are cut and joined: nothing of that can be seen, and what it costs has bounds.
+
+use super::*;
+use crate::packed::SHORT;
+
+/// What is done to the child with a number: it is created or set, with so many bytes; it gets an ACL; it is deleted.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Write(usize),
+    Permit(bool),
+    Delete,
+}
+
+fn steps() -> impl Strategy<Value = Vec<(u32, Step)>> {
+    let length = prop_oneof![8 => 0..300usize, 1 => SHORT - 100..SHORT + 100];
+    let step = prop_oneof![
+        6 => length.prop_map(Step::Write),
+        1 => any::<bool>().prop_map(Step::Permit),
+        3 => Just(Step::Delete),
+    ];
+    prop::collection::vec((0..120u32, step), 0..400)
+}
+
+/// Numbered names, random ones, and some that differ only far behind; and children of some of them.
+fn child(number: u32) -> String {
+    match number % 4 {
+        0 => format!("/lock-{number:010}"),
+        1 => format!("/_c_{:x}", number.wrapping_mul(0x9e37_79b9)),
+        2 => format!("/{}{number}", "é".repeat(20)),
+        _ => format!("{}/{number}", child(number / 8 * 4)),
+    }
+}
+
+/// The transaction of a step; not every one can be.
+fn txn_of(tree: &Tree, (number, step): (u32, Step)) -> Txn {
+    let path = child(number);
+    let body = match step {
+        Step::Write(length) if tree.contains(&path) => TxnBody::SetData {
+            path,
+            data: vec![number as u8; length].into(),
+            version: 1,
+        },
+        Step::Write(length) => create_body(&path, vec![7; length], Lifetime::Persistent, -1),
+        Step::Permit(open) => TxnBody::SetAcl {
+            path,
+            acl: [acl::read_unsafe, acl::open_unsafe][usize::from(open)](),
+            version: 1,
+        },
+        Step::Delete => delete_body(&path),
+    };
+    txn(7, 1000, body)
+}
+
+/// Those of some steps that can be, and that are events.
+fn multi_of(tree: &Tree, steps: &[(u32, Step)]) -> Txn {
+    let mut tree = tree.clone();
+    let bodies = steps.iter().filter_map(|step| {
+        let (mut after, txn) = (tree.clone(), txn_of(&tree, *step));
+        after.apply(zxid(1), &txn).events.first()?;
+        tree = after;
+        Some(txn.body)
+    });
+    txn(7, 1000, TxnBody::Multi(bodies.collect()))
+}
+
+fn hash(of: impl std::hash::Hash) -> u64 {
+    foldhash::fast::FixedState::default().hash_one(of)
+}
+
+/// Where a znode lies.
+fn place(tree: &Tree, path: &str) -> *const u8 {
+    tree.nodes.get(path).unwrap().bytes.as_ptr()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn families_of_many_pages_are_what_a_naive_tree_has(steps in steps()) {
+        let (mut tree, mut naive) = (Tree::default(), Naive::new());
+        for (round, some) in (0..).zip(steps.chunks(40)) {
+            let before = (tree.clone(), naive.clone());
+            for (counter, step) in (round * 40 + 1..).zip(some) {
+                let txn = txn_of(&tree, *step);
+                let expected = naive.apply(zxid(counter), &txn, &txn.body, &mut Vec::new());
+                prop_assert_eq!(tree.apply(zxid(counter), &txn).outcome.map(drop), expected);
+            }
+            assert_same(&tree, &naive);
+            assert_same(&before.0, &before.1);
+            prop_assert_eq!(tree.descendants("/"), Some(naive.znodes.len() - 1));
+            let is_same = naive.znodes == before.1.znodes;
+            prop_assert_eq!(tree.nodes == before.0.nodes, is_same);
+            prop_assert_eq!(hash(&tree.nodes) == hash(&before.0.nodes), is_same);
+        }
+    }
+
+    /// The pages of a tree that is built end elsewhere.
+    #[test]
+    fn a_tree_is_the_same_from_any_parts_in_any_order(
+        steps in steps(),
+        swaps in prop::collection::vec(any::<[prop::sample::Index; 2]>(), 0..4),
+        part in 1..100usize,
+    ) {
+        let mut tree = Tree::default();
+        for (counter, step) in (1..).zip(steps) {
+            tree.apply(zxid(counter), &txn_of(&tree, step));
+        }
+        let mut all: Vec<(String, Node<'_>)> = tree.walk().collect();
+        for swap in swaps {
+            let [one, other] = swap.map(|place| place.index(all.len()));
+            all.swap(one, other);
+        }
+        let build = |all: &[(String, Node<'_>)]| {
+            let parts = all.chunks(part).rev().map(|some| {
+                let mut part = TreeBuilder::new(Zxid::ZERO);
+                some.iter().for_each(|(path, node)| part.node(path, *node).unwrap());
+                part
+            });
+            let mut builder = TreeBuilder::new(tree.last_zxid());
+            builder.add(parts.collect());
+            builder.finish()
+        };
+        let built = build(&all).unwrap();
+        prop_assert_eq!((&built, hash(&built)), (&tree, hash(&tree)));
+        let twice = part % all.len();
+        all.insert(twice, all[twice].clone());
+        prop_assert_eq!(build(&all), Err(BuildError::Twice(all[twice].0.clone())));
+    }
+
+    /// As a leader's: one has what is proposed, and the other what is committed.
+    #[test]
+    fn a_tree_that_follows_another_has_no_znode_for_itself_in_the_end(
+        steps in steps(),
+        together in 1..6usize,
+        behind in 0..30usize,
+    ) {
+        let mut ahead = Tree::default();
+        let mut following = ahead.clone();
+        let mut proposed = Vec::new();
+        for counter in 0..steps.len().div_ceil(together) + behind {
+            if let Some(some) = steps.chunks(together).nth(counter) {
+                proposed.push(multi_of(&ahead, some));
+                ahead.apply(zxid(counter as u32 + 1), &proposed[counter]);
+            }
+            if let Some(counter) = counter.checked_sub(behind) {
+                let events = following.apply(zxid(counter as u32 + 1), &proposed[counter]).events;
+                let before = following.clone();
+                events.iter().for_each(|event| following.share_with(&ahead, &event.path));
+                prop_assert_eq!(&following, &before);
+            }
+        }
+        let own = following.walk().filter(|(path, _)| place(&following, path) != place(&ahead, path));
+        prop_assert_eq!(own.map(|(path, _)| path).collect::<Vec<_>>(), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn two_trees_share_a_page_only_if_it_is_the_same_in_both() {
+    let [mut one, mut other] = [Tree::default(), Tree::default()];
+    for tree in [&mut one, &mut other] {
+        for (counter, path) in (1..).zip(["/a", "/b", "/a/same", "/b/other"]) {
+            create(tree, counter, path);
+        }
+    }
+    // That is not in the bytes of a znode.
+    other.replace_acl("/b/other", &acl::read_unsafe());
+    let before = one.clone();
+    let shared = ["/a/same", "/b/other"].map(|path| {
+        one.share_with(&other, path);
+        place(&one, path) == place(&other, path)
+    });
+    assert_eq!((shared, one), ([true, false], before));
+}
+
+#[test]
+fn what_is_beside_the_bytes_of_a_znode_is_compared_and_hashed() {
+    let tree = |acl: &AclList, byte: u8| {
+        let mut tree = Tree::default();
+        // The digest, which is among the bytes, has nothing of what is below `/zookeeper`.
+        let data = vec![byte; SHORT + 1];
+        let data = data.as_slice().into();
+        tree.insert(
+            "/zookeeper/a",
+            &Node {
+                data,
+                acl,
+                ..Node::initial()
+            },
+            |_| (),
+        );
+        tree.nodes
+    };
+    let (open, read) = (acl::open_unsafe(), acl::read_unsafe());
+    let one = tree(&open, 1);
+    let others = [(&open, 1), (&read, 1), (&open, 2)].map(|(acl, byte)| tree(acl, byte));
+    let alike = others.map(|other| [other == one, hash(&other) == hash(&one)]);
+    assert_eq!(alike, [[true; 2], [false; 2], [false; 2]]);
+}
+
+#[test]
+fn what_is_long_is_not_copied_when_a_neighbour_changes() {
+    let (long_name, mut tree) = (format!("/d{}", "d".repeat(SHORT)), Tree::default());
+    let body = create_body("/b", vec![7; SHORT + 1], Lifetime::Persistent, -1);
+    tree.apply(zxid(1), &txn(7, 0, body));
+    create(&mut tree, 2, &long_name);
+    let before = tree.clone();
+    for path in ["/a", "/c", "/e"] {
+        create(&mut tree, 3, path);
+        tree.replace_data(path, b"other data");
+        tree.apply(zxid(4), &txn(7, 0, delete_body(path)));
+    }
+    for path in ["/b", &long_name] {
+        assert_eq!(place(&tree, path), place(&before, path));
+    }
+}
+
+/// In whatever order they come, and however few are left.
+#[test]
+fn pages_are_not_left_nearly_empty() {
+    const COUNT: u32 = 1 << 14;
+    let orders: [fn(u32) -> u32; 3] = [
+        |number| number,
+        |number| COUNT - 1 - number,
+        |number| number.wrapping_mul(0x9e37_79b9) % COUNT,
+    ];
+    for order in orders {
+        let mut tree = Tree::default();
+        let all = || (0..COUNT).map(order);
+        let path = |number| format!("/{number:010}");
+        let grown = allocation_counter::measure(|| {
+            all().for_each(|number| _ = create(&mut tree, 1, &path(number)));
+        });
+        let thinned = allocation_counter::measure(|| {
+            for number in all().filter(|number| number % 32 != 0) {
+                tree.apply(zxid(2), &txn(7, 0, delete_body(&path(number))));
+            }
+        });
+        let (full, count) = (grown.bytes_current, i64::from(COUNT));
+        let each = [full / count, (full + thinned.bytes_current) / (count / 32)];
+        assert!(each[0] < 36 && each[1] < 45, "{each:?}");
+    }
+}
