@@ -11,7 +11,11 @@ use znode::{Acl, AuthId, ErrorCode, Perms, SessionId};
 /// Longer than any pause that is not a failure.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-pub struct Client(BufReader<TcpStream>);
+pub struct Client {
+    stream: BufReader<TcpStream>,
+    /// The last one. To get new memory for each long list would be timed as the server's work.
+    message: Vec<u8>,
+}
 
 impl Client {
     /// Opens a session on a new connection.
@@ -24,7 +28,10 @@ impl Client {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(patience))?;
-        let mut client = Self(BufReader::with_capacity(1 << 16, stream));
+        let mut client = Self {
+            stream: BufReader::with_capacity(1 << 16, stream),
+            message: Vec::new(),
+        };
         client.send(&encode_connect(&ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -34,8 +41,8 @@ impl Client {
             read_only: Some(false),
         }))?;
         let message = client.read_message()?;
-        let response = decode_connect_response(&message).map_err(io::Error::other)?;
-        client.0.get_ref().set_read_timeout(Some(PATIENCE))?;
+        let response = decode_connect_response(message).map_err(io::Error::other)?;
+        client.stream.get_ref().set_read_timeout(Some(PATIENCE))?;
         match response.session {
             SessionId(0) => Err(io::Error::other("the server gives no session")),
             _ => Ok(client),
@@ -43,13 +50,13 @@ impl Client {
     }
 
     pub fn send(&mut self, messages: &[u8]) -> io::Result<()> {
-        self.0.get_mut().write_all(messages)
+        self.stream.get_mut().write_all(messages)
     }
 
     /// Reads the next reply, whose request must have succeeded.
     pub fn receive(&mut self) -> io::Result<()> {
         let message = self.read_message()?;
-        match decode_reply_header(&message).map_err(io::Error::other)? {
+        match decode_reply_header(message).map_err(io::Error::other)? {
             (_, _, 0) => Ok(()),
             (_, _, error) => Err(io::Error::other(format!("a request fails: error {error}"))),
         }
@@ -87,19 +94,20 @@ impl Client {
     pub fn create_if_missing(&mut self, path: &str) -> io::Result<()> {
         self.send(&encode_request(1, &create(path.to_owned(), 0)))?;
         let message = self.read_message()?;
-        let (_, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
+        let (_, _, error) = decode_reply_header(message).map_err(io::Error::other)?;
         match error == 0 || error == ErrorCode::NodeExists.code() {
             true => Ok(()),
             false => Err(io::Error::other(format!("create: error {error}"))),
         }
     }
 
-    fn read_message(&mut self) -> io::Result<Vec<u8>> {
+    fn read_message(&mut self) -> io::Result<&[u8]> {
         let mut length = [0; 4];
-        self.0.read_exact(&mut length)?;
-        let mut message = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut message)?;
-        Ok(message)
+        self.stream.read_exact(&mut length)?;
+        let length = u32::from_be_bytes(length) as usize;
+        self.message.resize(length.max(self.message.len()), 0);
+        self.stream.read_exact(&mut self.message[..length])?;
+        Ok(&self.message[..length])
     }
 }
 

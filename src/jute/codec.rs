@@ -241,7 +241,12 @@ impl Writer {
     pub fn message() -> Self {
         /// Most replies fit, which have a stat and some data.
         const ROOM: usize = 256;
-        let mut bytes = Vec::with_capacity(ROOM);
+        Self::message_of(ROOM)
+    }
+
+    /// The same for a message of about so many bytes.
+    pub fn message_of(size: usize) -> Self {
+        let mut bytes = Vec::with_capacity(size);
         bytes.extend_from_slice(&[0; 4]);
         Self { bytes }
     }
@@ -325,9 +330,19 @@ impl Writer {
     }
 
     pub fn strings(&mut self, items: &[String]) -> &mut Self {
-        self.vector(items, |writer, item| {
-            writer.string(item);
-        })
+        self.buffers(items.iter().map(String::as_bytes))
+    }
+
+    /// A vector of buffers or strings, which are counted while they are written.
+    pub fn buffers<'a>(&mut self, items: impl Iterator<Item = &'a [u8]>) -> &mut Self {
+        let start = self.bytes.len();
+        self.length(0);
+        let count = items.fold(0, |count, item| {
+            self.buffer(item);
+            count + 1
+        });
+        self.bytes[start..start + 4].copy_from_slice(&as_length(count).to_be_bytes());
+        self
     }
 
     pub fn zxid(&mut self, zxid: Zxid) -> &mut Self {

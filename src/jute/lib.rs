@@ -23,7 +23,7 @@ pub use codec::DecodeError;
 pub use keeper::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed};
 pub use records::*;
 pub use reply::{
-    decode_connect_response, decode_event, decode_reply, decode_reply_header,
+    decode_connect_response, decode_event, decode_reply, decode_reply_header, encode_children,
     encode_connect_response, encode_event, encode_reply,
 };
 pub use request::{

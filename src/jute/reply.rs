@@ -13,6 +13,7 @@ use super::records::{
     ClientInfo, ConnectResponse, EventType, MultiResult, Reply, Request, Response, WatchEvent,
 };
 use types::Zxid;
+use znode::Stat;
 
 /// The xid of a watch event.
 const EVENT_XID: i32 = -1;
@@ -59,6 +60,22 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Err(error) => {
             writer.error(Some(*error));
         }
+    }
+    writer.into_message()
+}
+
+/// Encodes a reply with [`Response::Children`], or with [`Response::ChildrenAndStat`] if there is a stat, from names wherever they lie. It
+/// will have about `size` bytes.
+pub fn encode_children<'a>(
+    (xid, zxid): (i32, Zxid),
+    names: impl Iterator<Item = &'a [u8]>,
+    stat: Option<Stat>,
+    size: usize,
+) -> Vec<u8> {
+    let mut writer = Writer::message_of(size);
+    writer.i32(xid).zxid(zxid).error(None).buffers(names);
+    if let Some(stat) = stat {
+        writer.stat(&stat);
     }
     writer.into_message()
 }

@@ -9,7 +9,7 @@ use super::{listing, visible};
 use jute::{KeeperList, KeeperRead, Reply};
 use serde::{Serialize, Serializer};
 use types::Zxid;
-use znode::{Identities, Perms, SessionId, Stat, Tree, acl};
+use znode::{Identities, Node, Perms, SessionId, Stat, Tree, acl};
 
 /// A list takes long if its answer has more bytes than this.
 const LONG: usize = 64 << 10;
@@ -115,15 +115,34 @@ impl LongRead {
 
     /// The version of the answer, if that is a list of names which this client may read.
     pub fn version(&self) -> Option<ListVersion> {
-        let Asked::Names { with_stat } = self.asked else {
-            return None;
-        };
-        let node = visible::node(&self.tree, &self.path)?;
-        acl::permits(node.acl, Perms::READ, &self.auth).then(|| ListVersion {
+        let (node, with_stat) = self.listed()?;
+        Some(ListVersion {
             path: self.path.clone(),
             stat: node.stat(),
             with_stat,
         })
+    }
+
+    /// The bytes of an answer that has a version, straight from the tree: a string for each name would take several times as long.
+    pub fn list_message(&self) -> Option<Vec<u8>> {
+        let (node, with_stat) = self.listed()?;
+        let stat = with_stat.then(|| visible::stat(&self.tree, &self.path, &node));
+        let names = visible::names(&self.tree, &self.path);
+        Some(jute::encode_children(
+            (self.xid, self.zxid),
+            names,
+            stat,
+            self.size(),
+        ))
+    }
+
+    /// The znode whose children's names are asked for, if this client may read it; and whether with its stat.
+    fn listed(&self) -> Option<(Node<'_>, bool)> {
+        let Asked::Names { with_stat } = self.asked else {
+            return None;
+        };
+        let node = visible::node(&self.tree, &self.path)?;
+        acl::permits(node.acl, Perms::READ, &self.auth).then_some((node, with_stat))
     }
 
     /// About how many bytes the answer will have.
@@ -146,7 +165,7 @@ impl Serialize for LongRead {
 mod tests {
     use super::*;
     use jute::Kinds;
-    use znode::{Node, TreeBuilder};
+    use znode::TreeBuilder;
 
     /// The root has so many children.
     fn tree(children: usize) -> Tree {
@@ -185,6 +204,31 @@ mod tests {
         );
         assert_eq!(version("digest", names(true)), None);
         assert_eq!(version("super", Asked::Count), None);
+    }
+
+    #[test]
+    fn a_list_straight_from_the_tree_has_the_bytes_of_the_answer() {
+        let mut builder = TreeBuilder::new(Zxid(1));
+        for path in [
+            "/",
+            "/zookeeper",
+            "/zookeeper/a",
+            "/zookeeper/é",
+            crate::secret::PATH,
+        ] {
+            builder.node(path, Node::initial()).expect("a path");
+        }
+        let hiding = builder.finish().expect("a tree");
+        for (tree, path) in [(tree(3000), "/"), (tree(1), "/0"), (hiding, "/zookeeper")] {
+            for with_stat in [false, true] {
+                let asked = (Asked::Names { with_stat }, path);
+                let long = LongRead::new((SessionId(1), 2, Zxid(3)), &tree, &[].into(), asked);
+                assert_eq!(
+                    long.list_message(),
+                    Some(jute::encode_reply(&long.answer()))
+                );
+            }
+        }
     }
 
     #[test]

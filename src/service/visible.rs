@@ -62,6 +62,12 @@ pub fn children(tree: &Tree, path: &str) -> Option<Vec<String>> {
     Some(names)
 }
 
+/// The same where they lie; none if there is no such znode.
+pub fn names<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let hidden = (path == PARENT).then(|| path::basename(secret::PATH).as_bytes());
+    tree.names(path).filter(move |name| Some(*name) != hidden)
+}
+
 /// How many znodes are below the one at a path.
 pub fn descendants(tree: &Tree, path: &str) -> Option<usize> {
     let is_above = path == "/" || path == PARENT;

@@ -29,11 +29,14 @@ impl Lists {
             message[LENGTH..header.len()].copy_from_slice(&header[LENGTH..]);
             return (message, bare);
         }
+        if let Some((version, message)) = version.zip(read.list_message()) {
+            if message.len() <= BYTES {
+                self.keep(version, message.clone());
+            }
+            return (message, bare);
+        }
         let reply = read.answer();
         let message = jute::encode_reply(&reply);
-        if let Some(version) = version.filter(|_| message.len() <= BYTES) {
-            self.keep(version, message.clone());
-        }
         let result = reply.result.and(bare.result);
         (message, Reply { result, ..bare })
     }
