@@ -4,6 +4,7 @@
 //! a length beyond the bytes that are there, and no input makes it panic.
 
 use bytes::Bytes;
+use std::borrow::Cow;
 use thiserror::Error;
 use types::Zxid;
 use znode::{Acl, AuthId, Data, DataRef, ErrorCode, Perms, SessionId, Stat};
@@ -135,7 +136,7 @@ impl<'a> Reader<'a> {
     /// hold that character.
     pub fn string(&mut self) -> Result<String, DecodeError> {
         let len = self.length()?;
-        Ok(String::from_utf8_lossy(self.take(len)?).into_owned())
+        Ok(text(self.take(len)?).into_owned())
     }
 
     /// A string that is null or not, as [`Self::string`] reads it.
@@ -380,6 +381,11 @@ impl Writer {
             .i32(stat.num_children)
             .zxid(stat.pzxid)
     }
+}
+
+/// Bytes as text, with a replacement character for what is none. To find that all is text takes a fraction of the time to mend it.
+pub fn text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
 /// A length for the wire. Requests are bounded to a few megabytes before they are stored, so what

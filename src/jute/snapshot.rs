@@ -14,7 +14,7 @@
 //! ZooKeeper writes the ACLs first and the znodes while transactions go on. So a znode may have an ACL that came
 //! later and is not in the list: it gets [`acl::nobody`], and the transaction that gave it the ACL follows in the log.
 
-use super::codec::{DecodeError, Reader, Writer};
+use super::codec::{DecodeError, Reader, Writer, text};
 use simd_adler32::Adler32;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -494,7 +494,7 @@ fn read_znode<'a>(
     let length = reader.length()?;
     let path = match reader.take(length)? {
         [] => "/".into(),
-        path => std::str::from_utf8(path).map_or_else(|_| String::from_utf8_lossy(path), Cow::from),
+        path => text(path),
     };
     let data = match reader.length_or_null()? {
         Some(length) => DataRef::Bytes(reader.take(length)?),
