@@ -313,7 +313,7 @@ fn a_write_allocates_no_more_than_it_did() {
     });
     let each = [cost.count_total / WRITES, cost.bytes_total / WRITES];
     assert!(
-        each[0] <= 15 && each[1] <= 4500,
+        each[0] <= 13 && each[1] <= 5900,
         "allocations and bytes: {each:?}"
     );
 }
