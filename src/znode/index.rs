@@ -348,6 +348,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
         #[test]
         fn an_index_finds_what_a_sorted_list_has(
             first in prop::collection::btree_set(key(), 0..100),

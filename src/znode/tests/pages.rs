@@ -172,6 +172,22 @@ fn two_trees_share_a_page_only_if_it_is_the_same_in_both() {
     assert_eq!((shared, one), ([true, false], before));
 }
 
+/// A multi may cut a page again and again.
+#[test]
+fn two_trees_share_a_whole_row_of_pages_that_are_the_same() {
+    let [mut one, mut other] = [Tree::default(), Tree::default()];
+    let paths: Vec<String> = (0..500).map(|number| format!("/{number:03}")).collect();
+    for tree in [&mut one, &mut other] {
+        paths.iter().for_each(|path| _ = create(tree, 1, path));
+    }
+    one.share_with(&other, "/250");
+    assert!(
+        paths
+            .iter()
+            .all(|path| place(&one, path) == place(&other, path))
+    );
+}
+
 #[test]
 fn what_is_beside_the_bytes_of_a_znode_is_compared_and_hashed() {
     let tree = |acl: &AclList, byte: u8| {
