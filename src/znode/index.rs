@@ -40,9 +40,11 @@ enum Link<T> {
 struct Branch<T> {
     /// What the keys of all entries begin with.
     common: SmallVec<[u8; 24]>,
-    /// Each with the [`head`] of the rest of its key.
-    entries: Vec<(u64, Link<T>)>,
+    entries: Vec<Entry<T>>,
 }
+
+/// A link, and before it the [`head`] of what its key does not have in common with the others.
+type Entry<T> = (u64, Link<T>);
 
 /// What takes the place of one link.
 type Links<T> = SmallVec<[Link<T>; 3]>;
@@ -293,7 +295,7 @@ pub(super) struct Iter<'a, T> {
     /// Until it is entered.
     root: Option<&'a Link<T>>,
     /// What is left of each branch on the way to the last item.
-    ahead: SmallVec<[slice::Iter<'a, (u64, Link<T>)>; 2]>,
+    ahead: SmallVec<[slice::Iter<'a, Entry<T>>; 2]>,
 }
 
 impl<'a, T> Iterator for Iter<'a, T> {
