@@ -4,6 +4,7 @@
 //! a length beyond the bytes that are there, and no input makes it panic.
 
 use bytes::Bytes;
+use std::borrow::Cow;
 use thiserror::Error;
 use types::Zxid;
 use znode::{Acl, AuthId, Data, DataRef, ErrorCode, Perms, SessionId, Stat};
@@ -135,7 +136,7 @@ impl<'a> Reader<'a> {
     /// hold that character.
     pub fn string(&mut self) -> Result<String, DecodeError> {
         let len = self.length()?;
-        Ok(String::from_utf8_lossy(self.take(len)?).into_owned())
+        Ok(text(self.take(len)?).into_owned())
     }
 
     /// A string that is null or not, as [`Self::string`] reads it.
@@ -241,7 +242,12 @@ impl Writer {
     pub fn message() -> Self {
         /// Most replies fit, which have a stat and some data.
         const ROOM: usize = 256;
-        let mut bytes = Vec::with_capacity(ROOM);
+        Self::message_of(ROOM)
+    }
+
+    /// The same for a message of about so many bytes.
+    pub fn message_of(size: usize) -> Self {
+        let mut bytes = Vec::with_capacity(size);
         bytes.extend_from_slice(&[0; 4]);
         Self { bytes }
     }
@@ -325,9 +331,19 @@ impl Writer {
     }
 
     pub fn strings(&mut self, items: &[String]) -> &mut Self {
-        self.vector(items, |writer, item| {
-            writer.string(item);
-        })
+        self.buffers(items.iter().map(String::as_bytes))
+    }
+
+    /// A vector of buffers or strings, which are counted while they are written.
+    pub fn buffers<'a>(&mut self, items: impl Iterator<Item = &'a [u8]>) -> &mut Self {
+        let start = self.bytes.len();
+        self.length(0);
+        let count = items.fold(0, |count, item| {
+            self.buffer(item);
+            count + 1
+        });
+        self.bytes[start..start + 4].copy_from_slice(&as_length(count).to_be_bytes());
+        self
     }
 
     pub fn zxid(&mut self, zxid: Zxid) -> &mut Self {
@@ -365,6 +381,11 @@ impl Writer {
             .i32(stat.num_children)
             .zxid(stat.pzxid)
     }
+}
+
+/// Bytes as text, with a replacement character for what is none. To find that all is text takes a fraction of the time to mend it.
+pub fn text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
 /// A length for the wire. Requests are bounded to a few megabytes before they are stored, so what
