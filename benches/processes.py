@@ -1,19 +1,25 @@
 #!/usr/bin/env python3
-"""One search by 1, 2, 4 and 8 processes: time, bytes sent, and whether all count the same.
+"""One search by 1, 2, 4 and 8 processes, and by one with two threads: time, memory, bytes sent, and whether all find the same.
 
     cargo build --release --bin check
     benches/processes.py [--program target/release/check] [--processes 1,2,4,8] [--rounds 3] [OPTIONS OF check run]
 
-For instance `benches/processes.py zab --writes 2 --timeouts 2`. Each process has one thread. The numbers of processes take turns, and of the rounds
-the least is told: others may be at work on the machine. What it must never do: end well if a search has counted something else.
+For instance `benches/processes.py zab --writes 2 --timeouts 2`. Without options of `check run` it is every row of spec/checked.txt. Each process has
+one thread. They take turns, and of the rounds the least is told: others may be at work on the machine. What it must never do: end well if a search
+has found something else.
 """
 
 import argparse
 import json
 import re
 import resource
+import statistics
 import subprocess
 import sys
+from collections import namedtuple
+
+Search = namedtuple("Search", "runs invariants time work sent memory")
+THREADS = "1, with two threads"
 
 
 def processor_seconds():
@@ -21,17 +27,28 @@ def processor_seconds():
     return usage.ru_utime + usage.ru_stime
 
 
-def search(program, options, processes):
-    """What so many processes count, and what that takes."""
+def search(command):
+    """What a command finds, and what that takes."""
     before = processor_seconds()
-    command = [program, "run", *options, "--json", "--threads", "1", "--workers", str(processes)]
     done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode != 0:
         sys.exit(f"{' '.join(command)} has failed:\n{done.stderr}{done.stdout[-2000:]}")
-    run = json.loads(done.stdout)["runs"][0]
-    sent = re.search(r"sent each other ([0-9.]+) bytes", done.stderr)
-    counts = (run["distinct"], run["generated"], run["depth"])
-    return counts, run["seconds"], processor_seconds() - before, float(sent[1]) if sent else 0.0
+    report = json.loads(done.stdout)
+    runs = [{name: value for name, value in run.items() if "second" not in name} for run in report["runs"]]
+    time = sum(run["seconds"] for run in report["runs"])
+    cost = re.search(r"sent each other ([0-9.]+) bytes for each state, and taken ([0-9.]+)", done.stderr)
+    return Search(runs, report["invariants"], time, processor_seconds() - before, *(cost.groups() if cost else ("", "")))
+
+
+def differences(one, expected):
+    """In what two searches differ. How many states there are with eager steps depends on which is found first: spec/0-assumptions.md."""
+    for run, known in zip(one.runs, expected.runs, strict=True):
+        free = ("distinct", "generated") if "eager" in run["bounds"] else ()
+        for name in run:
+            if name not in free and run[name] != known[name]:
+                yield f"{run['model']} {run['bounds']}: {name} {run[name]} and not {known[name]}"
+    if one.invariants != expected.invariants:
+        yield "other verdicts or witnesses"
 
 
 def main():
@@ -40,20 +57,24 @@ def main():
     parser.add_argument("--processes", default="1,2,4,8")
     parser.add_argument("--rounds", type=int, default=3)
     own, options = parser.parse_known_args()
-    options = options or ["zab", "--writes", "2", "--timeouts", "1", "--crashes", "1"]
-    numbers = [int(number) for number in own.processes.split(",")]
-    found = {number: [] for number in numbers}
+    ways = {THREADS: ["--threads", "2"]} | {number: ["--threads", "1", "--workers", number] for number in own.processes.split(",")}
+    found = {name: [] for name in ways}
     for _ in range(own.rounds):
-        for number in numbers:
-            found[number].append(search(own.program, options, number))
-    print("| processes | states | steps | depth | time | processor time | bytes sent a state |")
-    print("| --- | --- | --- | --- | --- | --- | --- |")
-    for number, rounds in found.items():
-        (states, steps, depth), *_, sent = rounds[0]
-        time, work = (min(of_round[column] for of_round in rounds) for column in (1, 2))
-        print(f"| {number} | {states:,} | {steps:,} | {depth} | {time:.1f} s | {work:.1f} s | {sent:.1f} |")
-    if len({counts for rounds in found.values() for counts, *_ in rounds}) != 1:
-        sys.exit("the searches have not counted the same")
+        for name, way in ways.items():
+            found[name].append(search([own.program, "run", *options, "--json", *way]))
+    print("| processes | searches | states | steps | time | processor time | bytes sent a state | bytes of memory a state |")
+    print("| --- | --- | --- | --- | --- | --- | --- | --- |")
+    for name, rounds in found.items():
+        first = rounds[0]
+        states, steps = (sum(run[count] for run in first.runs) for count in ("distinct", "generated"))
+        time, work = min(one.time for one in rounds), min(one.work for one in rounds)
+        print(f"| {name} | {len(first.runs)} | {states:,} | {steps:,} | {time:.1f} s | {work:.1f} s | {first.sent} | {first.memory} |")
+    if "2" in found:
+        ratios = [threads.time / processes.time for threads, processes in zip(found[THREADS], found["2"])]
+        print(f"\nTwo processes have {statistics.median(ratios):.2f} of the speed of two threads ({min(ratios):.2f} to {max(ratios):.2f}).")
+    others = {f"processes: {name}; {what}" for name, rounds in found.items() for one in rounds for what in differences(one, found[THREADS][0])}
+    if others:
+        sys.exit("the searches have not found the same:\n" + "\n".join(sorted(others)))
 
 
 if __name__ == "__main__":
