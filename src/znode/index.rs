@@ -1,7 +1,7 @@
 //! Things in the order of their keys: a persistent B-tree, in which one asks for the place of a key.
 //!
 //! The maps of `types::persistent` would keep each key once more, and follow a pointer for each that they compare. Here a thing has its own
-//! key. A branch knows what its keys begin with, and the eight bytes of each that come next: that nearly always decides, for numbered names as
+//! key. A branch knows what its keys begin with, and the sixteen bytes of each that come next: that nearly always decides, for numbered names as
 //! well as for random ones. Where it does not, the keys themselves do, so nobody can choose keys that take long to find.
 //!
 //! Spec: `spec/5-service.md`, "The tree". What it must never do: let its shape be seen, which depends on the order in which things came.
@@ -44,7 +44,7 @@ struct Branch<T> {
 }
 
 /// A link, and before it the [`head`] of what its key does not have in common with the others.
-type Entry<T> = (u64, Link<T>);
+type Entry<T> = (u128, Link<T>);
 
 /// What takes the place of one link.
 type Links<T> = SmallVec<[Link<T>; 3]>;
@@ -239,9 +239,11 @@ impl<T: Item> Branch<T> {
             return usize::from(key > &*self.common) * (self.entries.len() - 1);
         };
         let head = head(rest);
-        // One after the other: so the processor asks the memory for all of them at once.
-        let less = self.entries.iter().take_while(|(own, _)| *own < head);
-        let less = less.count();
+        // One after the other, first every fourth: so the processor asks the memory for all of them at once.
+        let is_less = |(own, _): &&Entry<T>| *own < head;
+        let fourths = self.entries.iter().skip(3).step_by(4);
+        let less = 4 * fourths.take_while(is_less).count();
+        let less = less + self.entries[less..].iter().take_while(is_less).count();
         let alike = self.entries[less..].iter();
         let alike = alike.take_while(|(own, _)| *own == head).count();
         let alike = &self.entries[less..less + alike];
@@ -280,14 +282,12 @@ impl<T: Item> Branch<T> {
     }
 }
 
-/// The first eight bytes as a number. Of two keys, the greater one does not have the lesser head.
-fn head(key: &[u8]) -> u64 {
-    match key.first_chunk() {
-        Some(first) => u64::from_be_bytes(*first),
-        None => (key.iter().zip((0..8).rev())).fold(0, |head, (byte, place)| {
-            head | u64::from(*byte) << (8 * place)
-        }),
-    }
+/// The first sixteen bytes as a number. Of two keys, the greater one does not have the lesser head.
+fn head(key: &[u8]) -> u128 {
+    let mut first = [0; 16];
+    let length = key.len().min(first.len());
+    first[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(first)
 }
 
 /// The items of an index, in order.
