@@ -45,6 +45,7 @@ struct Figures {
     /// To list the many children after a change and once more, and the longest that a neighbour's read took meanwhile.
     list: [Duration; 2],
     neighbour: Duration,
+    writes_per_second: f64,
     slowest_write: Duration,
     restart: Duration,
     bytes_of_watch: u64,
@@ -144,7 +145,9 @@ fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error
     let filled = begun.elapsed();
     let memory = server.memory()?;
     let (list, neighbour) = list(address)?;
+    let begun = Instant::now();
     let slowest_write = slowest_write(address, options)?;
+    let writes_per_second = options.writes as f64 / begun.elapsed().as_secs_f64();
     let restart = server.restart()?;
     Client::connect(address)?.call(&set("/many".to_owned(), options.tree.bytes))?;
     sleep(REST);
@@ -154,6 +157,7 @@ fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error
         bytes_of_watch,
         list,
         neighbour,
+        writes_per_second,
         slowest_write,
         restart,
     })
@@ -186,19 +190,20 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         "One server, {tree} and {children} empty ones with one parent; then {writes} writes\n"
     );
     println!(
-        "| server | creates/s | MB | to list the {children}; again | a neighbour's read meanwhile, at most | slowest write | restart, to the first session | MB then | bytes more for a watch |"
+        "| server | creates/s | MB | to list the {children}; again | a neighbour's read meanwhile, at most | writes/s | slowest write | restart, to the first session | MB then | bytes more for a watch |"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
+    println!("{}|", "| --- ".repeat(10));
     for program in options.others.programs()? {
         let name = program.name().to_owned();
         let figures = measure(program, options)?;
         let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1e3);
         let [full, restarted] = figures.memory.map(|bytes| bytes / 1_000_000);
         println!(
-            "| {name} | {:.0} | {full} | {} | {} | {} | {} | {restarted} | {} |",
+            "| {name} | {:.0} | {full} | {} | {} | {:.0} | {} | {} | {restarted} | {} |",
             figures.creates_per_second,
             figures.list.map(ms).join("; "),
             ms(figures.neighbour),
+            figures.writes_per_second,
             ms(figures.slowest_write),
             ms(figures.restart),
             figures.bytes_of_watch,

@@ -1,0 +1,29 @@
+#!/bin/sh
+# What becomes of the speed with more servers, connections and bytes, with loss and with small buffers: this build beside ZooKeeper 3.9.5.
+#   benches/compare/growth.sh [OPTION...]
+# The options are those of `cargo bench -p keepright --bench servers -- requests`; with `growth` there it measures more znodes and watches. Needs
+# root and what benches/lossy.sh needs. It lowers net.core.rmem_max of this machine for the last run, and puts it back.
+set -eu
+cd "$(dirname "$0")/../.."
+requests() {
+    cargo bench --quiet -p keepright --bench servers -- requests --zookeeper "$@"
+    echo
+}
+usual=set:16x100,get:16x100
+# shellcheck disable=SC3045 # dash and bash have it.
+ulimit -n "$(ulimit -Hn)"
+requests --voters 1 --loads "$usual" "$@"
+requests --voters 5 --loads "$usual" "$@"
+requests --observers 2 --loads "$usual" "$@"
+requests --loads set:16x100:1,set:16x10:10000,set:3x8:1000000,get:3x8:1000000,set:1000x1,get:1000x1,set:10000x1,get:10000x1 "$@"
+for lost in 1 10; do
+    echo "Lost of a thousand: $lost"
+    benches/lossy.sh "$lost" --loads set:16x1,set:16x100 "$@"
+done
+limit=/proc/sys/net/core/rmem_max
+before="$(cat "$limit")"
+trap 'echo "$before" > "$limit"' EXIT
+trap 'exit 130' INT TERM
+echo 212992 > "$limit"
+echo "net.core.rmem_max: 212992"
+requests --loads set:16x100:1000 "$@"
