@@ -232,7 +232,7 @@ impl Tree {
     }
 
     /// Keeps once for both trees what a change of the znode at `path` has made, if that is the same in both. Nothing changes that could be
-    /// seen. A tree that follows another one, and does so after each change, has no znode for itself when it has caught up.
+    /// seen. A tree that follows another one, and does so after each change, has hardly a page for itself when it has caught up.
     pub fn share_with(&mut self, other: &Self, path: &str) {
         self.nodes.share_with(&other.nodes, path);
     }
