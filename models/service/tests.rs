@@ -3,6 +3,10 @@
 use super::bounds::Bounds;
 use super::{BOUNDS, Model, NAME, faithful, invariants, mutants, script};
 use search::engine::{self, End, Limits, Outcome, Progress};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Whether a view has answered a request, and was compared with the service.
+pub(super) static VIEWED: AtomicBool = AtomicBool::new(false);
 
 fn explore(model: &Model, threads: usize) -> Outcome {
     let limits = Limits {
@@ -26,6 +30,7 @@ fn every_mutant_of_the_service_is_caught_by_its_invariant_and_the_service_is_not
         let outcome = explore(&faithful(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "faithful in {bounds}");
     }
+    assert!(VIEWED.load(Relaxed));
 }
 
 #[test]

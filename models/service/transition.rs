@@ -256,6 +256,8 @@ fn on_client(service: &mut Service, env: &mut Env, id: Id, input: &ClientInput) 
     let expected = viewed.map(|answer| (vec![Effect::ToClient(id, answer)], service.clone()));
     service.on_client(env, id, input.clone());
     if let Some((effects, before)) = expected {
+        #[cfg(test)]
+        super::tests::VIEWED.store(true, std::sync::atomic::Ordering::Relaxed);
         assert_eq!(
             env.out, effects,
             "a view answers otherwise than the service"
