@@ -34,7 +34,7 @@ fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<Stri
             }
             Command::SetTimer(timer, range) => format!("{:?} {range:?}", rename(timer, names)),
             Command::CancelTimer(timer) => format!("no {:?}", rename(timer, names)),
-            Command::Save(storage) => format!("{storage:?}"),
+            Command::Save(storage) => format!("{:?}", storage.renamed(names)),
             Command::Send(..) | Command::ChooseRandom(..) => unreachable!("{command:?}"),
         })
         .collect();
@@ -90,7 +90,7 @@ fn outcome(
             zab.on_timeout(first(*id).into(), &mut state, &timer, &mut out);
         }
         Step::Start(id) => {
-            let disk = Some(disk.clone());
+            let disk = Some(disk.renamed(first));
             state = Cow::Owned(zab.on_start(first(*id).into(), &disk, &mut out));
         }
         Step::Snapshot(_) | Step::Crash(..) => return None,
@@ -154,6 +154,14 @@ fn renaming_and_then_stepping_is_stepping_and_then_renaming() {
     let same = |id: ServerId| id;
     with_seeds("renaming_and", 150, |seed| {
         let mut walk = Walk::of_the_same_voters(seed, Elections::External);
+        if seed % 2 == 1 {
+            // Epochs have names from the next start on, in which their leaders stand.
+            for id in walk.cluster.ids() {
+                walk.take(&Step::Crash(id, 0));
+                walk.cluster.nodes.get_mut(&id).expect("a server").disk.draw = 1;
+                walk.take(&Step::Start(id));
+            }
+        }
         let mut random = Random(seed);
         for _ in 0..500 {
             let step = walk.choose();

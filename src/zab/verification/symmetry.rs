@@ -8,6 +8,7 @@ use crate::{
     Broadcast, Election, Follower, Leader, Lineage, Message, Notification, Payload, Report, Role,
     Stage, Stance, State, Storage, Term, Vote,
 };
+use crate::{Diverged, Divergence, lineage::Reason};
 use std::collections::BTreeMap;
 use types::quorum::Names;
 use types::{EpochName, ServerId};
@@ -23,10 +24,20 @@ impl<P: Payload> State<P> {
             }),
             Role::Leading(leader) => Role::Leading(leader.renamed(names)),
         };
+        let diverged = self.diverged.iter().map(|(peer, diverged)| {
+            let divergence = diverged.divergence.renamed(names);
+            (
+                names(*peer),
+                Diverged {
+                    divergence,
+                    ..*diverged
+                },
+            )
+        });
         Self {
             role,
             storage: self.storage.renamed(names),
-            diverged: rename_keys(self.diverged.clone(), names),
+            diverged: diverged.collect(),
             links: self.links.map(|links| links.renamed(names)),
             ..self.clone()
         }
@@ -47,13 +58,7 @@ impl Lineage {
     /// The lineage with every server renamed. Most often that is the same one: who voted is everybody.
     pub fn renamed(&self, names: &impl Names) -> Self {
         let rename = |term: &Term| Term {
-            name: EpochName {
-                leader: match term.name {
-                    EpochName::NONE => term.name.leader,
-                    EpochName { leader, .. } => names(leader),
-                },
-                ..term.name
-            },
+            name: rename_epoch(term.name, names),
             voters: term.voters.renamed(names),
             ..*term
         };
@@ -61,6 +66,26 @@ impl Lineage {
             true => self.clone(),
             false => Self::of(self.terms().iter().map(rename).collect()),
         }
+    }
+}
+
+fn rename_epoch(name: EpochName, names: &impl Names) -> EpochName {
+    match name {
+        EpochName::NONE => name,
+        EpochName { leader, draw } => EpochName {
+            leader: names(leader),
+            draw,
+        },
+    }
+}
+
+impl Divergence {
+    fn renamed(self, names: &impl Names) -> Self {
+        let reason = match self.reason {
+            Reason::Apart(one, other) => Reason::Apart(one.renamed(names), other.renamed(names)),
+            Reason::NumberTwice(_) | Reason::Committed(_) => self.reason,
+        };
+        Self { reason, ..self }
     }
 }
 
@@ -129,38 +154,27 @@ impl Vote {
 impl<P: Payload> Message<P> {
     /// The message with every server in it renamed.
     pub fn renamed(&self, names: &impl Names) -> Self {
-        match self {
-            Self::Notification(Notification { round, stance }) => {
-                let stance = match *stance {
-                    Stance::Looking(vote) => Stance::Looking(vote.renamed(names)),
-                    Stance::Following(leader) => Stance::Following(names(leader)),
-                    Stance::Asking | Stance::Leading { .. } => *stance,
-                };
-                Self::Notification(Notification {
-                    round: *round,
-                    stance,
-                })
+        let mut renamed = self.clone();
+        match &mut renamed {
+            Self::Notification(Notification { stance, .. }) => match stance {
+                Stance::Looking(vote) => *vote = vote.renamed(names),
+                Stance::Following(leader) => *leader = names(*leader),
+                Stance::Asking | Stance::Leading { .. } => {}
+            },
+            Self::NewEpoch { name, lineage, .. } => {
+                *name = rename_epoch(*name, names);
+                *lineage = lineage.renamed(names);
             }
-            Self::NewEpoch { .. }
-            | Self::AckEpoch { .. }
-            | Self::Sync { .. }
-            | Self::NewLeader { .. } => {
-                let mut renamed = self.clone();
-                if let Self::NewEpoch { lineage, .. }
-                | Self::AckEpoch { lineage, .. }
-                | Self::Sync { lineage, .. }
-                | Self::NewLeader { lineage, .. } = &mut renamed
-                {
-                    *lineage = lineage.renamed(names);
-                }
-                renamed
-            }
+            Self::AckEpoch { lineage, .. }
+            | Self::Sync { lineage, .. }
+            | Self::NewLeader { lineage, .. } => *lineage = lineage.renamed(names),
+            Self::Refuse { divergence, .. } => *divergence = divergence.renamed(names),
             Self::FollowerInfo { .. }
-            | Self::Refuse { .. }
             | Self::Propose { .. }
             | Self::Ack { .. }
             | Self::Commit { .. }
-            | Self::Inform { .. } => self.clone(),
+            | Self::Inform { .. } => {}
         }
+        renamed
     }
 }
