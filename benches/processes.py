@@ -41,11 +41,10 @@ def search(command):
 
 
 def differences(one, expected):
-    """In what two searches differ. How many states there are with eager steps depends on which is found first: spec/0-assumptions.md."""
+    """In what two searches differ."""
     for run, known in zip(one.runs, expected.runs, strict=True):
-        free = ("distinct", "generated") if "eager" in run["bounds"] else ()
         for name in run:
-            if name not in free and run[name] != known[name]:
+            if run[name] != known[name]:
                 yield f"{run['model']} {run['bounds']}: {name} {run[name]} and not {known[name]}"
     if one.invariants != expected.invariants:
         yield "other verdicts or witnesses"

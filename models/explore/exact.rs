@@ -90,7 +90,13 @@ pub fn search<M: Checked>(model: &M, limits: Limits) -> Exact {
     };
     while next < all.len() && complete {
         let state = all[next].clone();
-        model.actions(&state, &mut actions);
+        match model.strides(&state) {
+            None => model.actions(&state, &mut actions),
+            Some(strides) => {
+                let ends = strides.into_iter().filter_map(|mut way| way.pop());
+                ends.for_each(|end| add(&mut all, end));
+            }
+        }
         for action in actions.drain(..) {
             if let Some(successor) = model.next_state(&state, action) {
                 add(&mut all, successor);

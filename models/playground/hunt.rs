@@ -153,6 +153,10 @@ impl Expand for Onward {
         self.environment.successors(memory, worlds, found);
     }
 
+    fn strides(&self, world: &World) -> Option<Vec<Vec<World>>> {
+        self.environment.strides(world)
+    }
+
     fn discovered(
         &self,
         memory: &Memory,

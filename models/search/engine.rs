@@ -185,6 +185,12 @@ pub trait Expand: Model<State: Hash> {
         }
     }
 
+    /// If [`Self::successors`] takes several steps in one: each such stride from a state, as the states after its steps. The last one is the
+    /// successor. `None` if it takes single steps.
+    fn strides(&self, _: &Self::State) -> Option<Vec<Vec<Self::State>>> {
+        None
+    }
+
     /// What the model counts by itself during a search: to be added up if several processes search.
     fn counters(&self) -> Vec<&AtomicU64> {
         Vec::new()

@@ -12,6 +12,7 @@ use crate::mutants::cases;
 use crate::zab::bounds::{Bounds, Reconfiguration};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
+use crate::zab::state::World;
 use crate::zab::successors::Memory;
 use search::engine::{self, End, Expand as _, Limits, Progress};
 use search::intern::fingerprint;
@@ -234,7 +235,7 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let mut known: HashSet<u64> = next.iter().map(|world| world.fingerprint).collect();
     let mut writings = HashSet::new();
     while !next.is_empty() {
-        for world in &next {
+        let mut note = |world: &World| {
             let written = |id| {
                 let process = world.server(id).get();
                 let newest = process.state.as_ref().map(State::storage);
@@ -243,6 +244,12 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
             let mut written: Vec<_> = world.ids().map(written).collect();
             written.sort_unstable();
             writings.insert((written, world.budget.code()));
+        };
+        for world in &next {
+            note(world);
+            if bounds.eager {
+                environment.each_stride(&memory, world, |way| way.iter().for_each(&mut note));
+            }
         }
         let mut found = Vec::new();
         for worlds in next.chunks(64) {
@@ -280,7 +287,7 @@ fn eager_steps_keep_nothing_from_being_written() {
 fn eager_steps_hide_no_mutant_and_no_bug() {
     let cases = cases::all().filter(|(_, case)| case.model == "zab");
     let spec = catalogue::find("zab").expect("it is in the catalogue");
-    let (mut compared, mut too_large) = (0, Vec::new());
+    let (mut compared, mut passed) = (0, 0);
     for (name, case) in cases {
         let mut ids = spec.invariants();
         ids.push(case.invariant);
@@ -289,20 +296,22 @@ fn eager_steps_hide_no_mutant_and_no_bug() {
         let Ok(bounds) = spec.sensible(case.bounds.with_eager_steps()) else {
             continue; // They have kinds of events that eager steps are not for.
         };
-        let question = Question {
-            bounds,
-            variant: case.variant,
-            ids: &ids,
-            witnesses: false,
-            stop_at_first: true,
+        let model = environment(spec.setting, bounds, case.variant, &ids, false);
+        let limits = Limits {
+            max_states: Some(3 * MANY),
+            ..Limits::none_in_tests(2)
         };
-        match found(&question, spec) {
-            Some(found) => assert!(!found.is_empty(), "{name} is hidden in {bounds}"),
-            None => too_large.push(name),
-        }
+        let outcome = engine::search(&model, limits, &Progress::default());
+        assert_eq!(outcome.end, End::Violation, "{name} is hidden in {bounds}");
+        // It is told in single steps, each of which the model has without any reduction of this kind.
+        let path = outcome.path(&model, &outcome.discoveries[0]);
+        let last = &path.steps.last().expect("there are steps").state;
+        let violated = model.property(outcome.discoveries[0].property);
+        assert!(!(violated.condition)(&model, last), "{name}");
+        passed += path.steps.len() + 1 - outcome.discoveries[0].depth;
         compared += 1;
     }
-    assert_eq!((compared, &too_large[..]), (49, &["zk1154", "zk4925"][..]));
+    assert!(compared == 49 && passed > 0, "{compared} {passed}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ pub struct Bounds {
     /// Leave nothing out: heartbeats are steps, datagrams without an effect stay, and servers are told apart
     #[arg(long, default_value_t = false)]
     pub unreduced: bool,
-    /// Take steps at once that can only help what may happen later: far fewer states, the same verdicts, and now and then a longer
+    /// Take at once what can only help, and late what can only hinder: far fewer states, the same verdicts, and now and then a longer
     /// counterexample
     #[arg(long, default_value_t = false)]
     pub eager: bool,

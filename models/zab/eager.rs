@@ -1,67 +1,223 @@
-//! Steps that may as well be taken at once.
+//! Strides: several steps in one, where the states between them need not be kept.
 //!
-//! Spec: `spec/0-assumptions.md`, "Eager steps". What it must never do: take a step early that could keep anybody from anything.
+//! Spec: `spec/0-assumptions.md`, "Eager steps". With `--eager` the search takes what can only help at once, and what can only hinder as late
+//! as can be. What it must never do: take a step early that could keep anybody from anything, or pass a state in which an invariant is violated.
 
+use super::faults;
 use super::model::{Action, Environment};
-use super::state::{Budget, World};
+use super::state::{Budget, Process, Sums, World, Writes};
 use super::successors::Memory;
 use super::transition::LocalStep;
+use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Message, Role, State};
+
+/// When a step of a server may as well be taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// At once: after it everything can still happen that could happen before it.
+    Early,
+    /// When the server takes up its next role: it loses the one that it has, and says nothing.
+    Late,
+    /// It has to be tried at every moment.
+    Any,
+}
+
+impl Timing {
+    /// That of an action which makes `after` of a server.
+    pub fn of(action: Action, before: &Process, after: &Process) -> Self {
+        let is_early = match action {
+            Action::Deliver(envelope) => {
+                let state = before.state.as_ref();
+                match envelope.message {
+                    _ if before == after => true,
+                    Message::Commit { .. } => before.follows(),
+                    Message::FollowerInfo { .. } => {
+                        has_begun(state) && has_begun(after.state.as_ref())
+                    }
+                    _ => false,
+                }
+            }
+            _ => false,
+        };
+        let has_role = !matches!(role(after), None | Some(Role::Looking(_)));
+        match is_early {
+            true => Self::Early,
+            false if action.spends() != 0 && !has_role => Self::Late,
+            false => Self::Any,
+        }
+    }
+}
+
+fn role(process: &Process) -> Option<&Role<Writes>> {
+    process.state.as_ref().map(State::role)
+}
+
+/// Whether a server leads an epoch that a quorum has promised.
+fn has_begun(state: Option<&State<Writes>>) -> bool {
+    matches!(state.map(State::role), Some(Role::Leading(leader)) if matches!(leader.stage, zab::Stage::Broadcast(_)))
+}
 
 /// Whether no disk can lose anything any more, for want of a budget.
 fn disks_are_safe(budget: Budget) -> bool {
     budget.crashes == 0 && budget.outages == 0 && budget.disk_errors == 0
 }
 
+/// A stride that is being taken.
+struct Stride<'a, F> {
+    model: &'a Environment,
+    memory: &'a Memory,
+    /// The state in which it began, and those after each step; these have no hashes yet.
+    way: SmallVec<[World; 12]>,
+    /// Is shown each way, when it has come to its end.
+    end: F,
+}
+
 impl Environment {
-    /// A step after which everything can still happen that can happen now. The search takes no other one then. `None` without
-    /// `--eager`, or if there is none.
-    pub fn eager_step(&self, memory: &Memory, world: &World) -> Option<Action> {
-        if !self.bounds.eager {
-            return None;
+    /// Shows `end` each stride from a state: the states after its steps, without their hashes. The search keeps the last one alone.
+    pub fn each_stride(&self, memory: &Memory, world: &World, mut end: impl FnMut(&[World])) {
+        let mut stride = Stride {
+            model: self,
+            memory,
+            way: smallvec::smallvec![world.clone()],
+            end: |way: &[World]| end(&way[1..]),
+        };
+        for node in &world.nodes {
+            let own = self.own_steps_of(&memory.nodes, *node, world.budget);
+            for step in self.deliveries(*node).iter().chain(own) {
+                stride.take(step);
+            }
         }
-        let mut servers = world.ids();
-        servers.find_map(|server| self.eager_step_of(memory, world, server))
+        let mut outages = Vec::new();
+        faults::of_everybody(self, world, &mut outages);
+        for outage in outages {
+            stride.pass(self.successor(memory, world, outage), Stride::settle);
+        }
+    }
+}
+
+impl<F: FnMut(&[World])> Stride<'_, F> {
+    fn world(&self) -> &World {
+        &self.way[self.way.len() - 1]
     }
 
-    fn eager_step_of(&self, memory: &Memory, world: &World, server: ServerId) -> Option<Action> {
-        let process = world.server(server);
-        let state = process.get().state.as_ref()?;
-        let is_safe = disks_are_safe(world.budget) && !self.is_hurried(world.budget, server);
-        if is_safe && !process.get().unsaved.is_empty() {
-            return Some(Action::Flush(server));
+    /// What a step leads to; `None` if it changes nothing.
+    fn after(&self, step: &LocalStep) -> Option<World> {
+        let world = self.world();
+        let is_void = step.after == world.server(step.server)
+            && step.spends == 0
+            && step
+                .reaches
+                .iter()
+                .all(|reach| reach.is_repetition(&world.node(reach.to)));
+        let budget = world.budget.without(step.spends);
+        (!is_void || step.is_news)
+            .then(|| self.model.after_one(self.memory, world, step, budget))?
+    }
+
+    fn after_action(&self, action: Action) -> Option<World> {
+        self.after(self.model.step_of(self.world(), action)?)
+    }
+
+    /// Goes to a state, if there is one, and on from there.
+    fn pass(&mut self, next: Option<World>, on: impl FnOnce(&mut Self)) {
+        if let Some(next) = next {
+            self.way.push(next);
+            on(self);
+            self.way.pop();
         }
-        let follows = matches!(state.role(), Role::Following(_));
-        let inbox = world.node(server).get().inbox.iter().copied();
-        let mut eager =
-            inbox.filter(|envelope| follows && matches!(envelope.message, Message::Commit { .. }));
-        let changes = |action: &Action| {
-            let step = self.step_of(world, *action);
-            let step = step.filter(|step| step.after != process);
-            step.is_some_and(|step| self.after_step(memory, world, step).is_some())
+    }
+
+    /// Goes on from a state that will not be kept, unless an invariant is violated there.
+    fn leave(&mut self, on: impl FnOnce(&mut Self)) {
+        match self.model.is_sound(&self.memory.passed, self.world()) {
+            true => on(self),
+            false => (self.end)(&self.way),
+        }
+    }
+
+    fn take(&mut self, step: &LocalStep) {
+        match step.timing {
+            _ if self.is_premature(step) => {}
+            // One that is alone would never be seen but as a leader.
+            Timing::Late if self.world().nodes.len() > 1 => {
+                self.pass(self.after(step), |on| on.take_role(step.server))
+            }
+            Timing::Early | Timing::Late | Timing::Any => self.pass(self.after(step), Self::settle),
+        }
+    }
+
+    /// A server that has lost its role takes up each other one.
+    fn take_role(&mut self, server: ServerId) {
+        if role(self.world().server(server).get()).is_none() {
+            return match self.after_action(Action::Restart(server)) {
+                None => self.settle(), // Its disk does not let it start.
+                up => self.leave(|on| on.pass(up, |on| on.take_role(server))),
+            };
+        }
+        self.leave(|on| {
+            for leader in on.world().ids() {
+                let step = on
+                    .model
+                    .step_of(on.world(), Action::Elect { server, leader });
+                step.into_iter().for_each(|step| on.take(step));
+            }
+        });
+    }
+
+    /// Takes early steps until there is none.
+    fn settle(&mut self) {
+        let all = self
+            .world()
+            .ids()
+            .flat_map(|server| self.early_steps(server));
+        // Any will do. By this choice the end does not depend on the names of the servers.
+        let hash = |world: &World| Sums::of(world).seal(world.budget);
+        let all = all.filter_map(|step| self.after(step));
+        match all.min_by(|one, other| hash(one).cmp(&hash(other))) {
+            None => (self.end)(&self.way),
+            next => self.leave(|on| on.pass(next, Self::settle)),
+        }
+    }
+
+    /// The steps of a server that may as well come first.
+    fn early_steps(&self, server: ServerId) -> impl Iterator<Item = &'static LocalStep> {
+        let (world, node) = (self.world(), self.world().node(server));
+        let is_safe = || disks_are_safe(world.budget) && !self.is_hurried(server);
+        let own = match &node.process.state {
+            None => Some(Action::Restart(server)),
+            Some(_) if !node.process.unsaved.is_empty() && is_safe() => Some(Action::Flush(server)),
+            Some(_) => None,
         };
-        eager.find_map(|envelope| Some(Action::Deliver(envelope)).filter(changes))
+        let deliveries = match node == self.way[0].node(server) {
+            true => &[], // None was early when the stride began.
+            false => self.model.deliveries(node),
+        };
+        let deliveries = deliveries
+            .iter()
+            .copied()
+            .filter(|step| step.timing == Timing::Early);
+        let own = own.and_then(|action| self.model.step_of(world, action));
+        own.into_iter().chain(deliveries)
     }
 
     /// Whether a server could come to lead too soon: one that needs nobody else gives up only before its epoch has begun. Once it has, no
     /// silence matters to it any more.
-    fn is_hurried(&self, budget: Budget, server: ServerId) -> bool {
-        let membership = &self.zab.config.membership;
-        budget.timeouts > 0 && membership.is_quorum(&ServerSet::of(server))
+    fn is_hurried(&self, server: ServerId) -> bool {
+        let membership = &self.model.zab.config.membership;
+        self.world().budget.timeouts > 0 && membership.is_quorum(&ServerSet::of(server))
     }
 
     /// Whether a LOOKING server would follow somebody who does not lead. It hears nothing new there, so it may as well join when that server
     /// leads.
-    pub fn is_premature(&self, world: &World, step: &LocalStep) -> bool {
-        let role = |state: Option<&'static State<_>>| state.map(State::role);
-        let before = role(world.server(step.server).get().state.as_ref());
-        let after = role(step.after.get().state.as_ref());
-        let (Some(Role::Looking(_)), Some(Role::Following(follower))) = (before, after) else {
-            return false;
-        };
-        let leader = world.server(follower.leader).get().state.as_ref();
-        self.bounds.eager && !leader.is_some_and(State::is_leading)
+    fn is_premature(&self, step: &LocalStep) -> bool {
+        let of = |server| role(self.world().server(server).get());
+        match (of(step.server), role(step.after.get())) {
+            (Some(Role::Looking(_)), Some(Role::Following(follower))) => {
+                !matches!(of(follower.leader), Some(Role::Leading(_)))
+            }
+            _ => false,
+        }
     }
 }

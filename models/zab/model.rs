@@ -561,15 +561,7 @@ impl Model for Environment {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        if let Some(action) = self.eager_step(&Memory::default(), world) {
-            return actions.push(action);
-        }
         self.actions_of_servers(world, actions);
-        actions.retain(|action| {
-            let is_election = matches!(action, Action::Elect { .. });
-            let step = self.step_of(world, *action).filter(|_| is_election);
-            step.is_none_or(|step| !self.is_premature(world, step))
-        });
         faults::of_everybody(self, world, actions);
     }
 

@@ -181,7 +181,7 @@ impl Environment {
     /// asked for may become less, but not more.
     fn verdict_by_parts(&self, memory: &Verdicts, world: &World, asked: Predicates) -> Evaluated {
         if world.nodes.len() == 1 {
-            return self.verdict(world); // There are no two servers.
+            return self.observe(world, |all| self.judge(asked, all)); // There are no two servers.
         }
         let empty = Record::default();
         let ask = |scope, servers: &[ServerId], record: &Record<u8>| {
@@ -246,6 +246,15 @@ impl Environment {
             news |= u64::from(found) << (self.invariants.len() + place);
         }
         news
+    }
+
+    /// Whether every invariant holds in a world, which needs no hash. `memory` is for this question alone.
+    pub fn is_sound(&self, memory: &Verdicts, world: &World) -> bool {
+        let asked = Predicates {
+            witnesses: 0,
+            ..Predicates::ALL
+        };
+        self.news(memory, world, Verdicts::key(world), asked) == 0
     }
 
     /// The ids of the invariants that do not hold in a world.

@@ -23,10 +23,12 @@ use zab::invariants::Record;
 /// What a search remembers from one state to the next.
 #[derive(Default)]
 pub struct Memory {
-    nodes: Nodes,
+    pub(super) nodes: Nodes,
     /// The record after a step, by the numbers of the step and of the record before.
     records: Cache<Interned<Record<u8>>>,
     verdicts: Verdicts,
+    /// Those of the states that strides pass, without witnesses.
+    pub(super) passed: Verdicts,
 }
 
 impl Environment {
@@ -104,7 +106,7 @@ impl Environment {
     }
 
     /// What a single step leads to: see [`Self::after`].
-    fn after_one(
+    pub(super) fn after_one(
         &self,
         memory: &Memory,
         world: &World,
@@ -167,6 +169,14 @@ impl Environment {
     }
 }
 
+/// A state with its hash.
+fn sealed(world: &World) -> World {
+    World {
+        fingerprint: Sums::of(world).seal(world.budget),
+        ..world.clone()
+    }
+}
+
 impl Expand for Environment {
     type Memory = Memory;
 
@@ -179,6 +189,7 @@ impl Expand for Environment {
         memory.nodes.grow();
         memory.records.grow();
         memory.verdicts.grow();
+        memory.passed.grow();
     }
 
     /// In stages: what a stage needs of all states is fetched side by side by the one before.
@@ -186,18 +197,23 @@ impl Expand for Environment {
         let nodes = || worlds.iter().flat_map(|world| &world.nodes);
         touch(nodes().map(|node| node.number().into()));
         touch(nodes().map(|node| self.deliveries(*node).len() as u64));
+        if self.bounds.eager {
+            for (parent, world) in worlds.iter().enumerate() {
+                self.each_stride(memory, world, |way| {
+                    found.extend(way.last().map(sealed).map(|state| Successor {
+                        hash: engine::fingerprint(&state.fingerprint),
+                        parent,
+                        state,
+                    }));
+                });
+            }
+            return;
+        }
         // Room for most, so that they need not be moved.
         let mut all_steps: Vec<(usize, &LocalStep)> = Vec::with_capacity(16 * worlds.len());
-        let mut is_quiet = vec![false; worlds.len()];
         for (parent, world) in worlds.iter().enumerate() {
-            if let Some(action) = self.eager_step(memory, world) {
-                is_quiet[parent] = true;
-                all_steps.extend(self.step_of(world, action).map(|step| (parent, step)));
-                continue;
-            }
             for node in &world.nodes {
                 let own = self.own_steps_of(&memory.nodes, *node, world.budget);
-                let own = own.iter().filter(|step| !self.is_premature(world, step));
                 let all = self.deliveries(*node).iter().chain(own);
                 all_steps.extend(all.map(|step| (parent, *step)));
             }
@@ -227,9 +243,6 @@ impl Expand for Environment {
             }
         }
         for (parent, world) in worlds.iter().enumerate() {
-            if is_quiet[parent] {
-                continue;
-            }
             // What depends on several servers at once.
             let mut rare = Vec::new();
             faults::of_everybody(self, world, &mut rare);
@@ -259,6 +272,15 @@ impl Expand for Environment {
 
     fn counters(&self) -> Vec<&AtomicU64> {
         self.tally.counters()
+    }
+
+    fn strides(&self, world: &World) -> Option<Vec<Vec<World>>> {
+        self.bounds.eager.then(|| {
+            let mut all = Vec::new();
+            let add = |way: &[World]| all.push(way.iter().map(sealed).collect());
+            self.each_stride(&Memory::default(), world, add);
+            all
+        })
     }
 
     fn pack(&self, worlds: &[World]) -> Option<Vec<u8>> {

@@ -3,6 +3,7 @@
 //! What it must never do: let a server see more than its own state, its disk and the action.
 
 use super::coverage::{self, Input, Watched, is_effect};
+use super::eager::Timing;
 use super::faults::{self, Left};
 use super::model::{Action, Environment};
 use super::node::{Effect, Reach, sender};
@@ -43,6 +44,7 @@ pub struct LocalStep {
     pub server: ServerId,
     /// See [`Action::spends`].
     pub spends: u64,
+    pub timing: Timing,
     pub after: Interned<Known>,
     /// That of the process after it: so this need not be looked at.
     pub after_number: u32,
@@ -361,6 +363,7 @@ impl Environment {
             number: self.steps.fetch_add(1, Relaxed),
             server,
             spends: action.spends(),
+            timing: Timing::of(action, before, &after),
             after,
             after_number: after.number(),
             reaches: reaches.collect(),

@@ -1,6 +1,6 @@
 //! Paths: the search keeps the hash of the state before each state, and a path is found again by walking.
 
-use super::{Discovery, Outcome, fingerprint};
+use super::{Discovery, Expand, Outcome, fingerprint};
 use stateright::Model;
 use std::hash::Hash;
 
@@ -8,7 +8,7 @@ impl Outcome {
     /// The steps to a discovery: the initial state, and each action with the state after it.
     pub fn path<M>(&self, model: &M, discovery: &Discovery) -> Path<M>
     where
-        M: Model,
+        M: Expand,
         M::State: Hash,
     {
         self.path_to(model, discovery.fingerprint)
@@ -20,7 +20,7 @@ impl Outcome {
     /// collected, back to an initial state, and then the way is taken from there.
     pub fn path_to<M>(&self, model: &M, fingerprint_of_last: u64) -> Path<M>
     where
-        M: Model,
+        M: Expand,
         M::State: Hash,
     {
         let mut levels = vec![vec![fingerprint_of_last]];
@@ -63,7 +63,7 @@ pub struct PathStep<M: Model> {
 
 impl<M> Path<M>
 where
-    M: Model,
+    M: Expand,
     M::State: Hash,
 {
     /// A way from an initial state that has a state of each level, from the last one to the first.
@@ -81,26 +81,42 @@ where
         })
     }
 
-    /// Adds a step for each level, from the last one to the first, if that is possible.
+    /// Adds a step or a stride for each level, from the last one to the first, if that is possible.
     fn goes_on(&mut self, model: &M, levels: &[Vec<u64>]) -> bool {
         let Some((next, rest)) = levels.split_last() else {
             return true;
         };
+        let before = self.steps.len();
         next.iter().any(|hash| {
-            let Some(step) = self.step_to(model, *hash) else {
-                return false;
-            };
-            self.steps.push(step);
-            let goes_on = self.goes_on(model, rest);
-            if !goes_on {
-                self.steps.pop();
-            }
-            goes_on
+            self.steps.truncate(before);
+            self.stride_to(model, *hash).is_some() && self.goes_on(model, rest)
         })
     }
 
+    fn last(&self) -> &M::State {
+        self.steps.last().map_or(&self.init, |step| &step.state)
+    }
+
+    /// Adds the steps by which the search has come to a successor. Each is one that the model has by itself.
+    fn stride_to(&mut self, model: &M, hash: u64) -> Option<()> {
+        let way = match model.strides(self.last()) {
+            None => vec![hash],
+            Some(all) => {
+                let ways = all
+                    .iter()
+                    .map(|way| way.iter().map(fingerprint).collect::<Vec<_>>());
+                ways.filter(|way| way.last() == Some(&hash))
+                    .min_by_key(Vec::len)?
+            }
+        };
+        for hash in way {
+            self.steps.push(self.step_to(model, hash)?);
+        }
+        Some(())
+    }
+
     fn step_to(&self, model: &M, hash: u64) -> Option<PathStep<M>> {
-        let last = self.steps.last().map_or(&self.init, |step| &step.state);
+        let last = self.last();
         let (mut actions, mut again) = (Vec::new(), Vec::new());
         model.actions(last, &mut actions);
         model.actions(last, &mut again);
