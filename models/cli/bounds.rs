@@ -66,32 +66,26 @@ pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds
     }
     let usual = Bounds::new(3, 2, 1, 0);
     let given = bounds.unwrap_or(usual);
-    let (servers, pending_saves) = (given.servers, given.pending_saves);
-    let shared = Bounds {
-        servers,
-        pending_saves,
-        ..usual
-    };
-    if given != shared {
+    let bounds = alive.unwrap_or_default().of(given);
+    if given != bounds.shared() {
         return Err(
-            "the model unbounded has no budgets: of the bounds of Zab it has --servers and --pending-saves; its own are --epochs \
-             and --entries"
+            "the model unbounded has no budgets. Of the bounds of Zab it has --servers, --observers, --weights, --pending-saves and --unreduced; and \
+             --snapshots 1, --disk-errors 1, --wipes 1 and --reconfigure 1=IDS, each of which may then happen any number of times"
                 .to_owned(),
         );
     }
-    Ok(Some(unbounded::bounds::Bounds {
-        servers,
-        entries: alive.map_or(unbounded::BOUNDS[0].entries, |given| given.entries),
-        epochs: alive.and_then(|given| given.epochs),
-        pending_saves,
-    }))
+    given.sensible()?;
+    bounds.sensible().map(Some)
 }
 
 /// An error if an option of the model without budgets was given.
 pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<(), String> {
     match alive {
         None => Ok(()),
-        Some(_) => Err("--epochs and --entries are for the model unbounded alone".to_owned()),
+        Some(_) => Err(
+            "--epochs, --entries, --overlap and --election are for the model unbounded alone"
+                .to_owned(),
+        ),
     }
 }
 

@@ -106,6 +106,8 @@ Examples:
   check live                               every state, every fair run
   check live --mutant no_new_epoch         a run that never gets to work
   check live --mutant no_new_epoch --svg it.svg
+  check live --election                    with the election that the servers hold
+  check live --election --mutant zk1419    votes that go round for ever
 It asks this of the model unbounded. What is fair, and what is asked: spec/13-liveness.md";
 
 pub const INDUCT: &str = "\

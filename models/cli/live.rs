@@ -3,9 +3,10 @@
 //! Spec: `spec/13-liveness.md`. What it must never do: call a search complete that a limit has ended.
 
 use crate::mutants::cases;
-use crate::unbounded::bounds::{self, Bounds};
+use crate::unbounded::Unbounded;
+use crate::unbounded::bounds;
 use crate::unbounded::live::{self, Report};
-use crate::unbounded::{BOUNDS, Unbounded};
+use crate::zab::bounds as budgets;
 use clap::Args;
 use console::{note, say};
 use display::conclusion::{Conclusion, Verdict};
@@ -38,17 +39,17 @@ const SO_FAR: [usize; 4] = [300, 3_000, 30_000, 300_000];
 
 /// `Ok(true)` if everything holds; of a mutant if a run was found that shows it.
 pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
-    let bounds = Bounds {
-        entries: options
-            .alive
-            .map_or(BOUNDS[0].entries, |given| given.entries),
-        epochs: options.alive.and_then(|given| given.epochs),
+    let ensemble = budgets::Bounds {
         pending_saves: options.pending_saves,
-        ..BOUNDS[0]
+        ..budgets::Bounds::new(3, 0, 0, 0)
     };
+    let mut bounds = options.alive.unwrap_or_default().of(ensemble);
+    if bounds.election {
+        bounds.epochs.get_or_insert(1); // Each further one takes ten times as long.
+    }
     let (report, conclusion) = match &options.mutant {
         None => {
-            let report = live::check(&Unbounded::new(bounds, Variant::Faithful, &[]), limits);
+            let report = live::check(&Unbounded::to_live(bounds, Variant::Faithful), limits);
             let conclusion = of_faithful(&report);
             (report, conclusion)
         }
@@ -57,7 +58,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
             let case = all.find(|(known, _)| known == name);
             let (name, case) =
                 case.ok_or_else(|| unknown("mutant", name, cases::all().map(|(name, _)| name)))?;
-            let mut model = Unbounded::new(bounds, case.variant, &[]);
+            let mut model = Unbounded::to_live(bounds, case.variant);
             model.environment.mutant = Some(name);
             let report = search_for(&model, limits);
             let conclusion = of_mutant(&report);
@@ -65,7 +66,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
         }
     };
     say!(
-        "The faults may end in {} states. {} states follow, with {} steps, in {}.",
+        "{bounds}: the faults may end in {} states. {} states follow, with {} steps, in {}.",
         grouped(report.faults),
         grouped(report.states),
         grouped(report.steps),

@@ -121,6 +121,9 @@ enum Command {
     Mutants {
         /// Only the mutant with this name, with its counterexample step by step
         name: Option<String>,
+        /// Look for them, and for the bugs of the past, in the model unbounded
+        #[arg(long, conflicts_with = "smallest")]
+        unbounded: bool,
         /// Explore the next smaller bounds too: nothing must be found there
         #[arg(long)]
         smallest: bool,
@@ -379,12 +382,18 @@ impl Cli {
             }
             Some(Command::Mutants {
                 name,
+                unbounded,
                 smallest,
                 output,
                 how,
             }) => {
                 with_a_name("mutants", name.as_deref(), &output)?;
-                mutants::run_mutants(name.as_deref(), smallest, how.limits(), &output)
+                mutants::run_mutants(
+                    name.as_deref(),
+                    (smallest, unbounded),
+                    how.limits(),
+                    &output,
+                )
             }
             Some(Command::Bugs {
                 name,

@@ -15,16 +15,26 @@ use std::collections::BTreeSet;
 /// Explores the mutants and prints which invariant caught each. `Ok(true)` if all were caught.
 pub fn run_mutants(
     name: Option<&str>,
-    smallest: bool,
+    (smallest, unbounded): (bool, bool),
     limits: Limits,
     output: &Output,
 ) -> Result<bool, String> {
-    let all = crate::mutants::everywhere;
+    let all = || -> Box<dyn Iterator<Item = _>> {
+        match unbounded {
+            true => Box::new(crate::mutants::unbounded::all()),
+            false => Box::new(crate::mutants::everywhere()),
+        }
+    };
     let chosen: Vec<_> = all()
         .filter(|(known, _)| name.is_none_or(|name| *known == name))
         .collect();
     if chosen.is_empty() {
         let name = name.unwrap_or_default();
+        if unbounded && crate::mutants::find(name).is_some() {
+            return Err(format!(
+                "the model unbounded has no place for {name}: see check mutants --unbounded, and check live --mutant {name}"
+            ));
+        }
         if bugs::names().any(|known| known == name) {
             return Err(format!("{name} is a bug of the past: check bugs {name}"));
         }
@@ -53,7 +63,12 @@ pub fn run_mutants(
     }
     let outcomes = rows.iter().map(|(_, _, outcome)| outcome);
     let names: BTreeSet<_> = rows.iter().map(|(name, ..)| *name).collect();
-    let what = format!("cases of {} mutants", names.len());
+    let kinds = if unbounded {
+        "mutants and bugs"
+    } else {
+        "mutants"
+    };
+    let what = format!("cases of {} {kinds}", names.len());
     let mut conclusion = caught(outcomes, planned, &what);
     let cases = rows.iter().map(|(name, case, _)| (*name, &**case));
     let smaller = smallest.then(|| explore_smaller(cases, limits));

@@ -7,7 +7,7 @@ use crate::liveness::converge;
 use crate::mutants::cases;
 use crate::service;
 use crate::service::bounds::Options;
-use crate::unbounded::{self, Unbounded};
+use crate::unbounded;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::Environment;
@@ -226,20 +226,16 @@ fn unbounded_to_explore(
     mutant: Option<&str>,
     bounds: Option<unbounded::bounds::Bounds>,
 ) -> Result<Box<dyn Exploration>, String> {
-    let bounds = bounds.unwrap_or(unbounded::BOUNDS[0]);
     let Some(name) = mutant else {
+        let bounds = bounds.unwrap_or(unbounded::BOUNDS[0]);
         return Ok(Box::new(unbounded::faithful(bounds)));
     };
-    let of_zab = || cases::all().filter(|(_, case)| case.model == "zab");
-    let case = of_zab().find(|(known, _)| *known == name);
-    let (name, case) = case.ok_or_else(|| {
-        let known = of_zab().map(|(known, _)| known);
-        unknown("mutant of zab", name, known)
-    })?;
-    let ids = unbounded::invariants(bounds);
-    let mut model = Unbounded::new(bounds, case.variant, &ids);
-    model.environment.mutant = Some(name);
-    Ok(Box::new(model))
+    let all = crate::mutants::unbounded::cases;
+    let mut case = all()
+        .find(|case| case.name == name)
+        .ok_or_else(|| unknown("mutant of unbounded", name, all().map(|case| case.name)))?;
+    case.bounds = bounds.unwrap_or(case.bounds);
+    Ok(Box::new(case.model(&unbounded::invariants(case.bounds))))
 }
 
 /// The model of the service to open, by the name of a mutant and the bounds that were given, if any.

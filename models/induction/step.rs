@@ -298,7 +298,7 @@ pub fn plain(id: ServerId, mut state: State<Writes>) -> State<Writes> {
     let others = SERVERS.into_iter().filter(|other| *other != id).collect();
     match state.role_mut() {
         Role::Looking(_) => state,
-        Role::Following(_) => state.without_hearsay(others),
+        Role::Following(_) => state.without_hearsay(),
         Role::Leading(leader) => {
             if let Stage::Broadcast(_) = leader.stage {
                 leader.active = others;

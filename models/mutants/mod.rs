@@ -5,6 +5,7 @@
 
 pub mod cases;
 pub mod controls;
+pub mod unbounded;
 
 use crate::bugs::{self, case::Case};
 use crate::service;

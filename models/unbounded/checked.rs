@@ -1,6 +1,7 @@
 //! The model without budgets as `check` explores and explains it: a state is one of the model with budgets.
 
-use super::model::{Action, Unbounded};
+use super::action::Action;
+use super::model::Unbounded;
 use crate::zab::model;
 use crate::zab::state::World;
 use display::svg::Diagram;
@@ -13,20 +14,6 @@ use zab::Variant;
 
 /// The name of the model.
 pub const NAME: &str = "unbounded";
-
-impl Action {
-    /// The step of the model with budgets that it is.
-    pub fn step(self) -> model::Action {
-        match self {
-            Self::Step(step) => step,
-            Self::Join { by, .. } => model::Action::Deliver(by),
-            Self::Begin { server, .. } => model::Action::Elect {
-                server,
-                leader: server,
-            },
-        }
-    }
-}
 
 impl Checked for Unbounded {
     fn is_same(&self, one: &World, other: &World) -> bool {
@@ -53,8 +40,7 @@ impl Checked for Unbounded {
     fn reason(&self, before: &World, action: &Action) -> Option<String> {
         match action {
             Action::Step(step) => self.environment.reason(before, step),
-            // The server has had another role before.
-            Action::Join { .. } | Action::Begin { .. } => None,
+            _ => None, // It is made of several.
         }
     }
 
@@ -68,14 +54,18 @@ impl Checked for Unbounded {
         match action {
             Action::Step(_) => step,
             Action::Join { lost: how, .. } => json!({ "join": step, "lost": lost(how) }),
+            Action::Lose(both) => {
+                json!({ "lose": both.map(|(server, how)| json!([server, lost(&how)])) })
+            }
             Action::Begin {
-                lost: how,
                 accepted,
                 apart,
+                first,
                 ..
-            } => {
-                json!({ "begin": step, "lost": lost(how), "accepted": accepted, "apart": apart })
-            }
+            } => json!({ "begin": step, "accepted": accepted, "apart": apart, "first": first }),
+            Action::Restart(_) => json!({ "restart": step }),
+            Action::Replace(_) => json!({ "replace": step }),
+            Action::Compact { waits_for, .. } => json!({ "compact": step, "waits_for": waits_for }),
         }
     }
 
@@ -91,7 +81,7 @@ impl Checked for Unbounded {
     ) -> Option<String> {
         let step = step.and_then(|(before, action)| match action {
             Action::Step(step) => Some((before, step)),
-            Action::Join { .. } | Action::Begin { .. } => None,
+            _ => None,
         });
         self.environment.explain(property, step, world)
     }
@@ -105,11 +95,25 @@ impl Checked for Unbounded {
     }
 
     fn remark(&self) -> Option<String> {
-        let faults = "any number of crashes, timeouts, elections";
         let bounds = self.bounds;
+        if bounds.election {
+            return Some(format!(
+                "{NAME} {bounds}: the election alone, with any number of crashes, timeouts and rounds"
+            ));
+        }
+        let more = [
+            (", snapshots", bounds.snapshots),
+            (", changes of the members", bounds.members.is_some()),
+        ];
+        let more: String = more
+            .iter()
+            .filter(|(_, has)| *has)
+            .map(|(name, _)| *name)
+            .collect();
+        let faults = format!("any number of crashes, timeouts, elections{more}");
         Some(match self.left_out.load(Relaxed) {
             0 => format!(
-                "{NAME} {bounds}: {faults}, epochs and writes; as long as no server lacks more than {} of another one's transactions",
+                "{NAME} {bounds}: {faults}, epochs and writes; with at most {} transactions under way",
                 bounds.entries
             ),
             left_out => format!(

@@ -6,12 +6,18 @@
 //!
 //! May use: `zab`, `explore`, `search`, `display`.
 
+mod action;
 pub mod bounds;
 mod checked;
+mod common;
+#[cfg(test)]
+mod contains;
+mod election;
 pub mod live;
 mod model;
 mod quiet;
 mod quotient;
+mod says;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -19,25 +25,40 @@ mod tests;
 pub use checked::NAME;
 pub use model::Unbounded;
 
+use crate::zab::bounds::Reconfiguration;
 use crate::zab::catalogue::OF_LATER_EPOCHS;
 use bounds::Bounds;
 use zab::Variant;
 
 pub const ABOUT: &str = "the replication protocol with any number of crashes, timeouts, elections and writes, as long as only so much is alive at one moment";
 
-/// What `check` explores.
+/// What `check` explores. Larger ones: `spec/0-assumptions.md`, "Without budgets".
 pub const BOUNDS: &[Bounds] = &[
-    Bounds::new(3, 1),
     // Some invariants need two transactions to be put to the test.
+    Bounds::new(3, 2),
+    Bounds::new(3, 1).with_overlap().with_epochs(3),
     Bounds {
-        epochs: Some(2),
-        ..Bounds::new(3, 2)
-    },
-    Bounds {
-        epochs: Some(2),
-        pending_saves: true,
+        snapshots: true,
         ..Bounds::new(3, 1)
     },
+    Bounds {
+        pending_saves: true,
+        ..Bounds::new(3, 0)
+    },
+    Bounds {
+        pending_saves: true,
+        ..Bounds::new(3, 1).with_epochs(2)
+    },
+    Bounds {
+        observers: 1,
+        ..Bounds::new(2, 1).with_epochs(3)
+    },
+    Bounds {
+        members: Some(Reconfiguration::of_range(1, 2, 3)),
+        ..Bounds::new(2, 1).with_epochs(2)
+    },
+    Bounds::new(5, 0),
+    Bounds::ELECTION,
 ];
 
 /// What is asked where members are replaced.
@@ -50,9 +71,8 @@ pub fn faithful(bounds: Bounds) -> Unbounded {
 
 /// The invariants that can be put to the test within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
-    let mut ids = model::spec().invariants();
-    // Nobody replaces the members here, and some need a third epoch.
-    ids.retain(|id| !OF_MEMBERS.contains(id));
+    let mut ids = model::spec(bounds).invariants();
+    ids.retain(|id| bounds.members.is_some() || !OF_MEMBERS.contains(id));
     ids.retain(|id| bounds.epochs.is_none_or(|epochs| epochs > 2) || !OF_LATER_EPOCHS.contains(id));
     ids
 }

@@ -2,43 +2,21 @@
 //!
 //! What it must never do: leave out a step of the model with budgets.
 
+use super::action::{Action, is_between};
 use super::bounds::Bounds;
+use super::election;
 use super::quotient::{self, Kept, Parts};
-use super::steps::Loss;
-use crate::zab::bounds as budgets;
 use crate::zab::catalogue::{self, Spec};
-use crate::zab::model::{self, Environment};
+use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{Verdicts, properties};
-use crate::zab::state::{Budget, Envelope, Sums, World, Writes};
+use crate::zab::state::{Budget, Sums, World, Writes};
 use crate::zab::successors;
 use explore::properties::Numbered;
 use search::engine::{self, Expand, Successor};
-use search::intern::Interned;
-use smallvec::SmallVec;
 use stateright::{Model, Property};
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use types::{Epoch, ServerId, Zxid};
-use zab::{Message, Role, Variant};
-
-/// One thing that can happen.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// As with budgets.
-    Step(model::Action),
-    /// A server joins the leader that has proposed this epoch to it.
-    Join { lost: Loss, by: Interned<Envelope> },
-    /// A server begins the epoch after `accepted`, with the promise of `first`. Which epoch that is among those that others know of is open: it may
-    /// be one of them, or lie `apart`, before the next one.
-    Begin {
-        lost: Loss,
-        server: ServerId,
-        accepted: Epoch,
-        apart: bool,
-        /// Who promises it first, and how that server loses the role that it has.
-        first: (ServerId, Loss),
-    },
-}
+use types::{ServerId, Zxid};
+use zab::{Role, Variant};
 
 /// An ensemble without budgets.
 pub struct Unbounded {
@@ -57,22 +35,37 @@ pub struct Memory {
     verdicts: Verdicts,
 }
 
-pub type Losses = SmallVec<[Loss; 3]>;
-
 /// So many can be told apart. The protocol as it should be never comes to that.
 const MOST_EPOCHS: u8 = 40;
-
-/// Given back after each step, so that the rules of what is obsolete never change.
-const BUDGET: u8 = Budget::UNCOUNTED;
 
 impl Unbounded {
     /// An ensemble of a variant of the protocol, checking the invariants with these ids.
     pub fn new(bounds: Bounds, variant: Variant, ids: &[&str]) -> Self {
-        let budgets = budgets::Bounds {
-            pending_saves: bounds.pending_saves,
-            ..budgets::Bounds::new(bounds.servers, BUDGET, BUDGET, BUDGET)
+        let setting = Setting {
+            keeps_obsolete: bounds.election,
+            ..spec(bounds).setting
         };
-        let environment = Environment::new(spec().setting, budgets, variant, ids, true);
+        let environment = Environment::new(setting, bounds.uncounted(), variant, ids, true);
+        Self::of(environment, bounds)
+    }
+
+    /// An ensemble of which is asked whether it gets to work: from every state, so epochs overlap; and with an election there is more than that.
+    pub fn to_live(bounds: Bounds, variant: Variant) -> Self {
+        if !bounds.election {
+            return Self::new(bounds.with_overlap(), variant, &[]);
+        }
+        let setting = catalogue::find("ensemble")
+            .expect("it is in the catalogue")
+            .setting;
+        let mut budgets = bounds.uncounted();
+        budgets.strays = 1;
+        Self::of(
+            Environment::new(setting, budgets, variant, &[], true),
+            bounds,
+        )
+    }
+
+    fn of(environment: Environment, bounds: Bounds) -> Self {
         let (properties, _) = properties(&environment.invariants, true);
         Self {
             environment,
@@ -84,8 +77,13 @@ impl Unbounded {
 
     /// The settled state for one of the model with budgets; `None` if too much is alive in it.
     pub fn settled(&self, memory: &Memory, world: &World) -> Option<World> {
-        let (mut next, numbering) =
-            quotient::settled(&self.environment, &memory.parts, world, Kept::LITTLE);
+        let parts = &memory.parts;
+        let (mut next, numbering) = quotient::settled(&self.environment, parts, world, self.kept());
+        if numbering.cuts() {
+            // Datagrams that said different things may say the same now.
+            let quiet = self.quiet(memory, next);
+            return self.settled(memory, &quiet);
+        }
         if numbering.alive() > self.bounds.epochs.unwrap_or(MOST_EPOCHS).into() {
             self.left_out.fetch_add(1, Relaxed);
             return None;
@@ -94,8 +92,23 @@ impl Unbounded {
         if self.repeats_a_zxid(&next) {
             next.budget.writes -= 1; // What is written next has another content.
         }
+        if is_between(world) {
+            next.budget.timeouts = 0;
+        }
         next.fingerprint = Sums::of(&next).seal(next.budget);
         Some(next)
+    }
+
+    /// What stays as it is when a state is settled. A disk that is wiped loses what all had.
+    pub fn kept(&self) -> Kept {
+        Kept {
+            leaders: !self.bounds.is_in_order(),
+            after: match self.bounds.wipes {
+                true => Zxid::ZERO,
+                false => Kept::LITTLE.after,
+            },
+            ..Kept::LITTLE
+        }
     }
 
     /// Whether a leader would give out a zxid again that was given out before. Only a broken one does.
@@ -107,88 +120,35 @@ impl Unbounded {
         })
     }
 
-    fn successor(&self, memory: &Memory, world: &World, action: Action) -> Option<World> {
+    /// What an action leads to; `None` if it changes nothing, or too much is alive after it.
+    pub fn successor(&self, memory: &Memory, world: &World, action: Action) -> Option<World> {
         let next = self.taken(memory, world, action)?;
-        self.finished(memory, world, next)
+        let next = match self.bounds.election {
+            true => self.in_the_election(next)?,
+            false => self.settled(memory, &self.quiet(memory, next))?,
+        };
+        (next != *world).then_some(next)
     }
 
-    fn finished(&self, memory: &Memory, before: &World, next: World) -> Option<World> {
-        let next = self.settled(memory, &self.quiet(memory, next))?;
-        (next != *before).then_some(next)
-    }
-
-    pub fn all_actions(&self, memory: &Memory, world: &World, actions: &mut Vec<Action>) {
-        let known = quotient::epochs(&memory.parts, world, Kept::LITTLE);
-        let latest = known.ilog2();
-        let mut steps = Vec::new();
-        self.environment.actions_of_servers(world, &mut steps);
-        let losses: Vec<Losses> = world
-            .ids()
-            .map(|id| self.losses(world, &steps, id))
-            .collect();
-        for (server, ways) in world.ids().zip(&losses) {
-            let accepted = world.server(server).get().mark.accepted_epoch;
-            for lost in ways.iter().copied() {
-                let proposals = world.node(server).get().inbox.iter().copied();
-                let proposals = proposals
-                    .filter(|envelope| matches!(envelope.message, Message::NewEpoch { .. }));
-                actions.extend(proposals.map(|by| Action::Join { lost, by }));
-                for epoch in accepted.0..=latest {
-                    let apart = [false, true]
-                        .into_iter()
-                        .take(1 + usize::from(epoch < latest));
-                    for apart in apart {
-                        let can_promise = |id: ServerId| {
-                            id != server && world.server(id).get().mark.accepted_epoch.0 <= epoch
-                        };
-                        let others = world.ids().zip(&losses).filter(|(id, _)| can_promise(*id));
-                        let firsts =
-                            others.flat_map(|(id, ways)| ways.iter().map(move |lost| (id, *lost)));
-                        actions.extend(firsts.map(|first| Action::Begin {
-                            lost,
-                            server,
-                            accepted: Epoch(epoch),
-                            apart,
-                            first,
-                        }));
-                    }
-                }
-            }
-        }
-        steps.retain(|step| match step {
-            model::Action::Write(server) => self.has_room(world, *server),
-            model::Action::Elect { .. }
-            | model::Action::Timeout(_)
-            | model::Action::Crash { .. } => false,
-            _ => true,
-        });
-        actions.extend(steps.into_iter().map(Action::Step));
-    }
-
-    /// How a server can lose its role: `None` if it has none.
-    pub fn losses(&self, world: &World, steps: &[model::Action], server: ServerId) -> Losses {
-        // Without anything that is not saved, or known to be committed, a crash is a timeout.
-        let process = world.server(server);
-        let committed = process.state.as_ref().map(zab::State::committed);
-        let loses = !process.unsaved.is_empty() || committed > Some(Zxid::ZERO);
-        let losses = steps.iter().copied().filter(|step| match step {
-            model::Action::Timeout(of) => *of == server,
-            model::Action::Crash { server: of, .. } => *of == server && loses,
-            _ => false,
-        });
-        let looks = matches!(role(world, server), Some(Role::Looking(_)));
-        looks
-            .then_some(None)
-            .into_iter()
-            .chain(losses.map(Some))
-            .collect()
+    /// A state of the election with its budgets given back; `None` if a server is in a round that is like an earlier one.
+    fn in_the_election(&self, mut world: World) -> Option<World> {
+        world.budget = Budget::of(&self.environment.bounds);
+        world.fingerprint = Sums::of(&world).seal(world.budget);
+        let is_told_apart = |id| election::is_told_apart(&self.environment, &world.server(id));
+        world.ids().all(is_told_apart).then_some(world)
     }
 
     /// Whether a leader may write: its history is not too long yet.
     pub fn has_room(&self, world: &World, server: ServerId) -> bool {
         let state = world.server(server).get().state.as_ref();
         state.is_some_and(|state| {
-            state.storage().history.entries().len() < self.bounds.entries.into()
+            let history = &state.storage().history;
+            let snapshot = history.snapshot();
+            let old = snapshot
+                .state
+                .iter()
+                .filter(|entry| entry.zxid > Zxid::ZERO);
+            old.count() + history.after(snapshot.zxid).count() < self.bounds.entries.into()
         })
     }
 }
@@ -200,43 +160,9 @@ pub fn role(world: &World, server: ServerId) -> Option<&Role<Writes>> {
 }
 
 /// The model with budgets.
-pub fn spec() -> &'static Spec {
-    catalogue::find("zab").expect("it is in the catalogue")
-}
-
-/// In words.
-impl fmt::Debug for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Step(step) => write!(f, "{step:?}"),
-            Self::Join { lost, by } => {
-                lost.iter().try_for_each(|lost| write!(f, "{lost:?}; "))?;
-                write!(f, "server {} follows server {}: {:?}", by.dst, by.src, **by)
-            }
-            Self::Begin {
-                lost,
-                server,
-                accepted,
-                apart,
-                first: (follower, follower_lost),
-            } => {
-                lost.iter().try_for_each(|lost| write!(f, "{lost:?}; "))?;
-                write!(
-                    f,
-                    "server {server} leads, and proposes epoch {}",
-                    accepted.0 + 1
-                )?;
-                if *apart {
-                    f.write_str(", which lies before every later one")?;
-                }
-                f.write_str("; ")?;
-                follower_lost
-                    .iter()
-                    .try_for_each(|lost| write!(f, "{lost:?}; "))?;
-                write!(f, "server {follower} promises it")
-            }
-        }
-    }
+pub fn spec(bounds: Bounds) -> &'static Spec {
+    let name = if bounds.election { "election" } else { "zab" };
+    catalogue::find(name).expect("it is in the catalogue")
 }
 
 impl Model for Unbounded {
@@ -244,11 +170,11 @@ impl Model for Unbounded {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        let states = self.environment.init_states().into_iter();
-        let memory = Memory::default();
-        states
-            .filter_map(|world| self.settled(&memory, &world))
-            .collect()
+        let mut worlds = self.environment.init_states();
+        for world in worlds.iter_mut().filter(|_| self.bounds.election) {
+            *world = election::saturated(&self.environment, world);
+        }
+        worlds
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
@@ -295,27 +221,8 @@ impl Expand for Unbounded {
         let mut actions = Vec::new();
         for (parent, world) in worlds.iter().enumerate() {
             self.all_actions(memory, world, &mut actions);
-            let mut proposal = None;
             for action in actions.drain(..) {
-                let next = match action {
-                    Action::Begin {
-                        lost,
-                        server,
-                        accepted,
-                        apart,
-                        first,
-                    } => {
-                        // The same for everybody who may be the first to promise it.
-                        let which = (lost, server, accepted, apart);
-                        if proposal.as_ref().is_none_or(|(known, _)| *known != which) {
-                            proposal = Some((which, self.proposed(memory, world, action)));
-                        }
-                        let proposed = proposal.as_ref().and_then(|(_, next)| next.as_ref());
-                        proposed.and_then(|world| self.begun(memory, world, server, first))
-                    }
-                    _ => self.taken(memory, world, action),
-                };
-                if let Some(state) = next.and_then(|next| self.finished(memory, world, next)) {
+                if let Some(state) = self.successor(memory, world, action) {
                     let hash = engine::fingerprint(&state.fingerprint);
                     found.push(Successor {
                         hash,

@@ -2,28 +2,87 @@
 //!
 //! Spec: `spec/12-without-budgets.md`, "Fewer steps". What it must never do: take away something that could happen.
 
+use super::action::is_between;
 use super::model::{Memory, Unbounded, role};
-use super::quotient::{self, Parts, intern, key};
-use crate::zab::model::{self, Environment};
+use super::quotient::{self, intern, key};
+use super::says;
+use crate::zab::model;
 use crate::zab::node::{Node, Reach};
 use crate::zab::state::{Envelope, Process, World};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, ServerId};
-use zab::{Message, Recency, Role, Stage};
+use zab::{Message, Recency, Role, Stage, State};
+
+/// What a server says of the epoch that it leads.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Term {
+    pub epoch: Epoch,
+    had: Recency,
+    /// Whether it has begun: a quorum has promised it.
+    pub has_begun: bool,
+}
+
+/// For each server the epoch that it leads, if anything can still happen in it.
+#[derive(Hash)]
+pub struct Terms {
+    all: SmallVec<[Option<Term>; 5]>,
+    /// Where epochs come one after the other: all before this one are over.
+    latest: Epoch,
+    is_between: bool,
+}
+
+impl Terms {
+    pub fn of(&self, id: ServerId) -> Option<Term> {
+        self.all[usize::from(id.0) - 1]
+    }
+
+    fn of_epoch(&self, id: ServerId, epoch: Option<Epoch>) -> Option<Term> {
+        self.of(id).filter(|term| Some(term.epoch) == epoch)
+    }
+}
 
 impl Unbounded {
+    /// The epochs that go on. Where they come one after the other, that is the latest one, until the next is about to begin.
+    pub fn terms(&self, world: &World) -> Terms {
+        let (in_order, is_between) = (self.bounds.is_in_order(), is_between(world));
+        let promises = world
+            .nodes
+            .iter()
+            .map(|node| node.process.mark.accepted_epoch);
+        let latest = promises.max().filter(|_| in_order).unwrap_or_default();
+        let goes_on = |term: &Term| term.epoch >= latest && !(in_order && is_between);
+        let all = world.nodes.iter().map(|node| term(&node.process));
+        Terms {
+            all: all.map(|term| term.filter(goes_on)).collect(),
+            latest,
+            is_between,
+        }
+    }
+
     /// The state in which everything is said, and nobody has a role that can come to nothing.
     pub fn quiet(&self, memory: &Memory, world: World) -> World {
-        let mut world = self.all_told(memory, world);
+        let mut world = match is_between(&world) {
+            // Whoever gives up says nothing.
+            true => quotient::without_hearsay(&self.environment, &memory.parts, world),
+            false => self.all_told(memory, world),
+        };
+        let terms = self.terms(&world);
+        let by = fingerprint(&terms);
         loop {
-            world = without_the_past(&self.environment, &memory.parts, world);
-            let Some(server) = world.ids().find(|id| follows_nobody(&world, *id)) else {
+            for node in &mut world.nodes {
+                let present = || self.of_terms(*node, &terms);
+                *node = memory.parts.current.get(key(*node, by), present);
+            }
+            let Some(server) = world.ids().find(|id| is_idle(&world, &terms, *id)) else {
                 return world;
             };
-            let gives_up = model::Action::Timeout(server);
-            let next = self.environment.successor(&memory.steps, &world, gives_up);
-            world = next.expect("who has a role can give it up");
+            let gives_up = self
+                .environment
+                .step_at(world.server(server), model::Action::Timeout(server));
+            let next =
+                gives_up.and_then(|step| self.environment.after_step(&memory.steps, &world, step));
+            world = next.expect("who is not established can give up");
         }
     }
 
@@ -31,10 +90,15 @@ impl Unbounded {
     pub fn all_told(&self, memory: &Memory, world: World) -> World {
         let (environment, parts) = (&self.environment, &memory.parts);
         let mut world = quotient::without_hearsay(environment, parts, world);
+        let terms = self.terms(&world);
         loop {
             let mut next = world.clone();
-            for node in &world.nodes {
-                for step in quotient::says(environment, parts, *node) {
+            let is_over = |node: &&Interned<Node>| {
+                node.process.state.as_ref().is_some_and(State::is_leading)
+                    && terms.of(node.id).is_none()
+            };
+            for node in world.nodes.iter().filter(|node| !is_over(node)) {
+                for step in says::of(environment, parts, *node) {
                     let is_new = |reach: &Reach| !reach.is_repetition(next.node(reach.to).get());
                     if step.reaches.iter().any(is_new) {
                         let after = environment.after_step(&memory.steps, &next, step);
@@ -49,47 +113,126 @@ impl Unbounded {
             world = next;
         }
     }
-}
 
-/// Whether a server follows in an epoch that nobody leads any more, and nothing is on its way that its leader has said there.
-fn follows_nobody(world: &World, server: ServerId) -> bool {
-    let Some(Role::Following(follower)) = role(world, server) else {
-        return false;
-    };
-    let is_led = match role(world, follower.leader) {
-        Some(Role::Leading(leader)) => leader.epoch().is_some() && leader.epoch() == follower.epoch,
-        _ => false,
-    };
-    let mut inbox = world.node(server).get().inbox.iter();
-    let hears = inbox.any(|envelope| {
-        envelope.src == follower.leader
-            && follower.epoch.is_some()
-            && follower.epoch == epoch_to_learn(&envelope.message)
-    });
-    !is_led && !hears
-}
+    /// A node without what has had its effect, or can have none but to keep somebody from something.
+    fn of_terms(&self, node: Interned<Node>, terms: &Terms) -> Interned<Node> {
+        let process = &node.process.process;
+        // It is about to promise a later epoch.
+        let looks = matches!(
+            process.state.as_ref().map(State::role),
+            Some(Role::Looking(_))
+        );
+        let moves_on = terms.is_between && looks && self.forgets(node.id);
+        let inbox = node.inbox.iter().copied();
+        let inbox = inbox.filter(|envelope| {
+            is_premature(process, envelope) || (!moves_on && self.matters(node, terms, *envelope))
+        });
+        let mut process = process.clone();
+        match process.state.as_mut().map(State::role_mut) {
+            Some(Role::Following(follower)) => {
+                let term = terms.of_epoch(follower.leader, follower.epoch);
+                if term.is_some_and(|term| term.has_begun) {
+                    follower.leader_has = Recency::default();
+                    follower.promised = true;
+                }
+            }
+            Some(Role::Leading(leader)) if terms.of(node.id).is_none() => {
+                if let Stage::Broadcast(over) = &mut leader.stage {
+                    over.acked.clear();
+                }
+            }
+            _ => {}
+        }
+        let node = intern(&self.environment, node, process, inbox.collect());
+        // Which of the epochs that are over a server has promised makes no difference.
+        let mark = node.process.mark;
+        match mark.current_epoch < mark.accepted_epoch
+            && mark.accepted_epoch < terms.latest
+            && node.process.unsaved.is_empty()
+        {
+            true => quotient::promising(&self.environment, node, Epoch(terms.latest.0 - 1)),
+            false => node,
+        }
+    }
 
-/// The epoch in which a message brings something to a learner.
-fn epoch_to_learn<P: zab::Payload>(message: &Message<P>) -> Option<Epoch> {
-    match message {
-        Message::Sync { epoch, .. }
-        | Message::NewLeader { epoch, .. }
-        | Message::Propose { epoch, .. }
-        | Message::Commit { epoch, .. } => Some(*epoch),
-        _ => None,
+    /// Whether a server is done with an epoch once it has promised a later one. Without a vote it may come back.
+    fn forgets(&self, id: ServerId) -> bool {
+        self.environment.always_votes(id) && !self.bounds.unreduced
+    }
+
+    fn matters(&self, node: Interned<Node>, terms: &Terms, envelope: Interned<Envelope>) -> bool {
+        let epoch = envelope.message.epoch();
+        let (theirs, own) = (
+            terms.of_epoch(envelope.src, epoch),
+            terms.of_epoch(node.id, epoch),
+        );
+        if self.bounds.is_in_order() && theirs.or(own).is_none() {
+            return false;
+        }
+        let is_answered = || {
+            let step = self.environment.delivery(node.process, envelope);
+            own.is_some_and(|own| own.has_begun)
+                && step.is_none_or(|step| step.after == node.process)
+        };
+        match &envelope.message {
+            Message::NewEpoch {
+                current_epoch,
+                last_zxid,
+                ..
+            } => match theirs {
+                Some(Term { had, .. }) => {
+                    (had.current_epoch, had.last_zxid) == (*current_epoch, *last_zxid)
+                }
+                // Who promises an epoch that nobody leads is never answered. It can only take what was said there before.
+                None => {
+                    !self.environment.always_votes(node.id) && hears(&node, envelope.src, epoch)
+                }
+            },
+            // Before its epoch has begun a leader gives up if it is promised nothing.
+            Message::AckEpoch { promise, .. } => {
+                own.is_some_and(|own| own.has_begun || *promise) && !is_answered()
+            }
+            // What it would be answered with, the leader says by itself.
+            Message::Ack { .. } => !is_answered(),
+            _ => true,
+        }
     }
 }
 
-/// What servers say of the epoch that they lead.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Term {
-    epoch: Epoch,
-    had: Recency,
-    /// Whether it has begun: a quorum has promised it.
-    has_begun: bool,
+/// Whether a datagram acknowledges what its recipient has yet to propose. No server says such a thing, but a stranger may.
+fn is_premature(process: &Process, envelope: &Envelope) -> bool {
+    let Message::Ack { epoch, zxid } = envelope.message else {
+        return false;
+    };
+    let storage = process.state.as_ref().map_or(&process.disk, State::storage);
+    let leads = term(process).is_some_and(|term| term.epoch == epoch);
+    epoch > storage.accepted_epoch || (leads && zxid > storage.history.last_zxid())
 }
 
-type Terms = SmallVec<[Option<Term>; 5]>;
+/// Whether nothing can come of a server's role any more. An established leader stays all the same: something is asked of it.
+fn is_idle(world: &World, terms: &Terms, server: ServerId) -> bool {
+    match role(world, server) {
+        Some(Role::Following(follower)) => {
+            let (leader, epoch) = (follower.leader, follower.epoch);
+            terms.of_epoch(leader, epoch).is_none() && !hears(&world.node(server), leader, epoch)
+        }
+        Some(Role::Leading(leader)) => terms.of(server).is_none() && !leader.established(),
+        Some(Role::Looking(_)) | None => false,
+    }
+}
+
+/// Whether something is on its way that a leader has for a learner in an epoch.
+fn hears(learner: &Node, leader: ServerId, of: Option<Epoch>) -> bool {
+    let mut inbox = learner.inbox.iter().filter(|said| said.src == leader);
+    inbox.any(|said| match said.message {
+        Message::Sync { epoch, .. }
+        | Message::NewLeader { epoch, .. }
+        | Message::Propose { epoch, .. }
+        | Message::Commit { epoch, .. }
+        | Message::Inform { epoch, .. } => Some(epoch) == of,
+        _ => false,
+    })
+}
 
 fn term(process: &Process) -> Option<Term> {
     match process.state.as_ref()?.role() {
@@ -100,63 +243,4 @@ fn term(process: &Process) -> Option<Term> {
         }),
         Role::Looking(_) | Role::Following(_) => None,
     }
-}
-
-/// The state without what has had its effect, or can have none but to keep somebody from something.
-fn without_the_past(environment: &Environment, parts: &Parts, mut world: World) -> World {
-    let terms: Terms = world.ids().map(|id| term(world.server(id).get())).collect();
-    let by = fingerprint(&terms);
-    for node in &mut world.nodes {
-        let present = || of_terms(environment, *node, &terms);
-        *node = parts.current.get(key(*node, by), present);
-    }
-    world
-}
-
-fn of_terms(environment: &Environment, node: Interned<Node>, terms: &Terms) -> Interned<Node> {
-    let term_of = |id: ServerId| terms[usize::from(id.0) - 1];
-    let own = term_of(node.id);
-    let matters = |envelope: Interned<Envelope>| match &envelope.message {
-        // Who promises an epoch that nobody leads is never answered. It can only do less then than before: it refuses earlier epochs.
-        Message::NewEpoch {
-            epoch,
-            current_epoch,
-            last_zxid,
-            ..
-        } => term_of(envelope.src).is_some_and(|term| {
-            let had = Recency {
-                current_epoch: *current_epoch,
-                last_zxid: *last_zxid,
-            };
-            term.epoch == *epoch && term.had == had
-        }),
-        // Once the epoch has begun it was answered. Before that a leader gives up if it is promised nothing.
-        Message::AckEpoch { promise, .. } => match own {
-            Some(own) if own.has_begun => {
-                let step = environment.delivery(node.process, envelope);
-                step.is_some_and(|step| step.after != node.process)
-            }
-            _ => *promise,
-        },
-        _ => true,
-    };
-    let inbox = node.inbox.iter().copied();
-    let inbox = inbox.filter(|envelope| matters(*envelope));
-    let process = &node.process.process;
-    let state = process.state.clone().map(|mut state| {
-        if let Role::Following(follower) = state.role_mut()
-            && let Some(term) = term_of(follower.leader)
-            && term.has_begun
-            && follower.epoch == Some(term.epoch)
-        {
-            follower.leader_has = Recency::default();
-            follower.promised = true;
-        }
-        state
-    });
-    let process = Process {
-        state,
-        ..process.clone()
-    };
-    intern(environment, node, process, inbox.collect())
 }

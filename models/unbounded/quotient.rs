@@ -3,18 +3,21 @@
 //! Spec: `spec/12-without-budgets.md`, "The quotient". Epochs are called 0, 1, 2, ... in their order, and what every server has
 //! is left out of all histories. What it must never do: take two states for one of which something else can become.
 
+use super::common::common;
 use crate::zab::model::Environment;
 use crate::zab::node::{Inbox, Node};
-use crate::zab::state::{Envelope, Process, World, Writes};
+use crate::zab::state::{Envelope, Process, World};
+use crate::zab::transaction;
 use crate::zab::transition::LocalStep;
 use search::intern::{Interned, fingerprint, mix};
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
 use std::cell::Cell;
+use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::invariants::Record;
 use zab::renumber::Numbers;
-use zab::{Difference, Entry, Message, Role, State, Storage};
+use zab::{Entry, Message, Role, State, Storage};
 
 /// What a search remembers of the parts of states.
 #[derive(Default)]
@@ -30,9 +33,9 @@ pub struct Parts {
     /// A record with other numbers.
     records: Cache<Interned<Record<u8>>>,
     /// What followers may say of the epochs that they have accepted.
-    heard: Cache<Interned<Envelope>>,
+    pub(super) heard: Cache<Interned<Envelope>>,
     /// The steps of a node that only say something.
-    says: Cache<&'static Says>,
+    pub(super) says: Cache<&'static Says>,
 }
 
 /// Steps that leave a server as it is.
@@ -76,6 +79,8 @@ pub struct Numbering {
 pub struct Kept {
     /// Whether epochs stay known that were promised and came to nothing.
     pub promises: bool,
+    /// Whether it stays known who has led earlier epochs.
+    pub leaders: bool,
     /// Transactions after this one stay, even if every server has them.
     pub after: Zxid,
 }
@@ -84,6 +89,7 @@ impl Kept {
     /// For invariants: what can come to nothing, and what all have, makes no difference to them.
     pub const LITTLE: Self = Self {
         promises: false,
+        leaders: true,
         after: Zxid(u64::MAX),
     };
 }
@@ -145,12 +151,48 @@ pub fn settled(
             *node = parts.nodes.get(key(*node, by), renumber);
         }
     }
-    let of_record = mix(by, world.record.number().into());
-    next.record = parts.records.get(of_record, || {
-        let known = |epoch| numbering.knows(epoch);
-        environment.intern_record(world.record.renumbered(&numbering.numbers(), known))
-    });
+    let known = |epoch| numbering.knows(epoch);
+    let record = || {
+        let mut record = world.record.renumbered(&numbering.numbers(), known);
+        // No epoch before the latest one is begun again: who has led it makes no difference.
+        let over = record.leaders.iter_mut().rev().skip(1);
+        over.filter(|_| !kept.leaders).for_each(|(_, leaders)| {
+            if leaders.len() == 1 {
+                *leaders = ServerSet::EMPTY;
+            }
+        });
+        record
+    };
+    next.record = with_members(environment, parts, &next, by, record);
     (next, numbering)
+}
+
+/// The record of a world whose servers have other numbers already. What stays of a change of the members that is left out has been
+/// proposed and delivered.
+fn with_members(
+    environment: &Environment,
+    parts: &Parts,
+    world: &World,
+    by: u64,
+    renumbered: impl FnOnce() -> Record<u8>,
+) -> Interned<Record<u8>> {
+    let members = || {
+        let snapshot = world.nodes[0].get().process.get().disk.history.snapshot();
+        let all = snapshot.state.iter();
+        all.take_while(|entry| entry.zxid == Zxid::ZERO).cloned()
+    };
+    let which = environment
+        .bounds
+        .reconfigure
+        .and_then(|_| members().next());
+    let which = u64::from(which.map_or(0, |entry| entry.txn));
+    let key = mix(by, which << 32 | u64::from(world.record.number()));
+    parts.records.get(key, || {
+        let mut record = renumbered();
+        record.proposed.splice(..0, members());
+        record.delivered.splice(..0, members());
+        environment.intern_record(record)
+    })
 }
 
 /// The state in which a number is free before `epoch` and what is later.
@@ -171,10 +213,8 @@ pub fn apart(environment: &Environment, parts: &Parts, world: &World, epoch: Epo
             .nodes
             .get(key(*node, by), || renumbered(environment, *node, &to));
     }
-    let of_record = mix(by, world.record.number().into());
-    next.record = parts.records.get(of_record, || {
-        environment.intern_record(world.record.renumbered(&to, |_| true))
-    });
+    let record = || world.record.renumbered(&to, |_| true);
+    next.record = with_members(environment, parts, &next, by, record);
     next
 }
 
@@ -201,7 +241,11 @@ fn numbering(parts: &Parts, world: &World, kept: Kept) -> Numbering {
         let same = first.iter().zip(other).take_while(|(a, b)| a == b);
         common.min(same.count())
     });
-    let mut left_out = first[..common].iter().rev();
+    // A change of the members is left out whole.
+    let is_change = |entry: &Entry<u8>| transaction::is_change(entry.txn);
+    let last_change = first[..common].iter().rposition(is_change);
+    let open = last_change.filter(|place| first[*place].txn != transaction::IN_FORCE);
+    let mut left_out = first[..open.unwrap_or(common)].iter().rev();
     let cut = left_out
         .find(|entry| entry.zxid <= kept.after)
         .map_or(Zxid::ZERO, |entry| entry.zxid);
@@ -233,50 +277,60 @@ fn numbering(parts: &Parts, world: &World, kept: Kept) -> Numbering {
     }
 }
 
+impl Process {
+    /// The same without what no later step reads.
+    pub(super) fn without_hearsay(&self) -> Self {
+        let unsaved = self.unsaved.iter().cloned();
+        Self {
+            disk: self.disk.clone().without_hearsay(),
+            unsaved: unsaved.map(Storage::without_hearsay).collect(),
+            state: self
+                .state
+                .clone()
+                .map(|state| state.without_hearsay().with_plain_storage()),
+        }
+    }
+}
+
+/// A server whose epochs have other numbers.
+pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> Process {
+    let to = Numbers {
+        cut: Zxid::ZERO,
+        epoch,
+        promised: epoch,
+    };
+    renumbered_process(process, &to)
+}
+
 /// A node without what may as well be otherwise.
 fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
     let process = &node.process.process;
     let others = (1..=environment.size()).map(ServerId);
     let others = others.filter(|id| *id != node.id).collect();
-    let state = process.state.clone();
-    let process = Process {
-        state: state.map(|state| state.without_hearsay(others)),
-        ..process.clone()
-    };
+    let mut process = process.without_hearsay();
+    // It answers each, whether it has heard of it or not.
+    if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+        leader.active = others;
+    }
     let inbox = node.inbox.iter().copied();
     let inbox = inbox.filter(|envelope| !matches!(envelope.message, Message::FollowerInfo { .. }));
     intern(environment, node, process, inbox.collect())
 }
 
-/// The FollowerInfo of a server that has accepted an epoch.
-pub fn heard(
+/// A leader that hears of this learner alone, or of none.
+pub fn hearing(
     environment: &Environment,
     parts: &Parts,
-    src: ServerId,
-    dst: ServerId,
-    accepted_epoch: Epoch,
-) -> Interned<Envelope> {
-    let key = u64::from(accepted_epoch.0) << 16 | u64::from(src.0) << 8 | u64::from(dst.0);
-    parts.heard.get(key, || {
-        let message = Message::FollowerInfo { accepted_epoch };
-        let envelope = Envelope { src, dst, message };
-        let mut interned = environment.intern_envelopes(smallvec::smallvec![envelope]);
-        interned.pop().expect("there is one")
-    })
-}
-
-/// The steps of a server that leave it as it is, by what is on its way to it, and by what its followers may say at any time.
-pub fn says(environment: &Environment, parts: &Parts, node: Interned<Node>) -> &'static Says {
-    parts.says.get(node.number().into(), || {
-        let process = node.process;
-        let others = (1..=environment.size()).map(ServerId);
-        let others = others.filter(|other| *other != node.id);
-        let infos = others.map(|other| heard(environment, parts, other, node.id, Epoch(0)));
-        let all = node.inbox.iter().copied().chain(infos);
-        let steps = all.filter_map(|envelope| environment.delivery(process, envelope));
-        Box::leak(Box::new(
-            steps.filter(|step| step.after == process).collect(),
-        ))
+    node: Interned<Node>,
+    learner: Option<ServerId>,
+) -> Interned<Node> {
+    let by = fingerprint(&("hearing", learner));
+    parts.nodes.get(key(node, by), || {
+        let mut process = node.process.process.clone();
+        if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
+            leader.active = learner.into_iter().collect();
+        }
+        intern(environment, node, process, node.inbox.clone())
     })
 }
 
@@ -287,7 +341,7 @@ pub fn promising(environment: &Environment, node: Interned<Node>, epoch: Epoch) 
         epoch: |known| known,
         promised: |_| epoch,
     };
-    let mut process = renumbered_process(&node.process, &to);
+    let mut process = renumbered_process(&node.process, &to).without_hearsay();
     if let Some(Role::Looking(election)) = process.state.as_mut().map(State::role_mut) {
         election.round = Round::default(); // The election is held elsewhere.
     }
@@ -383,59 +437,4 @@ fn later(process: &Process) -> SmallVec<[(Epoch, Epoch); 4]> {
     epochs
         .filter(|(current, accepted)| accepted > current)
         .collect()
-}
-
-/// What all histories of a server begin with, up to the first place to which a datagram may cut them.
-fn common(node: &Node) -> SmallVec<[Entry<u8>; 4]> {
-    let process = &node.process;
-    let memory = process.state.as_ref().map(State::storage);
-    let storages = memory.into_iter().chain(&process.unsaved);
-    let mut common: SmallVec<[Entry<u8>; 4]> = whole(&process.disk).collect();
-    for storage in storages {
-        let same = whole(storage).zip(&common).take_while(|(a, b)| a == *b);
-        let count = same.count();
-        common.truncate(count);
-    }
-    let ends = node
-        .inbox
-        .iter()
-        .filter_map(|envelope| end(&envelope.message));
-    if let Some(end) = ends.min() {
-        common.retain(|entry| entry.zxid <= end);
-    }
-    common
-}
-
-/// Every transaction of a history.
-fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = Entry<u8>> {
-    let snapshot = storage.history.snapshot();
-    let later = storage.history.after(snapshot.zxid);
-    snapshot.state.iter().chain(later).cloned()
-}
-
-/// Up to where a history stays as it is whatever a message makes of it; `None` if all of it does.
-fn end(message: &Message<Writes>) -> Option<Zxid> {
-    match message {
-        Message::Sync { step, .. } => match step {
-            Difference::Diff { after, .. } => Some(*after),
-            Difference::Trunc { to, .. } => Some(*to),
-            Difference::Snap { .. } => Some(Zxid::ZERO),
-        },
-        Message::NewLeader { last_zxid, .. } => Some(*last_zxid),
-        Message::AckEpoch {
-            newer: Some(step), ..
-        } => match &**step {
-            Difference::Diff { after, .. } => Some(*after),
-            Difference::Trunc { .. } | Difference::Snap { .. } => Some(Zxid::ZERO),
-        },
-        Message::Notification(_)
-        | Message::FollowerInfo { .. }
-        | Message::Refuse { .. }
-        | Message::NewEpoch { .. }
-        | Message::AckEpoch { newer: None, .. }
-        | Message::Propose { .. }
-        | Message::Ack { .. }
-        | Message::Commit { .. }
-        | Message::Inform { .. } => None,
-    }
 }

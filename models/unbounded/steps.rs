@@ -2,15 +2,15 @@
 //!
 //! Spec: `spec/12-without-budgets.md`, "Fewer steps". What it must never do: anything that the handlers would not do in the steps that it is made of.
 
-use super::model::{Action, Memory, Unbounded, role};
-use super::quotient;
+use super::action::{Action, Loss};
+use super::bounds::REPLACING;
+use super::model::{Memory, Unbounded, role};
+use super::{quotient, says};
 use crate::zab::model;
-use crate::zab::state::World;
+use crate::zab::state::{Budget, Envelope, Process, World};
+use search::intern::Interned;
 use types::{Epoch, ServerId};
-use zab::{Message, Role, Stage};
-
-/// How a server loses its role; `None` if it has none.
-pub type Loss = Option<model::Action>;
+use zab::{Message, Role, Stage, State};
 
 impl Unbounded {
     fn step(&self, memory: &Memory, world: &World, step: model::Action) -> Option<World> {
@@ -22,69 +22,136 @@ impl Unbounded {
         match action {
             Action::Step(action) => self.step(memory, world, action),
             Action::Join { lost, by } => {
-                let (server, leader) = (by.dst, by.src);
                 let looking = self.without_role(memory, world, lost);
-                let follows = model::Action::Elect { server, leader };
-                let follows = self.step(memory, &looking, follows)?;
-                self.step(memory, &follows, model::Action::Deliver(by))
+                let waits = self
+                    .terms(world)
+                    .of(by.src)
+                    .is_some_and(|term| !term.has_begun);
+                match waits && self.bounds.is_in_order() {
+                    true => self.heard(memory, &looking, by.src, by.dst),
+                    false => self.joined(memory, &looking, by),
+                }
             }
-            Action::Begin { server, first, .. } => {
-                let proposed = self.proposed(memory, world, action)?;
-                self.begun(memory, &proposed, server, first)
+            Action::Restart(crash) => Some(self.without_role(memory, world, Some(crash))),
+            Action::Lose([one, other]) => {
+                let next = self.without_role(memory, world, one.1);
+                let mut next = self.without_role(memory, &next, other.1.filter(|_| other != one));
+                next.budget.timeouts = 0;
+                Some(next)
+            }
+            Action::Begin {
+                server,
+                accepted,
+                apart,
+                first,
+            } => {
+                let world = World {
+                    budget: Budget::of(&self.environment.bounds),
+                    ..world.clone()
+                };
+                let (environment, parts) = (&self.environment, &memory.parts);
+                let mut world = match apart {
+                    true => quotient::apart(environment, parts, &world, Epoch(accepted.0 + 1)),
+                    false => world,
+                };
+                match first {
+                    Some(first) => {
+                        let proposed = self.proposed(memory, &world, server, accepted)?;
+                        let told = self.all_told(memory, proposed);
+                        self.heard(memory, &told, server, first)
+                    }
+                    None if self.is_quorum_alone(&world, server, None) => {
+                        // It has promised that epoch in vain, to somebody else.
+                        let node = &mut world.nodes[usize::from(server.0) - 1];
+                        *node = quotient::promising(environment, *node, accepted);
+                        self.proposed(memory, &world, server, accepted)
+                    }
+                    None => self.in_vain(memory, &world, server, accepted),
+                }
+            }
+            Action::Replace(server) => {
+                let mut world = world.clone();
+                world.budget.writes = self.environment.bounds.writes - (REPLACING - 1);
+                self.step(memory, &world, model::Action::Write(server))
+            }
+            Action::Compact { server, waits_for } => {
+                let mut world = world.clone();
+                let node = &mut world.nodes[usize::from(server.0) - 1];
+                *node = quotient::hearing(&self.environment, &memory.parts, *node, waits_for);
+                self.step(memory, &world, model::Action::Snapshot(server))
             }
         }
     }
 
-    /// The state after the leader of [`Action::Begin`] has proposed its epoch to everybody.
-    pub fn proposed(&self, memory: &Memory, world: &World, begin: Action) -> Option<World> {
-        let Action::Begin {
-            lost,
-            server,
-            accepted,
-            apart,
-            ..
-        } = begin
-        else {
-            return None;
-        };
+    /// The state after a server has proposed the epoch after `accepted`, and has made its own promise durable.
+    fn proposed(
+        &self,
+        memory: &Memory,
+        looking: &World,
+        server: ServerId,
+        accepted: Epoch,
+    ) -> Option<World> {
         let (environment, parts) = (&self.environment, &memory.parts);
-        let next = Epoch(accepted.0 + 1);
-        let world = match apart {
-            true => quotient::apart(environment, parts, world, next),
-            false => world.clone(),
-        };
-        let looking = self.without_role(memory, &world, lost);
         let leader = server;
         let leads = model::Action::Elect { server, leader };
-        let mut world = self.step(memory, &looking, leads)?;
+        let mut world = self.step(memory, looking, leads)?;
         for follower in world.ids().filter(|id| *id != server) {
-            if !discovers(&world, server) {
+            if !discovers(&world.server(server)) {
                 break;
             }
-            let heard = quotient::heard(environment, parts, follower, server, accepted);
+            let heard = says::heard(environment, parts, follower, server, accepted);
             let next = self.step(memory, &world, model::Action::Deliver(heard));
             world = next.unwrap_or(world);
         }
-        let world = self.flushed(memory, world, server);
-        Some(self.all_told(memory, world))
+        Some(self.flushed(memory, world, server))
     }
 
-    /// The state after somebody has promised the epoch that `leader` has just proposed, and the leader has heard of it; `None` if that server promises
+    /// The state after a server has proposed an epoch that nobody promises, and has given up. `None` if nothing is left of that but its own promise, as
+    /// it should be.
+    fn in_vain(
+        &self,
+        memory: &Memory,
+        looking: &World,
+        server: ServerId,
+        accepted: Epoch,
+    ) -> Option<World> {
+        let before = self
+            .flushed(memory, looking.clone(), server)
+            .server(server)
+            .mark;
+        let proposed = self.proposed(memory, looking, server, accepted)?;
+        let after = proposed.server(server).mark;
+        let is_promise =
+            (before.current_epoch, before.last_zxid) == (after.current_epoch, after.last_zxid);
+        (!is_promise)
+            .then(|| self.without_role(memory, &proposed, Some(model::Action::Timeout(server))))
+    }
+
+    /// The state after a server without a role has taken up the proposal of an epoch. Before a new promise is durable nothing comes of it.
+    fn joined(&self, memory: &Memory, looking: &World, by: Interned<Envelope>) -> Option<World> {
+        let (server, leader) = (by.dst, by.src);
+        let follows = self.step(memory, looking, model::Action::Elect { server, leader })?;
+        let next = self.step(memory, &follows, model::Action::Deliver(by))?;
+        let promised = Some(looking.server(server).mark.accepted_epoch);
+        Some(match by.message.epoch() > promised {
+            true => self.flushed(memory, next, server),
+            false => next,
+        })
+    }
+
+    /// The state after somebody has promised the epoch that `leader` proposes, and the leader has heard of it; `None` if that server promises
     /// nothing.
-    pub fn begun(
+    fn heard(
         &self,
         memory: &Memory,
         world: &World,
         leader: ServerId,
-        (first, lost): (ServerId, Loss),
+        first: ServerId,
     ) -> Option<World> {
         let Role::Leading(proposer) = role(world, leader)? else {
             return None;
         };
-        let epoch = match proposer.stage {
-            Stage::Broadcast(_) => return Some(world.clone()), // It was a quorum by itself.
-            Stage::Discovery { .. } | Stage::NewEpoch { .. } => proposer.epoch()?,
-        };
+        let epoch = proposer.epoch()?;
         let find =
             |world: &World, src: ServerId, dst: ServerId, is_it: &dyn Fn(&Message<_>) -> bool| {
                 let mut inbox = world.node(dst).get().inbox.iter().copied();
@@ -96,8 +163,7 @@ impl Unbounded {
             first,
             &|message| matches!(message, Message::NewEpoch { epoch: of, .. } if *of == epoch),
         )?;
-        let promised = self.taken(memory, world, Action::Join { lost, by })?;
-        let promised = self.flushed(memory, promised, first);
+        let promised = self.flushed(memory, self.joined(memory, world, by)?, first);
         let answer = find(
             &promised,
             first,
@@ -107,9 +173,9 @@ impl Unbounded {
         self.step(memory, &promised, model::Action::Deliver(answer))
     }
 
-    /// The state in which all that a server has saved is durable. Before that it says nothing.
+    /// The state in which all that a server has saved so far is durable. Before that it says nothing.
     fn flushed(&self, memory: &Memory, mut world: World, server: ServerId) -> World {
-        while !world.server(server).get().unsaved.is_empty() {
+        for _ in 0..world.server(server).unsaved.len() {
             let next = self.step(memory, &world, model::Action::Flush(server));
             world = next.expect("there is something to be saved");
         }
@@ -130,8 +196,8 @@ impl Unbounded {
 }
 
 /// Whether a server leads, and has no epoch to propose yet.
-fn discovers(world: &World, server: ServerId) -> bool {
-    match role(world, server) {
+pub fn discovers(process: &Process) -> bool {
+    match process.state.as_ref().map(State::role) {
         Some(Role::Leading(leader)) => matches!(leader.stage, Stage::Discovery { .. }),
         _ => false,
     }

@@ -1,86 +1,106 @@
 //! Is a state of the quotient as good as all those that it stands for?
 
+use super::action::{Action, is_between};
 use super::bounds::Bounds;
-use super::model::{self, Action, Memory, role};
+use super::model::{self, Memory, role};
 use super::{Unbounded, faithful};
-use crate::mutants::cases;
 use crate::zab::bounds as budgets;
 use crate::zab::model::{self as steps, Environment};
-use crate::zab::state::{Envelope, World, Writes};
+use crate::zab::state::{Budget, Envelope, World, Writes};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
-use search::engine::{self, End, Limits, Progress};
 use search::intern::Interned;
 use stateright::Model;
 use std::collections::BTreeMap;
-use types::{Epoch, ServerId};
-use zab::{Message, Role, Stage, Storage};
+use types::{Epoch, ServerId, Zxid};
+use zab::{Difference, Message, Role, Stage, Storage};
 
-const WIDE: Bounds = Bounds::new(3, 40);
+const WIDE: Bounds = Bounds::new(3, 40).with_overlap();
 
-/// Mutants and bugs of the model zab that fall after few states. The others take more time, or a third epoch: `spec/12-without-budgets.md`.
-const FALL_SOON: [&str; 14] = [
-    "half_is_quorum",
-    "promise_before_saved",
-    "report_counts",
-    "current_without_accepted",
-    "serve_before_quorum",
-    "paper1",
-    "paper2",
-    "paper3",
-    "cut_to_committed",
-    "zk2845",
-    "stranger_believed",
-    "deliver_proposal",
-    "keep_own_history",
-    "zk4394",
-];
+fn with_whole_budgets(model: &Unbounded, mut world: World) -> World {
+    let is_between = is_between(&world);
+    world.budget = Budget::of(&model.environment.bounds);
+    world.budget.timeouts *= u8::from(!is_between);
+    world
+}
 
-#[test]
-fn mutants_and_bugs_fall_without_budgets_too() {
-    for name in FALL_SOON {
-        let mut of_name = cases::all().filter(|(known, _)| *known == name);
-        let (_, case) = of_name.next().expect(name);
-        let bounds = Bounds {
-            pending_saves: case.bounds.pending_saves,
-            epochs: Some(2),
-            ..Bounds::new(3, case.bounds.writes.clamp(1, 2))
-        };
-        let model = Unbounded::new(bounds, case.variant, &[case.invariant]);
-        let limits = Limits {
-            max_states: Some(50_000),
-            ..Limits::none_in_tests(2)
-        };
-        let outcome = engine::search(&model, limits, &Progress::default());
-        assert_eq!(outcome.end, End::Violation, "{name}");
-    }
+/// Whether a datagram belongs to the offer of a snapshot that all have. That brings nothing which the answer to a learner's own report would not.
+fn offers_nothing(inbox: &[Interned<Envelope>], said: &Envelope) -> bool {
+    let is_empty = |other: &Envelope| {
+        matches!(&other.message, Message::Sync { epoch, step: Difference::Snap { snapshot, .. }, .. }
+            if snapshot.zxid == Zxid::ZERO && Some(*epoch) == said.message.epoch())
+    };
+    let ends_it = matches!(said.message, Message::NewLeader { .. });
+    is_empty(said) || (ends_it && inbox.iter().any(|other| is_empty(other)))
 }
 
 /// Runs at random of an ensemble whose states are not settled, so that its numbers grow, beside the quotient.
 #[test]
 fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
-    let model = faithful(WIDE);
-    let memory = Memory::default();
-    for seed in 0..60 {
+    let members = Some(budgets::Reconfiguration::of_range(1, 2, 3));
+    let ensembles = [
+        WIDE,
+        Bounds::new(3, 40),
+        Bounds {
+            observers: 1,
+            ..WIDE
+        },
+        Bounds {
+            snapshots: true,
+            ..WIDE
+        },
+        Bounds {
+            pending_saves: true,
+            ..WIDE
+        },
+        Bounds {
+            servers: 2,
+            members,
+            ..WIDE
+        },
+    ];
+    let models = ensembles.map(faithful);
+    let memory = Memory::default(); // It remembers nothing.
+    for (seed, model) in (0..120).zip(models.iter().cycle()) {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut world = model.environment.init_states().remove(0);
-        for _ in 0..60 {
+        for _ in 0..100 {
             let mut actions = Vec::new();
             model.all_actions(&memory, &world, &mut actions);
-            let action = actions[random.next_u32() as usize % actions.len()];
+            // Otherwise nobody would have a role for long.
+            let often = random.next_u32() % 8 > 0;
+            let is_rare = |action: &Action| {
+                matches!(action, Action::Lose(_) | Action::Join { lost: Some(_), .. })
+            };
+            if often && !actions.iter().all(is_rare) {
+                actions.retain(|action| !is_rare(action));
+            }
+            let Some(chosen) = (random.next_u32() as usize).checked_rem(actions.len()) else {
+                break; // A leader that needs nobody has not given up after all.
+            };
+            let action = actions[chosen];
             let Some(next) = model.taken(&memory, &world, action) else {
                 continue;
             };
-            let next = World {
-                budget: world.budget,
-                ..model.quiet(&memory, next)
-            };
+            let next = with_whole_budgets(model, model.quiet(&memory, next));
             let settled = |world| model.settled(&memory, world).expect("there is room");
             let (before, after) = (settled(&world), settled(&next));
-            let is_step = before == after || model.next_states(&before).contains(&after);
+            // A leader that has dropped only what all have can send transactions here, where it had to send a snapshot.
+            let covers = |other: &World| {
+                let mut nodes = other.nodes.iter().zip(&after.nodes);
+                (other.record, other.budget) == (after.record, after.budget)
+                    && nodes.all(|(more, node)| {
+                        more.process == node.process
+                            && node.inbox.iter().all(|said| {
+                                more.inbox.contains(said) || offers_nothing(&node.inbox, said)
+                            })
+                    })
+            };
+            let is_step = covers(&before) || model.next_states(&before).iter().any(covers);
             assert!(
                 is_step,
-                "seed {seed}, {action:?}:\n{before:?}\n=>\n{after:?}"
+                "{}, seed {seed}, {action:?}:\n{before:?}\n=>\n{after:?}",
+                model.bounds
             );
             world = next;
         }
@@ -163,10 +183,7 @@ impl Beside<'_> {
     fn take(&mut self, action: Action) {
         let next = self.model.taken(self.memory, &self.world, action);
         let next = next.unwrap_or_else(|| panic!("{action:?} is no step of\n{:?}", self.world));
-        self.world = World {
-            budget: self.world.budget,
-            ..self.model.quiet(self.memory, next)
-        };
+        self.world = with_whole_budgets(self.model, self.model.quiet(self.memory, next));
     }
 
     /// How a server loses the role that it has here.
@@ -213,12 +230,12 @@ impl Beside<'_> {
                     if let Some(begins) = beginnings.iter().find(|b| b.promised == place) {
                         let lost = self.loss(begins.leader);
                         let first = (begins.first, self.loss(begins.first));
+                        self.take(Action::Lose([(begins.leader, lost), first]));
                         self.take(Action::Begin {
-                            lost,
                             server: begins.leader,
                             accepted: Epoch(begins.epoch.0 - 1),
                             apart: false,
-                            first,
+                            first: Some(begins.first),
                         });
                         // Who had promised it before, and waits.
                         for id in after.ids().filter(|id| *id != begins.first) {
@@ -252,6 +269,7 @@ impl Beside<'_> {
         let accepted = ours.process.disk.accepted_epoch;
         let without_promise = |disk: &Storage<Writes>| Storage {
             accepted_epoch: Epoch(0),
+            lineage: disk.known_lineage(),
             ..disk.clone()
         };
         let matters = |envelope: &Interned<Envelope>| match envelope.message {
@@ -306,7 +324,7 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
 
 #[test]
 fn what_can_happen_with_budgets_can_happen_without() {
-    let budgets = model::spec().faithful(budgets::Bounds::new(3, 9, 99, 99));
+    let budgets = model::spec(WIDE).faithful(budgets::Bounds::new(3, 9, 99, 99));
     let (model, memory) = (faithful(WIDE), Memory::default());
     let (mut epochs, mut delivered) = (0, 0);
     for seed in 0..300 {

@@ -87,6 +87,17 @@ impl Reconfiguration {
         ids.map(ServerId).collect()
     }
 
+    /// The same by another write.
+    pub fn by_write(self, write: u8) -> Self {
+        Self { write, ..self }
+    }
+
+    /// The voters, as `2,3`.
+    pub fn ids(self) -> String {
+        let ids = self.voters().iter().map(|sid| sid.to_string());
+        ids.collect::<Vec<_>>().join(",")
+    }
+
     /// The highest id of a voter.
     fn highest(self) -> u8 {
         7 - self.voters.leading_zeros() as u8
@@ -115,8 +126,7 @@ impl FromStr for Reconfiguration {
 
 impl fmt::Display for Reconfiguration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ids = self.voters().iter().map(|sid| sid.to_string());
-        write!(f, "{}={}", self.write, ids.collect::<Vec<_>>().join(","))
+        write!(f, "{}={}", self.write, self.ids())
     }
 }
 
@@ -126,6 +136,11 @@ pub struct Weights([u8; 6]);
 
 impl Weights {
     pub const EQUAL: Self = Self([1; 6]);
+
+    /// Whether the vote of some server counts nothing.
+    pub fn has_zero(self) -> bool {
+        self.0.contains(&0)
+    }
 
     /// What the votes of the first three servers count.
     pub const fn of_three([one, two, three]: [u8; 3]) -> Self {
@@ -374,9 +389,15 @@ impl Bounds {
             crashes,
             ..
         } = self;
-        let mut flags = format!(
-            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}"
-        );
+        let more = self.more_flags();
+        format!(
+            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{more}"
+        )
+    }
+
+    /// The options for all but the four numbers, each after a space.
+    pub fn more_flags(&self) -> String {
+        let mut flags = String::new();
         for (name, value) in self.more() {
             flags.push_str(&format!(" --{} {value}", name.replace(' ', "-")));
         }

@@ -251,6 +251,12 @@ impl Environment {
         self.bounds.size()
     }
 
+    /// Whether a server has a vote, whatever happens.
+    pub fn always_votes(&self, id: ServerId) -> bool {
+        let later = self.bounds.reconfigure.map(Reconfiguration::voters);
+        self.zab.config.membership.voters.contains(id) && later.is_none_or(|all| all.contains(id))
+    }
+
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
         let strays = self.strays().chain(self.forged()).collect();
         let mut strays = self.intern_envelopes(strays);
@@ -282,7 +288,7 @@ impl Environment {
     }
 
     /// Votes for nobody of the ensemble, in the first round: the last to the first server, and so on.
-    fn strays(&self) -> impl Iterator<Item = Envelope> {
+    pub fn strays(&self) -> impl Iterator<Item = Envelope> {
         let stray = |i| {
             let vote = Vote {
                 leader: ServerId(u8::MAX),
@@ -338,14 +344,18 @@ impl Environment {
         })
     }
 
+    /// What an action does to a server while all budgets are whole; `None` if nothing.
+    pub fn step_at(&self, before: Interned<Known>, action: Action) -> Option<&'static LocalStep> {
+        self.known_step(action.server(), before, &Budget::of(&self.bounds), action)
+    }
+
     /// What a datagram does to a server; `None` if nothing.
     pub fn delivery(
         &self,
         before: Interned<Known>,
         envelope: Interned<Envelope>,
     ) -> Option<&'static LocalStep> {
-        let action = Action::Deliver(envelope);
-        self.known_step(envelope.dst, before, &Budget::of(&self.bounds), action)
+        self.step_at(before, Action::Deliver(envelope))
     }
 
     /// What a server can do by itself, with this much of each budget left.

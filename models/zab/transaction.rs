@@ -15,10 +15,14 @@ pub fn proposing(voters: ServerSet) -> u8 {
     bits.fold(IN_FORCE, |all, bit: u8| all | bit)
 }
 
-/// What a transaction does to the membership. No model has so many writes.
+/// Whether a transaction does something to the membership. No model has so many writes.
+pub fn is_change(txn: u8) -> bool {
+    txn & 0x81 == IN_FORCE // Nobody has the id 0.
+}
+
+/// What a transaction does to the membership.
 pub fn change(txn: u8) -> Option<Change> {
-    let is_change = txn & 0x81 == IN_FORCE; // Nobody has the id 0.
-    is_change.then(|| match txn {
+    is_change(txn).then(|| match txn {
         IN_FORCE => Change::Activate,
         _ => Change::Propose(Membership::majority(voters(txn))),
     })
@@ -33,7 +37,7 @@ fn voters(txn: u8) -> ServerSet {
 pub fn name(txn: u8) -> String {
     match txn {
         IN_FORCE => "in-force".to_owned(),
-        _ if change(txn).is_some() => {
+        _ if is_change(txn) => {
             let ids = voters(txn).iter().map(|sid| sid.to_string());
             format!("voters({})", ids.collect::<Vec<_>>().join(","))
         }

@@ -223,7 +223,12 @@ impl Environment {
                 let number = self.bounds.writes - budget.writes + 1;
                 let txn = match self.bounds.reconfigure {
                     Some(reconfiguration) if reconfiguration.write == number => {
-                        transaction::proposing(reconfiguration.voters())
+                        let now = self.zab.electorate(process.state.as_ref()?).now.voters;
+                        // Without budgets it happens again and again: back and forth.
+                        transaction::proposing(match now == reconfiguration.voters() {
+                            true => self.zab.config.membership.voters,
+                            false => reconfiguration.voters(),
+                        })
                     }
                     Some(_) | None => number,
                 };

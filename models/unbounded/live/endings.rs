@@ -6,12 +6,11 @@
 //! leader's. What it must never do: leave out an ending that makes it harder.
 
 use super::super::model::role;
-use super::super::quotient::{self, Kept};
-use super::{Happening, Live, Moment, Nodes, Remembered, What};
+use super::super::quotient::{self};
+use super::{Happening, Live, Moment, Nodes, PROMISES, Remembered, What};
 use crate::zab::model;
 use crate::zab::node::Node;
 use crate::zab::symmetry::Renamed;
-use search::fair::Step;
 use search::intern::{Interned, mix};
 use smallvec::SmallVec;
 use types::quorum::ServerSet;
@@ -24,17 +23,6 @@ const FIRST: ServerId = ServerId(1);
 /// What may have become of a server when the faults end: what it has lost its role by, and what it is then. The first one may be
 /// that it keeps it.
 type Fates = SmallVec<[(Option<Option<model::Action>>, Interned<Node>); 4]>;
-
-fn unfair(what: What, to: Moment) -> Happening {
-    Happening {
-        what,
-        step: Step {
-            to,
-            class: None,
-            is_progress: false,
-        },
-    }
-}
 
 impl Live<'_> {
     /// The last faults, with each server that may lead from then on.
@@ -82,7 +70,7 @@ impl Live<'_> {
                 let (leader_then, nodes) = self.renamed(remembered, leader, nodes);
                 let lost = fates.iter().filter_map(|(lost, _)| (*lost)?);
                 let lost = lost.collect();
-                unfair(
+                Happening::unfair(
                     What::Last { leader, lost },
                     Moment::Elected {
                         leader: leader_then,
@@ -196,18 +184,12 @@ impl Live<'_> {
                     outcast: *outcast,
                     nodes: next.clone(),
                 };
-                unfair(what, to)
+                Happening::unfair(what, to)
             }));
         }
         all
     }
 }
-
-/// Every epoch that was promised is known.
-const PROMISES: Kept = Kept {
-    promises: true,
-    ..Kept::LITTLE
-};
 
 /// Every order in which some of `count` servers may have promised later epochs: 0 for who has promised none, and no number left
 /// out below the highest.

@@ -4,6 +4,7 @@
 //! can follow is explored (`peace.rs`): not one schedule, but all. The search for runs without an end is in
 //! `models/search/fair.rs`.
 
+mod elections;
 mod endings;
 mod peace;
 mod report;
@@ -14,9 +15,11 @@ mod told;
 pub use report::{Report, check};
 
 use super::model::{Memory, Unbounded};
+use super::quotient::Kept;
 use crate::zab::model;
 use crate::zab::node::{Inbox, Node};
 use crate::zab::state::{Budget, Known, World};
+use peace::Order;
 use search::engine::Expand;
 use search::fair::{Branching, Step};
 use search::intern::Interned;
@@ -40,6 +43,8 @@ pub enum Moment {
         outcast: Option<ServerId>,
         nodes: Nodes,
     },
+    /// The servers hold their elections themselves, while the faults go on or after them.
+    Held { faults: bool, nodes: Nodes },
 }
 
 /// What happens in a step.
@@ -55,6 +60,10 @@ pub enum What {
         by: SmallVec<[ServerId; 3]>,
         outcast: Option<ServerId>,
     },
+    /// The faults end where nobody is told who leads.
+    End {
+        down: Option<ServerId>,
+    },
     Step(model::Action),
 }
 
@@ -64,6 +73,24 @@ pub struct Happening {
     pub step: Step<Moment>,
 }
 
+impl Happening {
+    /// One that nobody may rely on.
+    fn unfair(what: What, to: Moment) -> Self {
+        let step = Step {
+            to,
+            class: None,
+            is_progress: false,
+        };
+        Self { what, step }
+    }
+}
+
+/// Every epoch that was promised is known.
+const PROMISES: Kept = Kept {
+    promises: true,
+    ..Kept::LITTLE
+};
+
 /// What can follow from each state, once the faults end there.
 pub struct Live<'a> {
     model: &'a Unbounded,
@@ -72,13 +99,15 @@ pub struct Live<'a> {
     /// Whether the leader is always called 1. Only the states in which the faults end are renamed so; from there on each server
     /// keeps its name, so that it can be said of each what it does for ever.
     renames: bool,
+    /// Votes that make no sense. They may arrive as long as the faults go on.
+    strays: Inbox,
 }
 
 /// What an exploration remembers from one state to the next.
 #[derive(Default)]
 pub struct Remembered {
     memory: Memory,
-    /// A node with other names, by its number and that of the renaming.
+    /// A node with other names or numbers, by its number and what has changed.
     renamed: Cache<Interned<Node>>,
     /// Whether a server takes a message for a sign that its leader is there, by the numbers of both.
     heard: Cache<&'static bool>,
@@ -90,6 +119,9 @@ impl<'a> Live<'a> {
             model,
             record: model.environment.intern_record(Record::default()),
             renames,
+            strays: model
+                .environment
+                .intern_envelopes(model.environment.strays().collect()),
         }
     }
 
@@ -119,6 +151,36 @@ impl<'a> Live<'a> {
                 outcast,
                 nodes,
             } => self.peace(memory, (*leader, *outcast), nodes),
+            Moment::Held { faults, nodes } => self.with_elections(memory, *faults, nodes),
+        }
+    }
+
+    /// Who is to lead and of whom nothing is asked, once the faults have ended.
+    pub fn order(&self, moment: &Moment) -> Option<Order> {
+        match moment {
+            Moment::Peace {
+                leader, outcast, ..
+            } => Some((*leader, *outcast)),
+            Moment::Held {
+                faults: false,
+                nodes,
+            } => Some(self.order_of(nodes)),
+            Moment::Faults(_) | Moment::Elected { .. } | Moment::Held { .. } => None,
+        }
+    }
+
+    /// Where it begins, in a state of the model.
+    fn first(&self, world: &World) -> Moment {
+        if !self.model.bounds.election {
+            return Moment::Faults(world.nodes.clone());
+        }
+        let nodes = world
+            .nodes
+            .iter()
+            .map(|node| self.node(node.id, node.process));
+        Moment::Held {
+            faults: true,
+            nodes: nodes.collect(),
         }
     }
 }
@@ -142,7 +204,10 @@ impl Branching for Live<'_> {
 impl Moment {
     pub fn nodes(&self) -> &Nodes {
         match self {
-            Self::Faults(nodes) | Self::Elected { nodes, .. } | Self::Peace { nodes, .. } => nodes,
+            Self::Faults(nodes)
+            | Self::Elected { nodes, .. }
+            | Self::Peace { nodes, .. }
+            | Self::Held { nodes, .. } => nodes,
         }
     }
 }

@@ -17,7 +17,7 @@ use types::{ServerId, Zxid};
 use zab::{Message, Msg, Role, State, Timer};
 
 /// What servers say again and again.
-type Said = SmallVec<[Interned<Envelope>; 12]>;
+pub type Said = SmallVec<[Interned<Envelope>; 12]>;
 
 /// Who leads once the faults have ended, and whose faults go on.
 pub type Order = (ServerId, Option<ServerId>);
@@ -100,7 +100,7 @@ impl Live<'_> {
     }
 
     /// The class of a message: by who speaks to whom, and of what.
-    fn of_link(&self, envelope: &Envelope) -> Option<Class> {
+    pub fn of_link(&self, envelope: &Envelope) -> Option<Class> {
         let Envelope { src, dst, message } = envelope;
         let others = self.model.environment.size() - 1;
         let link = (src.0 - 1) * others + dst.0 - 1 - u8::from(dst > src);
@@ -108,7 +108,7 @@ impl Live<'_> {
     }
 
     /// The class of what a server does by itself.
-    fn of_server(&self, server: ServerId, own: Own) -> Option<Class> {
+    pub fn of_server(&self, server: ServerId, own: Own) -> Option<Class> {
         let size = self.model.environment.size();
         let links = size * (size - 1) * KINDS;
         Class::new(links + 3 * (server.0 - 1) + own as u8)
@@ -121,6 +121,7 @@ impl Live<'_> {
         let kept = Kept {
             promises: true,
             after: delivered.min().unwrap_or(Zxid::ZERO),
+            ..Kept::LITTLE
         };
         let (environment, parts) = (&self.model.environment, &memory.parts);
         let (next, numbering) = quotient::settled(environment, parts, &self.world(nodes), kept);
@@ -128,7 +129,7 @@ impl Live<'_> {
     }
 
     /// What the servers say as long as they stay as they are: on each heartbeat, and in answer to that.
-    fn said(&self, world: &World) -> Said {
+    pub fn said(&self, world: &World) -> Said {
         let environment = &self.model.environment;
         let heartbeats = world.ids().map(Action::Heartbeat);
         let heartbeats = heartbeats.filter_map(|heartbeat| environment.step_of(world, heartbeat));
@@ -151,7 +152,7 @@ impl Live<'_> {
     }
 
     /// Whether a message changes the server that receives it.
-    fn changes(&self, world: &World, envelope: Interned<Envelope>) -> bool {
+    pub fn changes(&self, world: &World, envelope: Interned<Envelope>) -> bool {
         let process = world.server(envelope.dst);
         let step = self.model.environment.delivery(process, envelope);
         step.is_some_and(|step| step.after != process)
@@ -159,7 +160,7 @@ impl Live<'_> {
 
     /// Whether a timer of a server may fire. A follower gives up a leader from whom it hears nothing, and who makes nothing of
     /// what it says. Everybody else waits until nothing is left that has to happen, `is_quiet`.
-    fn gives_up(
+    pub fn gives_up(
         &self,
         remembered: &Remembered,
         world: &World,
@@ -309,8 +310,8 @@ impl Live<'_> {
 
 /// What a server does by itself, and may be relied on to do.
 #[derive(Clone, Copy)]
-enum Own {
-    /// It is told whom to follow.
+pub enum Own {
+    /// It is told whom to follow, or has waited long enough for a better vote.
     Elected,
     /// Its oldest pending save becomes durable.
     Saves,
@@ -330,7 +331,7 @@ fn kind(message: &Message<Writes>) -> u8 {
         Message::Propose { .. } => 5,
         Message::Ack { .. } => 6,
         Message::Commit { .. } => 7,
-        // Elections are held elsewhere, and nobody observes here.
+        // Nobody is refused, and nobody observes here.
         Message::Refuse { .. } | Message::Notification(_) | Message::Inform { .. } => 8,
     }
 }

@@ -4,12 +4,14 @@ use super::peace::Order;
 use super::told::Run;
 use super::{Live, Moment, Nodes};
 use crate::unbounded::Unbounded;
+use crate::unbounded::action::is_between;
 use crate::zab::state::World;
 use display::table::grouped;
 use explore::checked::Checked;
 use explore::run;
-use search::engine::{self, End, Limits, Outcome, Progress};
+use search::engine::{self, End, Limits, Outcome, Path, Progress};
 use search::fair::{self, Explored, Wish};
+use stateright::Model;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -40,11 +42,14 @@ pub struct Report {
 
 /// Explores everything that can follow the faults, from every state of the model within the limits.
 pub fn check(model: &Unbounded, limits: Limits) -> Report {
+    if model.bounds.election {
+        return with_elections(model, limits);
+    }
     let started = Instant::now();
     let found = Mutex::new(Vec::new());
     let note = |world: &World, depth: usize| {
         let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.push((depth, world.clone()));
+        found.extend((!is_between(world)).then(|| (depth, world.clone())));
     };
     let about = model.about();
     let title = format!("{} {}", about.name, about.bounds);
@@ -79,6 +84,43 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
     report
 }
 
+/// The same where the servers hold their elections: the faults are a part of the graph.
+fn with_elections(model: &Unbounded, limits: Limits) -> Report {
+    let started = Instant::now();
+    let path = Path {
+        init_index: 0,
+        init: model.environment.init_states().remove(0),
+        steps: Vec::new(),
+    };
+    let limits = Limits {
+        max_states: limits.max_states.map(|most| most.max(FOLLOW / 10)),
+        ..limits
+    };
+    let live = Live::new(model, false);
+    let explored = live.explore([&path.init].into_iter(), limits);
+    let faults = explored
+        .states
+        .iter()
+        .filter(|moment| live.order(moment).is_none());
+    let faults = faults.count();
+    let answers = live.against(&explored);
+    let against = answers.iter().find_map(|(property, lasso, _)| {
+        Some((
+            *property,
+            live.tell(&path, &explored, lasso.as_ref()?, property),
+        ))
+    });
+    Report {
+        faults,
+        states: explored.states.len() - faults,
+        steps: explored.graph.steps(),
+        components: answers.iter().map(|(.., count)| count).sum(),
+        is_complete: explored.is_complete(),
+        elapsed: started.elapsed(),
+        against,
+    }
+}
+
 /// The run from a state, in which every server keeps its name from the beginning.
 fn tell(
     model: &Unbounded,
@@ -106,7 +148,7 @@ impl Live<'_> {
         limits: Limits,
     ) -> Explored<Moment> {
         let progress = Progress::default();
-        let first = worlds.map(|world| Moment::Faults(world.nodes.clone()));
+        let first = worlds.map(|world| self.first(world));
         run::with_live_line(
             || fair::explore(self, first, limits, &progress),
             || {
@@ -127,13 +169,9 @@ impl Live<'_> {
     ) -> [(&'static str, Option<fair::Lasso>, usize); 2] {
         let holds = |ask: &dyn Fn(Order, &Nodes) -> bool| -> Vec<bool> {
             let states = explored.states.iter();
-            let asked = states.map(|moment| match moment {
-                Moment::Faults(_) | Moment::Elected { .. } => true,
-                Moment::Peace {
-                    leader,
-                    outcast,
-                    nodes,
-                } => ask((*leader, *outcast), nodes),
+            let asked = states.map(|moment| {
+                let order = self.order(moment);
+                order.is_none_or(|order| ask(order, moment.nodes()))
             });
             asked.collect()
         };

@@ -12,13 +12,13 @@ use search::fair::Branching;
 use std::collections::HashSet;
 use std::sync::Mutex;
 use types::ServerId;
-use zab::Variant;
+use zab::{Storage, Variant};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
 /// Without transactions.
 fn model(variant: Variant) -> Unbounded {
-    Unbounded::new(Bounds::new(3, 0), variant, &[])
+    Unbounded::to_live(Bounds::new(3, 0), variant)
 }
 
 fn report(variant: Variant, max_states: Option<usize>) -> Report {
@@ -45,7 +45,7 @@ fn the_ensemble_gets_to_work_whatever_has_happened() {
     let report = report(Variant::Faithful, None);
     assert!(report.is_complete);
     assert!(report.against.is_none());
-    assert_eq!(report.faults, 821);
+    assert_eq!(report.faults, 1_082);
 }
 
 #[test]
@@ -57,13 +57,49 @@ fn protocols_that_never_get_to_work_are_noticed() {
         Variant::LeaderPromisesNothing,
         Variant::HalfIsQuorum,
     ] {
-        let report = report(variant, Some(100));
+        let report = report(variant, Some(300));
         let (property, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
         assert_eq!(property, SERVES, "{variant:?}");
         let why = run.trace.explanation.expect("it is told");
         let is_lasso = why.contains("for ever") || why.contains("nothing has to happen any more");
         assert!(is_lasso, "{variant:?}: {why}");
         assert_eq!(run.diagram.rows.len(), run.trace.steps.len() + 1);
+    }
+}
+
+/// With the election that the servers hold, and one epoch at a time as long as the faults go on.
+fn with_elections(variant: Variant, max_states: Option<usize>) -> Report {
+    let model = Unbounded::to_live(Bounds::ELECTION.with_epochs(1), variant);
+    check(
+        &model,
+        Limits {
+            max_states,
+            ..LIMITS
+        },
+    )
+}
+
+#[test]
+fn the_servers_find_a_leader_by_themselves_whatever_has_happened() {
+    let report = with_elections(Variant::Faithful, None);
+    assert!(report.is_complete);
+    assert!(report.against.is_none());
+    assert_eq!(report.faults, 119_410);
+}
+
+/// ZOOKEEPER-1419, 1514, 3769 and 975.
+#[test]
+fn elections_that_never_end_are_noticed_with_no_schedule_being_named() {
+    for (variant, goes_round) in [
+        (Variant::VotesCycle, true),
+        (Variant::JoinInsistsOnRound, false),
+        (Variant::MalformedVoteDeafens, false),
+        (Variant::AnyWordSupports, true),
+    ] {
+        let report = with_elections(variant, Some(150_000));
+        let (_, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
+        let why = run.trace.explanation.expect("it is told");
+        assert_eq!(why.contains("for ever"), goes_round, "{variant:?}: {why}");
     }
 }
 
@@ -100,7 +136,7 @@ fn what_is_left_on_the_disks_is_asked_about() {
     let mut remembered = Remembered::default();
     Live::make_room(&mut remembered);
     let mut compared = 0;
-    for world in all(&spec().faithful(budgets::Bounds::new(3, 0, 2, 0))) {
+    for world in all(&spec(model.bounds).faithful(budgets::Bounds::new(3, 0, 2, 0))) {
         let disks = || world.ids().map(|id| &world.server(id).get().process.disk);
         let begun = disks().map(|disk| disk.current_epoch).max();
         // A promise that lies before an epoch that has begun keeps nobody from anything.
@@ -111,7 +147,7 @@ fn what_is_left_on_the_disks_is_asked_about() {
         let started = |(id, disk)| {
             let step = model
                 .environment
-                .start(id, disk)
+                .start(id, &Storage::clone(disk).without_hearsay())
                 .expect("nothing is missing");
             live.node(id, model.environment.intern_process(step.process))
         };

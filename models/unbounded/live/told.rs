@@ -61,15 +61,11 @@ impl Live<'_> {
         let way = self.follow(&mut story, explored, lasso.first, &lasso.way, "");
         let begins = story.steps.len() + 1;
         self.follow(&mut story, explored, way, &lasso.cycle, "for ever: ");
-        let number = way as usize;
-        let idle = match &explored.states[number] {
-            Moment::Peace {
-                leader,
-                outcast,
-                nodes,
-            } => self.idle((*leader, *outcast), nodes),
-            Moment::Faults(_) | Moment::Elected { .. } => String::new(),
-        };
+        let moment = &explored.states[way as usize];
+        let idle = self
+            .order(moment)
+            .map(|order| self.idle(order, moment.nodes()));
+        let idle = idle.unwrap_or_default();
         let explanation = match story.steps.len() {
             last if last < begins => format!("nothing has to happen any more; {idle}"),
             last if last == begins => format!("step {last} repeats for ever; before it {idle}"),
@@ -119,7 +115,7 @@ impl Live<'_> {
                     ending = what.to_string();
                     continue;
                 }
-                What::Promised { .. } => (None, format!("{ending}{what}")),
+                What::Promised { .. } | What::End { .. } => (None, format!("{ending}{what}")),
                 What::Step(action) => (Some(action), format!("{before}{what}")),
             };
             let after = self.world(step.to.nodes());
@@ -158,6 +154,10 @@ impl std::fmt::Display for What {
                     Some(outcast) => write!(f, "; the faults of server {outcast} go on"),
                     None => Ok(()),
                 }
+            }
+            Self::End { down: None } => f.write_str("the faults end"),
+            Self::End { down: Some(id) } => {
+                write!(f, "server {id} goes down for good, and the faults end")
             }
             Self::Step(action) => f.write_str(&explain::sentence(action)),
         }

@@ -113,8 +113,8 @@ impl<P: Payload> Zab<P> {
         }
         let least = self.least_epoch(to.id, to.durable, hazards);
         // Without a vote a server may be cut by a later leader, and go back to the one before.
-        let grows = self.config.variant.keeps_histories() && !hazards.reconfigures;
-        let current = match grows {
+        let grows = !hazards.reconfigures;
+        let current = match self.config.variant.keeps_histories() {
             true => to.durable.current_epoch,
             false => Epoch(0), // Nothing follows from it.
         };
@@ -131,12 +131,15 @@ impl<P: Payload> Zab<P> {
                 // Within an epoch only a snapshot that is ahead of everything is still taken.
                 let news = match step {
                     Difference::Diff { .. } | Difference::Trunc { .. } => false,
-                    Difference::Snap { snapshot, .. } => snapshot.zxid > to.durable.last_zxid,
+                    Difference::Snap { snapshot, .. } => {
+                        !grows || snapshot.zxid > to.durable.last_zxid
+                    }
                 };
                 least > *epoch || (current >= *epoch && !news)
             }
             Message::Propose { epoch, entry, .. } | Message::Inform { epoch, entry, .. } => {
-                least > *epoch || (current >= *epoch && to.durable.last_zxid >= entry.zxid)
+                let has_it = grows && to.durable.last_zxid >= entry.zxid;
+                least > *epoch || (current >= *epoch && has_it)
             }
             // It may still remind a leader that gave its sender up. So may the sender's FollowerInfo.
             Message::Ack { epoch, zxid } => match stage(to, *epoch) {

@@ -12,7 +12,6 @@ use crate::{
 use crate::{Difference, DurableMark, lineage::Reason};
 use std::sync::Arc;
 use types::persistent::Vector;
-use types::quorum::ServerSet;
 use types::{Epoch, Round, Zxid};
 
 /// Other names for epochs, in the same order, and the last transaction of the beginning that is left out.
@@ -126,21 +125,34 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
         }
     }
 
-    fn snapshot<P: Recorded>(
+    /// A snapshot, with the transactions that follow it. Of what is left out one thing stays, in the snapshot: the last change of the members.
+    fn snapshot<'a, P: Recorded>(
         &self,
-        snapshot: &Snapshot<P::Snapshot>,
+        snapshot: &'a Snapshot<P::Snapshot>,
+        later: impl Iterator<Item = &'a Entry<P::Txn>>,
     ) -> Arc<Snapshot<P::Snapshot>> {
+        let left_out = snapshot.state.iter().chain(later);
+        let is_change =
+            |entry: &&Entry<_>| entry.zxid <= self.cut && P::change(&entry.txn).is_some();
+        let changes: Vec<_> = left_out.filter(is_change).collect();
+        let last = changes.rchunks(2).take(1).flatten().map(|entry| Entry {
+            zxid: Zxid::ZERO,
+            txn: entry.txn.clone(),
+        });
         let state = snapshot.state.iter().filter_map(|entry| self.entry(entry));
         Arc::new(Snapshot {
             zxid: self.zxid(snapshot.zxid),
-            state: state.collect(),
+            state: last.chain(state).collect(),
         })
     }
 
     fn history<P: Recorded>(&self, history: &History<P>) -> History<P> {
         let entries = history.entries().iter();
         let entries: Vector<_> = entries.filter_map(|entry| self.entry(entry)).collect();
-        let snapshot = self.snapshot::<P>(history.snapshot());
+        let snapshot = history.snapshot();
+        let later = history.entries().iter();
+        let later = later.filter(|entry| entry.zxid > snapshot.zxid);
+        let snapshot = self.snapshot::<P>(snapshot, later);
         let start = self.zxid(history.start());
         History::from_parts(start, entries.clone(), Arc::clone(&snapshot)).unwrap_or_else(|| {
             // Of a broken variant, which has something twice.
@@ -162,7 +174,7 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
                 to: self.zxid(*to),
             },
             Difference::Snap { snapshot, entries } => Difference::Snap {
-                snapshot: self.snapshot::<P>(snapshot),
+                snapshot: self.snapshot::<P>(snapshot, entries.iter()),
                 entries: self.entries(entries),
             },
         }
@@ -251,6 +263,14 @@ impl<P: Recorded> Storage<P> {
             ..*self
         }
     }
+
+    /// The storage without what no later step reads: once a later epoch is promised, the epochs of which it has no transactions.
+    pub fn without_hearsay(mut self) -> Self {
+        if self.accepted_epoch > self.current_epoch {
+            self.lineage = self.known_lineage();
+        }
+        self
+    }
 }
 
 impl<P: Recorded> State<P> {
@@ -283,14 +303,38 @@ impl<P: Recorded> State<P> {
         &mut self.role
     }
 
+    /// The state in which nothing is kept of what is in the snapshot.
+    pub fn compacted(mut self) -> Self {
+        let history = &mut self.storage.history;
+        let snapshot = history.snapshot().clone();
+        let all = snapshot.zxid;
+        history.compact(snapshot, 0, all);
+        self
+    }
+
+    /// The state in which its round is the one with this count in its epoch.
+    pub fn with_round_count(mut self, count: u32) -> Self {
+        match &mut self.role {
+            Role::Looking(Election { round, .. })
+            | Role::Following(Follower { round, .. })
+            | Role::Leading(Leader { round, .. }) => round.count = count,
+        }
+        self
+    }
+
+    /// The state with [`Storage::without_hearsay`].
+    pub fn with_plain_storage(mut self) -> Self {
+        self.storage = self.storage.without_hearsay();
+        self
+    }
+
     /// Forgets one of the saves that are pending, which another one repeats.
     pub fn forget_pending(&mut self, place: usize) {
         self.pending.remove(place);
     }
 
-    /// The state without what no later step reads or what may as well be otherwise: how recent a history its leader had, once it has taken over
-    /// the epoch; and which of the `others` it has heard of since it has proposed an epoch, because it answers each.
-    pub fn without_hearsay(mut self, others: ServerSet) -> Self {
+    /// The state without what no later step reads or what may as well be otherwise: how recent a history its leader had, once the epoch has begun.
+    pub fn without_hearsay(mut self) -> Self {
         let current = self.storage.current_epoch;
         match &mut self.role {
             Role::Following(follower) if follower.epoch == Some(current) => {
@@ -298,7 +342,6 @@ impl<P: Recorded> State<P> {
                 follower.promised = true;
             }
             Role::Leading(leader) => {
-                leader.active = others;
                 if let Stage::Broadcast(_) = leader.stage {
                     leader.had = Recency::default();
                     leader.had_lineage = Lineage::default();

@@ -1,0 +1,280 @@
+//! What can happen in a settled state.
+//!
+//! Spec: `spec/12-without-budgets.md`, "Fewer steps". What it must never do: leave out a step of the model with budgets.
+
+use super::model::{Memory, Unbounded, role};
+use super::quotient;
+use super::steps::discovers;
+use crate::zab::model;
+use crate::zab::state::{Envelope, Known, World};
+use search::intern::Interned;
+use smallvec::SmallVec;
+use std::fmt;
+use types::{Epoch, ServerId, Zxid};
+use zab::{Message, Role, State};
+
+/// How a server loses its role; `None` if it has none.
+pub type Loss = Option<model::Action>;
+pub type Losses = SmallVec<[Loss; 3]>;
+
+/// One thing that can happen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// As with budgets.
+    Step(model::Action),
+    /// A server joins the leader that has proposed this epoch to it.
+    Join { lost: Loss, by: Interned<Envelope> },
+    /// A server with pending saves crashes, and starts again.
+    Restart(model::Action),
+    /// Two servers lose their roles, or one that is a quorum by itself, named twice. [`Self::Begin`] follows, and nothing else. It is a step of its own because
+    /// very many states are the same after it: so the ways to begin an epoch are tried once for all of them.
+    Lose([(ServerId, Loss); 2]),
+    /// A server begins the epoch after `accepted`. Which epoch that is among those that others know of is open: it may be one of them, or lie `apart`, before
+    /// the next one.
+    Begin {
+        server: ServerId,
+        accepted: Epoch,
+        apart: bool,
+        /// Who promises it first; nobody if the server is a quorum by itself, or proposes it in vain.
+        first: Option<ServerId>,
+    },
+    /// A leader proposes other members.
+    Replace(ServerId),
+    /// A leader takes a snapshot, and keeps what this learner has not acknowledged: it has given up those that are further behind.
+    Compact {
+        server: ServerId,
+        waits_for: Option<ServerId>,
+    },
+}
+
+/// Whether an epoch is about to begin: nobody loses a role before that.
+pub fn is_between(world: &World) -> bool {
+    world.budget.timeouts == 0
+}
+
+impl Unbounded {
+    pub fn all_actions(&self, memory: &Memory, world: &World, actions: &mut Vec<Action>) {
+        if is_between(world) {
+            return self.beginnings(memory, world, actions);
+        }
+        let mut steps = Vec::new();
+        self.environment.actions_of_servers(world, &mut steps);
+        if self.bounds.election {
+            // All is said already.
+            let changes = |step: &model::Action| {
+                let taken = self.environment.step_of(world, *step);
+                taken.is_some_and(|taken| taken.after != world.server(taken.server))
+            };
+            return actions.extend(steps.into_iter().filter(changes).map(Action::Step));
+        }
+        let terms = self.terms(world);
+        // An epoch that does not begin comes to nothing. So nothing else happens until it has its promises.
+        let waits = |id: &ServerId| terms.of(*id).is_some_and(|term| !term.has_begun);
+        let in_order = self.bounds.is_in_order();
+        let waiting = world.ids().find(waits).filter(|_| in_order);
+        let is_saving = |id: ServerId| !world.server(id).unsaved.is_empty();
+        // What becomes of pending saves may as well be decided before the next epoch: nobody reports to it while it has any.
+        let may_end = waiting.is_none() && !(in_order && world.ids().any(is_saving));
+        let is_crash = |lost: &model::Action| matches!(lost, model::Action::Crash { .. });
+        let mut before: SmallVec<[(ServerId, Loss); 8]> = SmallVec::new();
+        for server in world.ids() {
+            let mut ways = self.losses(world, &steps, server);
+            if in_order && is_saving(server) {
+                let crashes = ways.iter().flatten().filter(|lost| is_crash(lost));
+                actions.extend(crashes.map(|crash| Action::Restart(*crash)));
+                ways.retain(|lost| !lost.as_ref().is_some_and(is_crash));
+            }
+            let inbox = world.node(server).get().inbox.iter().copied();
+            let proposals = inbox.filter(|by| matches!(by.message, Message::NewEpoch { .. }));
+            for by in proposals.filter(|by| waiting.is_none_or(|leader| leader == by.src)) {
+                actions.extend(ways.iter().map(|lost| Action::Join { lost: *lost, by }));
+            }
+            if !may_end || self.observes(server) {
+                continue;
+            }
+            for lost in ways {
+                let alone = self.is_quorum_alone(world, server, lost);
+                let others = before.iter().copied().filter(|(other, _)| *other != server);
+                let others = others.chain(alone.then_some((server, lost)));
+                actions.extend(others.map(|other| Action::Lose([other, (server, lost)])));
+                before.push((server, lost));
+            }
+        }
+        for step in steps.into_iter().filter(|_| waiting.is_none()) {
+            let is_over =
+                matches!(step, model::Action::Write(server) if terms.of(server).is_none());
+            if !is_over {
+                self.as_actions(world, step, actions);
+            }
+        }
+    }
+
+    /// What a step of the model with budgets is here, if it is not a part of another one.
+    fn as_actions(&self, world: &World, step: model::Action, actions: &mut Vec<Action>) {
+        match step {
+            model::Action::Elect { .. }
+            | model::Action::Timeout(_)
+            | model::Action::Crash { .. } => {}
+            model::Action::Write(server) if !self.has_room(world, server) => {}
+            model::Action::Write(server) => {
+                actions.push(Action::Step(step));
+                actions.extend(self.bounds.members.map(|_| Action::Replace(server)));
+            }
+            model::Action::Snapshot(server) => {
+                let state = world.server(server).get().state.as_ref();
+                match state.and_then(State::broadcast) {
+                    None => actions.push(Action::Step(step)),
+                    Some(epoch) => {
+                        let all = epoch.acked.keys().copied().map(Some).chain([None]);
+                        actions.extend(all.map(|waits_for| Action::Compact { server, waits_for }));
+                    }
+                }
+            }
+            _ => actions.push(Action::Step(step)),
+        }
+    }
+
+    /// Every way in which servers without a role can begin an epoch.
+    fn beginnings(&self, memory: &Memory, world: &World, actions: &mut Vec<Action>) {
+        let latest = quotient::epochs(&memory.parts, world, self.kept()).ilog2();
+        // In order it is the next one, or the latest once more.
+        let in_order = self.bounds.is_in_order();
+        let earliest = if in_order {
+            latest.saturating_sub(1)
+        } else {
+            0
+        };
+        let looks = |id: &ServerId| matches!(role(world, *id), Some(Role::Looking(_)));
+        let looking = || world.ids().filter(looks).filter(|id| !self.observes(*id));
+        let state = |id: ServerId| world.server(id).get().state.as_ref();
+        let accepted = |id| state(id).map_or(0, |state| state.storage().accepted_epoch.0);
+        for server in looking() {
+            let is_alone = self.is_quorum_alone(world, server, None);
+            for epoch in accepted(server).max(earliest)..=latest {
+                let can_promise =
+                    |id: &ServerId| !is_alone && *id != server && accepted(*id) <= epoch;
+                for first in looking().filter(can_promise).map(Some).chain([None]) {
+                    let apart = [false, true].into_iter();
+                    let apart = apart.filter(|apart| !apart || (epoch < latest && !in_order));
+                    actions.extend(apart.map(|apart| Action::Begin {
+                        server,
+                        accepted: Epoch(epoch),
+                        apart,
+                        first,
+                    }));
+                }
+            }
+        }
+    }
+
+    fn observes(&self, id: ServerId) -> bool {
+        let membership = &self.environment.zab.config.membership;
+        self.bounds.members.is_none() && membership.observers.contains(id)
+    }
+
+    /// Whether a server needs nobody to begin an epoch, once it has lost its role in this way.
+    pub fn is_quorum_alone(&self, world: &World, server: ServerId, lost: Loss) -> bool {
+        let leader = server;
+        let then = [
+            model::Action::Restart(server),
+            model::Action::Elect { server, leader },
+        ];
+        let after = |process: Interned<Known>, action| match action {
+            model::Action::Restart(_) if process.state.is_some() => Some(process),
+            _ => Some(self.environment.step_at(process, action)?.after),
+        };
+        let mut actions = lost.into_iter().chain(then);
+        let leads = actions.try_fold(world.server(server), after);
+        leads.is_some_and(|process| !discovers(&process))
+    }
+
+    /// How a server can lose its role: `None` if it has none.
+    pub fn losses(&self, world: &World, steps: &[model::Action], server: ServerId) -> Losses {
+        let process = world.server(server);
+        let looks = |process: Interned<Known>| {
+            let role = process.get().state.as_ref().map(State::role);
+            matches!(role, Some(Role::Looking(_)))
+        };
+        let gives_up = || {
+            let timeout = model::Action::Timeout(server);
+            let step = self.environment.step_at(process, timeout);
+            step.is_some_and(|step| looks(step.after))
+        };
+        // Where nothing is lost by it, a crash is a timeout.
+        let committed = process.state.as_ref().map(State::committed);
+        let loses = !process.unsaved.is_empty()
+            || committed > Some(Zxid::ZERO)
+            || !(looks(process) || gives_up())
+            || self.environment.zab.config.variant != zab::Variant::Faithful;
+        let losses = steps.iter().copied().filter(|step| match step {
+            model::Action::Timeout(of) => *of == server,
+            model::Action::Crash { server: of, .. } => *of == server && loses,
+            _ => false,
+        });
+        let none = looks(process).then_some(None);
+        none.into_iter().chain(losses.map(Some)).collect()
+    }
+}
+
+impl Action {
+    /// The step of the model with budgets that it is, or ends with.
+    pub fn step(self) -> model::Action {
+        match self {
+            Self::Step(step) | Self::Restart(step) => step,
+            Self::Join { by, .. } => model::Action::Deliver(by),
+            Self::Lose([(_, first), (server, second)]) => {
+                second.or(first).unwrap_or(model::Action::Heartbeat(server))
+            }
+            Self::Begin { server, .. } => model::Action::Elect {
+                server,
+                leader: server,
+            },
+            Self::Replace(server) => model::Action::Write(server),
+            Self::Compact { server, .. } => model::Action::Snapshot(server),
+        }
+    }
+}
+
+/// In words.
+impl fmt::Debug for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Step(step) => write!(f, "{step:?}"),
+            Self::Restart(crash) => write!(f, "{crash:?}, and starts again"),
+            Self::Join { lost, by } => {
+                lost.iter().try_for_each(|lost| write!(f, "{lost:?}; "))?;
+                write!(f, "server {} follows server {}: {:?}", by.dst, by.src, *by)
+            }
+            Self::Lose([one, other]) => {
+                let told = |(server, lost): (ServerId, Loss)| match lost {
+                    Some(lost) => format!("{lost:?}"),
+                    None => format!("server {server} looks for a leader"),
+                };
+                match one == other {
+                    true => f.write_str(&told(one)),
+                    false => write!(f, "{}; {}", told(one), told(other)),
+                }
+            }
+            Self::Begin {
+                server,
+                accepted,
+                apart,
+                first,
+            } => {
+                let epoch = accepted.0 + 1;
+                write!(f, "server {server} leads, and proposes epoch {epoch}")?;
+                if apart {
+                    f.write_str(", which lies before every later one")?;
+                }
+                first.map_or(Ok(()), |first| write!(f, "; server {first} promises it"))
+            }
+            Self::Replace(server) => write!(f, "server {server} proposes other members"),
+            Self::Compact { waits_for, .. } => {
+                write!(f, "{:?}", self.step())?;
+                waits_for.map_or(Ok(()), |peer| {
+                    write!(f, ", but keeps what server {peer} lacks")
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! What a server has for good: the beginning of its history that nothing on its way to it can take away.
+//!
+//! Spec: `spec/12-without-budgets.md`, "The quotient". What it must never do: count a transaction that a step could still remove.
+
+use crate::zab::node::Node;
+use crate::zab::state::Writes;
+use smallvec::SmallVec;
+use types::Zxid;
+use zab::{Difference, Entry, Message, Role, Stage, State, Storage};
+
+/// A beginning of a history.
+pub type Common = SmallVec<[Entry<u8>; 4]>;
+
+/// What all histories of a server begin with, and all that it may be given.
+pub fn common(node: &Node) -> Common {
+    let process = &node.process;
+    let mut common: Common = whole(&process.disk).cloned().collect();
+    let memory = process.state.as_ref().map(State::storage);
+    for storage in memory.into_iter().chain(&process.unsaved) {
+        share(&mut common, whole(storage));
+    }
+    for envelope in &node.inbox {
+        match &envelope.message {
+            Message::Sync { step, .. } => survive(&mut common, step),
+            Message::AckEpoch {
+                newer: Some(step), ..
+            } => survive(&mut common, step),
+            Message::NewLeader { last_zxid, .. } => end(&mut common, *last_zxid),
+            Message::Notification(_)
+            | Message::FollowerInfo { .. }
+            | Message::Refuse { .. }
+            | Message::NewEpoch { .. }
+            | Message::AckEpoch { newer: None, .. }
+            | Message::Propose { .. }
+            | Message::Ack { .. }
+            | Message::Commit { .. }
+            | Message::Inform { .. } => {}
+        }
+    }
+    // A leader that waits for more promises may still take over a history that it was told of.
+    if let Some(Role::Leading(leader)) = process.state.as_ref().map(State::role)
+        && let Stage::NewEpoch { reports, .. } = &leader.stage
+    {
+        for step in reports.values().filter_map(|report| report.newer.as_ref()) {
+            survive(&mut common, step);
+        }
+    }
+    common
+}
+
+/// Every transaction of a history.
+fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
+    let snapshot = storage.history.snapshot();
+    let later = storage.history.after(snapshot.zxid);
+    snapshot.state.iter().chain(later)
+}
+
+/// Keeps what another history begins with, too.
+fn share<'a>(common: &mut Common, other: impl Iterator<Item = &'a Entry<u8>>) {
+    let same = other.zip(&*common).take_while(|(a, b)| a == b).count();
+    common.truncate(same);
+}
+
+fn end(common: &mut Common, last: Zxid) {
+    common.retain(|entry| entry.zxid <= last);
+}
+
+/// Keeps what stays whatever a step makes of the history.
+fn survive(common: &mut Common, step: &Difference<Writes>) {
+    match step {
+        Difference::Diff { after, .. } => end(common, *after),
+        Difference::Trunc { to, .. } => end(common, *to),
+        Difference::Snap { snapshot, entries } => {
+            share(common, snapshot.state.iter().chain(entries));
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Does the model without budgets contain the others? Asked of every state that these have.
+
+use super::bounds::Bounds;
+use super::model::spec;
+use super::quotient::{self, Kept, Parts};
+use super::{Unbounded, faithful};
+use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
+use crate::zab::catalogue;
+use crate::zab::model::Action;
+use crate::zab::node::Inbox;
+use crate::zab::state::{Budget, Process, Sums, World, Writes};
+use crate::zab::transaction;
+use search::engine::{self, End, Expand, Limits, Progress};
+use search::intern::fingerprint;
+use stateright::Model;
+use std::collections::{HashMap, HashSet};
+use std::sync::Mutex;
+use types::{Round, Zxid};
+use zab::invariants::Record;
+use zab::{Entry, History, Lineage, Message, Role, Snapshot, State, Storage};
+
+/// One state of a model for each value of `key`.
+fn one_of_each<M>(model: &M, key: impl Fn(&World) -> u64 + Sync) -> Vec<World>
+where
+    M: Expand<State = World> + Sync,
+{
+    let found = Mutex::new(HashMap::new());
+    let note = |world: &World, _| {
+        let key = key(world);
+        let mut found = found.lock().expect("no thread panics");
+        found.entry(key).or_insert_with(|| world.clone());
+    };
+    let outcome = engine::search_and_look(model, Limits::none(2), &Progress::default(), &note);
+    assert_eq!(outcome.end, End::Complete);
+    let found = found.into_inner().expect("no thread panics");
+    found.into_values().collect()
+}
+
+/// What is on the disks and what was delivered, as it is.
+fn disks(world: &World) -> u64 {
+    let disks: Vec<_> = world.nodes.iter().map(|node| &node.process.disk).collect();
+    fingerprint(&(disks, &world.record.delivered))
+}
+
+/// The same with small numbers, under any names, with one content for all writes, and without promises.
+fn outcome(model: &Unbounded, world: &World) -> u64 {
+    let environment = &model.environment;
+    let alike = |entry: &Entry<u8>| Entry {
+        txn: if transaction::is_change(entry.txn) {
+            entry.txn
+        } else {
+            1
+        },
+        ..*entry
+    };
+    let down = |id| {
+        let disk = &world.server(id).get().disk;
+        let (history, snapshot) = (&disk.history, disk.history.snapshot());
+        let snapshot = Snapshot {
+            zxid: snapshot.zxid,
+            state: snapshot.state.iter().map(alike).collect(),
+        };
+        let entries = history.entries().iter().map(alike).collect();
+        let disk = Storage::<Writes> {
+            accepted_epoch: disk.current_epoch,
+            history: History::from_parts(history.start(), entries, snapshot).expect("it was one"),
+            lineage: Lineage::default(),
+            ..*disk
+        };
+        let process = environment.intern_process(Process {
+            disk,
+            unsaved: Vec::new(),
+            state: None,
+        });
+        environment.intern_node(id, process, Inbox::new())
+    };
+    let delivered = world.record.delivered.iter();
+    let record = Record {
+        delivered: delivered
+            .filter(|entry| entry.zxid > Zxid::ZERO)
+            .map(alike)
+            .collect(),
+        ..Record::default()
+    };
+    let world = World {
+        nodes: world.ids().map(down).collect(),
+        record: environment.intern_record(record),
+        ..*world
+    };
+    let (settled, _) = quotient::settled(environment, &Parts::default(), &world, Kept::LITTLE);
+    Sums::of(&settled).seal(Budget::default())
+}
+
+/// Whatever comes to be on the disks and to be delivered within budgets does so without them, with so many epochs alive.
+fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
+    let entries = budgets.writes + u8::from(budgets.reconfigure.is_some() && budgets.writes > 1);
+    let model = faithful(Bounds::like(budgets, entries).with_epochs(epochs));
+    let without = one_of_each(&model, disks);
+    let reached: HashSet<_> = without.iter().map(|world| outcome(&model, world)).collect();
+    let with = one_of_each(&spec(model.bounds).faithful(budgets), disks);
+    let mut compared = HashSet::new();
+    for world in with {
+        let outcome = outcome(&model, &world);
+        assert!(reached.contains(&outcome), "{budgets}:\n{world:?}");
+        compared.insert(outcome);
+    }
+    println!("{budgets}: {} of {}", compared.len(), reached.len());
+    assert!(compared.len() > 10, "{budgets}: {}", compared.len());
+}
+
+#[test]
+fn epochs_that_overlap_come_to_nothing_that_they_would_not_one_after_the_other() {
+    assert_contained(budgets::Bounds::new(3, 2, 2, 0).with_eager_steps(), 3);
+    assert_contained(budgets::Bounds::new(3, 1, 1, 1), 3);
+    assert_contained(budgets::Bounds::new(4, 1, 1, 0), 2);
+    let weights = Weights::of_three([3, 1, 1]);
+    let bounds = budgets::Bounds::new(3, 1, 1, 1);
+    assert_contained(budgets::Bounds { weights, ..bounds }, 4);
+}
+
+#[test]
+fn what_pending_saves_leave_is_reached_without_budgets() {
+    assert_contained(
+        budgets::Bounds::new(3, 1, 1, 1)
+            .with_pending_saves()
+            .with_eager_steps(),
+        3,
+    );
+}
+
+#[test]
+fn what_snapshots_leave_is_reached_without_budgets() {
+    let bounds = budgets::Bounds {
+        snapshots: 2,
+        cuts: 1,
+        ..budgets::Bounds::new(3, 2, 0, 0)
+    };
+    assert_contained(bounds, 2);
+    let bounds = budgets::Bounds {
+        snapshots: 1,
+        ..budgets::Bounds::new(3, 2, 1, 0)
+    };
+    assert_contained(bounds, 2);
+}
+
+#[test]
+fn what_becomes_of_servers_without_a_vote_is_reached_without_budgets() {
+    let observed = budgets::Bounds {
+        observers: 1,
+        ..budgets::Bounds::new(2, 1, 1, 1)
+    };
+    assert_contained(observed, 3);
+    let replaced = budgets::Bounds {
+        reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
+        ..budgets::Bounds::new(2, 1, 1, 0)
+    };
+    assert_contained(replaced, 2);
+}
+
+/// A server without what only an election reads.
+fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
+    let mut process = process.clone();
+    match process.state.as_mut().map(State::role_mut) {
+        Some(Role::Following(follower)) => follower.round = Round::default(),
+        Some(Role::Leading(leader)) => leader.round = Round::default(),
+        Some(role) => role.clone_from(looking),
+        None => {}
+    }
+    process
+}
+
+/// So all that holds whatever an oracle says holds with the election, too.
+#[test]
+fn every_step_with_the_election_is_one_with_an_oracle_or_none() {
+    let replaced = budgets::Bounds {
+        reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
+        ..budgets::Bounds::new(2, 1, 1, 0)
+    };
+    let slow = budgets::Bounds::new(2, 2, 1, 1).with_pending_saves();
+    for bounds in [budgets::Bounds::new(3, 1, 0, 1), slow, replaced] {
+        let model = |name| catalogue::find(name).expect("it is known").faithful(bounds);
+        let (held, oracle) = (model("ensemble"), model("zab"));
+        let first = oracle.init_states().remove(0).nodes[0].get().process.get();
+        let looking = first.state.as_ref().expect("it is up").role();
+        let (mut compared, mut elected) = (HashSet::new(), 0);
+        for world in one_of_each(&held, |world| world.fingerprint) {
+            let mut actions = Vec::new();
+            held.actions_of_servers(&world, &mut actions);
+            for action in actions {
+                let step = held.step_of(&world, action);
+                let Some(step) = step.filter(|step| compared.insert(step.number)) else {
+                    continue;
+                };
+                let before = without_election(&world.server(step.server), looking);
+                let after = without_election(&step.after, looking);
+                let leader = after
+                    .state
+                    .as_ref()
+                    .and_then(|state| state.leader(step.server));
+                let is_of_election = match action {
+                    Action::Deliver(by) => matches!(by.message, Message::Notification(_)),
+                    _ => matches!(action, Action::Finalize(_)),
+                };
+                let same = match leader {
+                    _ if !is_of_election => Some(action),
+                    Some(leader) if before != after => {
+                        elected += 1;
+                        let server = step.server;
+                        Some(Action::Elect { server, leader })
+                    }
+                    Some(_) | None => None,
+                };
+                let same = same.and_then(|same| oracle.local_step(&before, &world.budget, same));
+                let (then, said) = same.map_or((before, Vec::new()), |step| {
+                    (step.process, step.sent.into_vec())
+                });
+                assert!(
+                    without_election(&then, looking) == after,
+                    "{action:?} in\n{world:?}"
+                );
+                let mut sent = step
+                    .reaches
+                    .iter()
+                    .flat_map(|reach| &reach.effect.get().sent);
+                let is_said = sent.all(|sent| {
+                    matches!(sent.message, Message::Notification(_)) || said.contains(sent)
+                });
+                assert!(is_said, "{action:?} in\n{world:?}");
+            }
+        }
+        assert!(elected > 10, "{bounds}: {elected}");
+    }
+}

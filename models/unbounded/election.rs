@@ -1,0 +1,111 @@
+//! The election that the servers hold, with any number of crashes, timeouts and rounds.
+//!
+//! Spec: `spec/12-without-budgets.md`, "The election". Rounds are not durable. So with crashes for free, everything that can ever be said can be
+//! on its way at once, and each server back at its start: that is the first state here. What it must never do: leave out something that can be said.
+
+use crate::zab::model::Environment;
+use crate::zab::node::Inbox;
+use crate::zab::state::{Budget, Known, Sums, World};
+use search::intern::Interned;
+use std::collections::HashSet;
+use types::ServerId;
+
+/// So many rounds are told apart in an epoch: the first, and a later one for each server. In all later ones the same can be said and done.
+fn rounds(environment: &Environment) -> u32 {
+    u32::from(environment.size()) + 1
+}
+
+/// Whether a server is in one of the rounds that are told apart.
+pub fn is_told_apart(environment: &Environment, process: &Known) -> bool {
+    let mut states = process.state.iter();
+    states.all(|state| state.role().round().count <= rounds(environment))
+}
+
+/// The same servers, with everything on its way that they can ever say.
+pub fn saturated(environment: &Environment, world: &World) -> World {
+    let mut inboxes: Vec<Inbox> = world.nodes.iter().map(|node| node.inbox.clone()).collect();
+    let count = |inboxes: &[Inbox]| inboxes.iter().map(Inbox::len).sum::<usize>();
+    loop {
+        let before = count(&inboxes);
+        for node in &world.nodes {
+            say_everything(environment, node.id, node.process, &mut inboxes);
+        }
+        if count(&inboxes) == before {
+            break;
+        }
+    }
+    let mut next = world.clone();
+    for (node, mut inbox) in next.nodes.iter_mut().zip(inboxes) {
+        inbox.sort_by_key(|envelope| envelope.order());
+        *node = environment.intern_node(node.id, node.process, inbox);
+    }
+    next.fingerprint = Sums::of(&next).seal(next.budget);
+    next
+}
+
+/// Adds what a server says in any state to which what is on its way can bring it.
+fn say_everything(
+    environment: &Environment,
+    id: ServerId,
+    first: Interned<Known>,
+    inboxes: &mut [Inbox],
+) {
+    let place = |id: ServerId| usize::from(id.0) - 1;
+    let inbox = inboxes[place(id)].clone();
+    let budget = Budget::of(&environment.bounds);
+    let (mut seen, mut open) = (HashSet::from([first.number()]), vec![first]);
+    while let Some(process) = open.pop() {
+        let heard = inbox.iter();
+        let heard = heard.filter_map(|envelope| environment.delivery(process, *envelope));
+        let steps = heard.chain(environment.own_steps(id, process, &budget));
+        for step in steps.filter(|step| is_told_apart(environment, &step.after)) {
+            for envelope in step
+                .reaches
+                .iter()
+                .flat_map(|reach| &reach.effect.get().sent)
+            {
+                let inbox = &mut inboxes[place(envelope.dst)];
+                if !inbox.contains(envelope) {
+                    inbox.push(*envelope);
+                }
+            }
+            if seen.insert(step.after.number()) {
+                open.push(step.after);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{bounds::Bounds, faithful};
+    use super::*;
+    use stateright::Model;
+    use types::Round;
+    use zab::Message;
+
+    /// So no round after them has anything new.
+    #[test]
+    fn in_every_round_after_the_first_the_same_can_be_said() {
+        let model = faithful(Bounds::ELECTION);
+        for world in model.init_states() {
+            let said_in = |count| -> HashSet<_> {
+                let all = world
+                    .network()
+                    .filter_map(|envelope| match envelope.message {
+                        Message::Notification(said) if said.round.count == count => Some((
+                            envelope.src,
+                            envelope.dst,
+                            Round::first(said.round.epoch),
+                            said.stance,
+                        )),
+                        _ => None,
+                    });
+                all.collect()
+            };
+            let last = rounds(&model.environment);
+            assert!(!said_in(2).is_empty() && said_in(last + 1).is_empty());
+            assert!((3..=last).all(|count| said_in(count) == said_in(2)));
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The same questions without an oracle: the servers hold their elections themselves.
+//!
+//! Spec: `spec/13-liveness.md`, "With the election". While the faults go on, any server may crash or give up at any time, again and again. After that
+//! nobody is told who leads. What it must never do: take a timer for shorter than the messages that it waits for, once the faults have ended.
+
+use super::super::quotient;
+use super::peace::{Order, Own};
+use super::{Happening, Live, Moment, Nodes, Remembered, What};
+use crate::zab::model::Action;
+use crate::zab::node::Node;
+use crate::zab::state::{Process, World};
+use search::fair::{Class, Step};
+use search::intern::{Interned, fingerprint};
+use smallvec::SmallVec;
+use types::{Epoch, Round, ServerId};
+use zab::{State, Storage};
+
+/// What can happen, and whether that may be relied on.
+type Possible = SmallVec<[(Action, Option<Class>); 16]>;
+
+impl Live<'_> {
+    /// Everything that can happen, always in the same order.
+    pub fn with_elections(
+        &self,
+        remembered: &Remembered,
+        faults: bool,
+        nodes: &Nodes,
+    ) -> Vec<Happening> {
+        let mut all: Vec<Happening> = Vec::new();
+        // The next round or epoch may be one that somebody knows of, or lie before it.
+        for nodes in [nodes.clone(), self.spread(remembered, nodes)] {
+            let world = self.world(&nodes);
+            for (action, class) in self.possible(remembered, faults, &world) {
+                let Some(nodes) = self.after(&world, action) else {
+                    continue;
+                };
+                let (nodes, is_progress) = self.with_small_numbers(remembered, &nodes);
+                let is_within = !faults || self.is_within_bounds(remembered, &nodes);
+                let step = Step {
+                    to: Moment::Held { faults, nodes },
+                    class,
+                    is_progress,
+                };
+                if is_within && all.iter().all(|known| known.step != step) {
+                    let what = What::Step(action);
+                    all.push(Happening { what, step });
+                }
+            }
+        }
+        if faults {
+            let ids = nodes.iter().map(|node| Some(node.id));
+            let endings = [None].into_iter().chain(ids);
+            all.extend(endings.map(|down| self.end(remembered, nodes, down)));
+        }
+        all
+    }
+
+    fn possible(&self, remembered: &Remembered, faults: bool, world: &World) -> Possible {
+        let said = self.said(world);
+        let strays = self.strays.iter().filter(|_| faults);
+        let heard = said
+            .iter()
+            .chain(strays)
+            .filter(|envelope| self.changes(world, **envelope));
+        let class = |envelope| self.of_link(envelope).filter(|_| !faults);
+        let mut all: Possible = heard
+            .map(|envelope| (Action::Deliver(*envelope), class(envelope)))
+            .collect();
+        let own = |server, kind| self.of_server(server, kind).filter(|_| !faults);
+        let mut steps = Vec::new();
+        self.model.environment.actions_of_servers(world, &mut steps);
+        for step in &steps {
+            match *step {
+                Action::Write(server) if self.model.has_room(world, server) => {
+                    all.push((*step, None))
+                }
+                Action::Flush(server) => all.push((*step, own(server, Own::Saves))),
+                Action::Finalize(_) | Action::Timeout(_) | Action::Crash { .. } if faults => {
+                    all.push((*step, None))
+                }
+                _ => {}
+            }
+        }
+        // A server waits longer for a better vote than messages take, and longer for anything else than for that.
+        let is_quiet = |all: &Possible| !faults && all.iter().all(|(_, class)| class.is_none());
+        let timer = |server, kind| own(server, kind).map(Class::strong);
+        if is_quiet(&all) {
+            let ends = |server: &ServerId| self.after(world, Action::Finalize(*server)).is_some();
+            let ending = world.ids().filter(ends);
+            all.extend(
+                ending.map(|server| (Action::Finalize(server), timer(server, Own::Elected))),
+            );
+        }
+        if is_quiet(&all) {
+            let is_due = |id: &ServerId| self.gives_up(remembered, world, (*id, None), &said, true);
+            let due = world.ids().filter(is_due);
+            all.extend(due.map(|server| (Action::Timeout(server), timer(server, Own::GivesUp))));
+        }
+        all
+    }
+
+    /// The servers after a step, if it changes one. Who crashes starts again: to be down for a while is to be slow.
+    fn after(&self, world: &World, action: Action) -> Option<Nodes> {
+        let (environment, server) = (&self.model.environment, action.server());
+        let mut process = environment.step_of(world, action)?.after;
+        if process.state.is_none() {
+            process = environment.step_at(process, Action::Restart(server))?.after;
+        }
+        let mut nodes = world.nodes.clone();
+        nodes[usize::from(server.0) - 1] = self.node(server, process);
+        (process != world.server(server)).then_some(nodes)
+    }
+
+    /// The faults end, and one server may stay down.
+    fn end(&self, remembered: &Remembered, nodes: &Nodes, down: Option<ServerId>) -> Happening {
+        let mut nodes = nodes.clone();
+        if let Some(id) = down {
+            // Nobody will see its disk again.
+            let gone = self.model.environment.intern_process(Process {
+                disk: Storage::default(),
+                unsaved: Vec::new(),
+                state: None,
+            });
+            nodes[usize::from(id.0) - 1] = self.node(id, gone);
+        }
+        let to = Moment::Held {
+            faults: false,
+            nodes: self.with_small_numbers(remembered, &nodes).0,
+        };
+        Happening::unfair(What::End { down }, to)
+    }
+
+    /// Who leads, if the ensemble is at work, and who is down.
+    pub fn order_of(&self, nodes: &Nodes) -> Order {
+        let down = nodes.iter().find(|node| node.process.state.is_none());
+        let leads =
+            |node: &&Interned<Node>| node.process.state.as_ref().is_some_and(State::is_leading);
+        let leader = nodes.iter().find(leads).unwrap_or(&nodes[0]);
+        (leader.id, down.map(|node| node.id))
+    }
+
+    fn is_within_bounds(&self, remembered: &Remembered, nodes: &Nodes) -> bool {
+        let parts = &remembered.memory.parts;
+        let alive = || quotient::epochs(parts, &self.world(nodes), super::PROMISES).ilog2();
+        self.model
+            .bounds
+            .epochs
+            .is_none_or(|most| alive() <= most.into())
+    }
+
+    /// The same servers with epochs and rounds in their order, and without what no step reads.
+    fn with_small_numbers(&self, remembered: &Remembered, nodes: &Nodes) -> (Nodes, bool) {
+        let states = || {
+            nodes
+                .iter()
+                .filter_map(|node| node.get().process.get().state.as_ref())
+        };
+        let rounds = states().map(|state| state.role().round());
+        let mut later: SmallVec<[Round; 3]> = rounds.filter(|round| round.count > 1).collect();
+        later.sort_unstable();
+        later.dedup();
+        let before = |round: Round| {
+            let earlier = |other: &&Round| other.epoch == round.epoch && **other < round;
+            later.iter().filter(earlier).count() as u32
+        };
+        let plain = |node: &Interned<Node>| {
+            let round = node
+                .process
+                .state
+                .as_ref()
+                .map(|state| state.role().round());
+            let count = round.map_or(0, |round| round.count.min(2) + before(round));
+            self.changed(remembered, *node, ("counted", count), |process| {
+                let process = process.without_hearsay();
+                let state = process.state.map(|state| state.with_round_count(count));
+                Process { state, ..process }
+            })
+        };
+        self.settled(&remembered.memory, &nodes.iter().map(plain).collect())
+    }
+
+    /// The same servers with a free number after each epoch and each round.
+    fn spread(&self, remembered: &Remembered, nodes: &Nodes) -> Nodes {
+        let twice = |epoch: Epoch| Epoch(2 * epoch.0);
+        let spread = |node: &Interned<Node>| {
+            self.changed(remembered, *node, ("spread", 0), |process| {
+                let process = quotient::with_epochs(process, twice);
+                let state = process.state.map(|state| {
+                    let count = 2 * state.role().round().count - 1;
+                    state.with_round_count(count)
+                });
+                Process { state, ..process }
+            })
+        };
+        nodes.iter().map(spread).collect()
+    }
+
+    /// A server after a change, which is known by `name`.
+    fn changed(
+        &self,
+        remembered: &Remembered,
+        node: Interned<Node>,
+        name: (&str, u32),
+        change: impl FnOnce(&Process) -> Process,
+    ) -> Interned<Node> {
+        remembered
+            .renamed
+            .get(quotient::key(node, fingerprint(&name)), || {
+                let process = self.model.environment.intern_process(change(&node.process));
+                self.node(node.id, process)
+            })
+    }
+}
