@@ -307,6 +307,16 @@ pub const ALL: &[Mutant] = &[
         "leader_completeness",
     ),
     mutant(
+        "old_commit_believed",
+        Variant::OldCommitBelieved,
+        "replaced",
+        Bounds {
+            wipes: 1,
+            ..Bounds::new(3, 1, 1, 1)
+        },
+        "leader_completeness",
+    ),
+    mutant(
         "names_ignored",
         Variant::NamesIgnored,
         "alone",

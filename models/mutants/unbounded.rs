@@ -97,7 +97,7 @@ mod tests {
         let names: Vec<_> = safety.map(|(name, _)| name).collect();
         assert_eq!(
             names,
-            ["empty_disks_vote", "names_ignored"],
+            ["empty_disks_vote", "old_commit_believed", "names_ignored"],
             "disks with names have budgets"
         );
     }

@@ -51,6 +51,8 @@ const ENSEMBLE: Setting = Setting {
 
 const REPLACED: Setting = Setting {
     name: "replaced",
+    // A leader goes on speaking to a server whose disk is gone, and what it said before is dropped.
+    heartbeats: true,
     disks: Disks::Replaced,
     ..ZAB
 };

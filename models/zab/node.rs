@@ -4,7 +4,7 @@
 //! next, and what becomes of its part of the network, is found once and then looked up.
 
 use super::faults;
-use super::model::Environment;
+use super::model::{Disks, Environment};
 use super::state::{Budget, Envelope, Known, OwnSteps, World, Writes};
 use super::transition::LocalStep;
 use search::intern::{Interned, mix};
@@ -346,6 +346,7 @@ impl Environment {
             compacts: self.bounds.snapshots > 0,
             parts: self.bounds.cuts > 0,
             reconfigures: self.bounds.reconfigure.is_some(),
+            forgets: self.setting.disks != Disks::Kept,
             fails: rules.fails,
             gives_up: rules.gives_up,
         }

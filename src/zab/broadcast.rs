@@ -3,7 +3,7 @@
 //! Spec: `spec/4-broadcast.md`. What it must never do: acknowledge what is not durable, commit what a
 //! quorum has not acknowledged, or leave a gap.
 
-use super::{Broadcast, Change, Entry, Ignored, Leader, Memory, Message, Out, Reaction};
+use super::{Broadcast, Change, Entry, Ignored, Leader, Message, Out, Reaction};
 use super::{Payload, Role, Snapshot, Stage, State, Timer, WentLooking, Zab, at, send};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
@@ -299,10 +299,8 @@ impl<P: Payload> Zab<P> {
             return Reaction::Ignored(Ignored::OtherTerm); // Or too early: the leader will repeat it.
         }
         self.restart_peer_timer(peer, o);
-        if counts && s.storage.memory != Memory::Kept {
-            let s = s.to_mut();
-            s.storage.memory = Memory::Kept;
-            self.save(s, o);
+        if counts {
+            self.on_told_to_count(s, peer, epoch, o);
         }
         // What is not here yet will be committed by a repetition.
         let committed = zxid.min(s.storage.history.last_zxid());

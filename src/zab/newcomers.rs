@@ -6,7 +6,8 @@
 //!
 //! Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
-use super::{Broadcast, History, Lineage, Memory, Out, Payload, Report, Stage, State, Zab};
+use super::{Broadcast, History, Lineage, Memory, Message, Out, Payload, Report, Stage, State};
+use super::{Zab, send};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
@@ -170,9 +171,44 @@ impl<P: Payload> Zab<P> {
             }
         };
         if !waits && s.storage.memory != Memory::Kept {
-            s.storage.memory = Memory::Kept;
-            self.save(s, o);
+            self.remember(s, o);
         }
+    }
+
+    /// Learner: a Commit says that its word counts. But that may have been meant for the disk that it had before, by a leader that did not know yet
+    /// of its loss. So a newcomer reports once more, and believes the answer alone.
+    pub(super) fn on_told_to_count(
+        &self,
+        s: &mut Cow<State<P>>,
+        leader: ServerId,
+        epoch: Epoch,
+        o: &mut Out<P>,
+    ) {
+        match self.variant_doubts(s.storage.memory) {
+            Memory::Kept => {}
+            Memory::New => self.remember(s.to_mut(), o),
+            Memory::Forgot if s.durable.current_epoch == epoch => {
+                let last_zxid = s.durable.last_zxid;
+                let report = Message::AckEpoch {
+                    epoch,
+                    current_epoch: epoch,
+                    last_zxid,
+                    promise: false,
+                    lineage: s.storage.lineage.up_to(last_zxid),
+                    memory: Memory::Forgot,
+                    draw: s.storage.draw,
+                    newer: None,
+                };
+                send(leader, report, o);
+            }
+            Memory::Forgot => {} // The next heartbeat says it again.
+        }
+    }
+
+    /// From now on the disk holds all that this server has ever promised, as far as anything can come of that.
+    pub(super) fn remember(&self, s: &mut State<P>, o: &mut Out<P>) {
+        s.storage.memory = Memory::Kept;
+        self.save(s, o);
     }
 
     /// Leader: whether what a server acknowledges counts.

@@ -166,6 +166,11 @@ impl<P: Payload> Zab<P> {
         }
         self.restart_peer_timer(peer, o);
         if s.storage.current_epoch >= epoch {
+            // It answers a report, so it is meant for this very disk: see `on_told_to_count`.
+            if counts && s.serving() && s.storage.memory == Memory::Forgot {
+                self.remember(s.to_mut(), o);
+                return Reaction::Handled;
+            }
             return Reaction::Ignored(Ignored::Known);
         }
         let complete = self.reported_recency(s).last_zxid == last_zxid;

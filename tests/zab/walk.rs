@@ -99,6 +99,7 @@ impl Walk {
                 gives_up: true,
                 parts: random.chance(50),
                 reconfigures,
+                forgets: false,
             },
             random,
         };
@@ -300,7 +301,7 @@ fn falls(variant: Variant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// What does nothing wrong that a walk sees. Its disks neither fail nor forget, and it has no strangers; that nothing good happens
 /// is no invariant; and what a step leaves unsaid the models alone write down.
-const ELSEWHERE: [Variant; 24] = [
+const ELSEWHERE: [Variant; 25] = [
     Variant::Faithful,
     Variant::DiskErrorIgnored,
     Variant::DirectoryNotFlushed,
@@ -308,6 +309,7 @@ const ELSEWHERE: [Variant; 24] = [
     Variant::StrangerBelieved,
     Variant::VoterForgets,
     Variant::EmptyDisksVote,
+    Variant::OldCommitBelieved,
     Variant::NamesIgnored,
     Variant::JoinInsistsOnRound,
     Variant::AnyWordSupports,

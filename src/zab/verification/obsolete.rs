@@ -44,6 +44,8 @@ pub struct Hazards {
     pub parts: bool,
     /// A server may lose its vote.
     pub reconfigures: bool,
+    /// A disk may be taken for one that has forgotten what it promised.
+    pub forgets: bool,
 }
 
 impl Hazards {
@@ -126,7 +128,10 @@ impl<P: Payload> Zab<P> {
             // It may be counted in any later term of the recipient.
             Message::FollowerInfo { .. } => false,
             Message::NewEpoch { epoch, .. } | Message::Commit { epoch, .. } => least > *epoch,
-            Message::NewLeader { epoch, .. } => least > *epoch || current >= *epoch,
+            Message::NewLeader { epoch, counts, .. } => {
+                let may_admit = hazards.forgets && *counts && current == *epoch;
+                least > *epoch || (current >= *epoch && !may_admit)
+            }
             Message::Sync { epoch, step, .. } => {
                 // Within an epoch only a snapshot that is ahead of everything is still taken.
                 let news = match step {

@@ -64,6 +64,8 @@ pub enum Variant {
     ServeBeforeQuorum,
     /// A server with an empty disk counts in a quorum although others have data.
     EmptyDisksVote,
+    /// A server with an empty disk counts again as soon as a Commit says so, even one that was meant for the disk before.
+    OldCommitBelieved,
     /// Histories are compared by zxids alone, whoever began their epochs.
     NamesIgnored,
     /// Votes are compared by the zxid alone, whatever the current epoch.

@@ -323,7 +323,7 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             ],
         },
         Situation {
-            title: "A learner whose disk forgot counts when its leader says so.",
+            title: "A learner whose disk forgot reports again when a Commit says that it counts: that may have been meant for the disk before.",
             server: OBSERVER,
             make: || {
                 let mut cluster = observer();
@@ -334,6 +334,22 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             rows: vec![
                 (3, commit(5, z(1, 2), false), ""),
                 (3, commit(5, z(1, 2), true), ""),
+                (3, new_leader(5, z(1, 2), true), ""),
+            ],
+        },
+        Situation {
+            title: "It counts when the answer says so, in an epoch that is established.",
+            server: OBSERVER,
+            make: || {
+                let mut cluster = observer();
+                say(&mut cluster, new_leader(5, z(1, 2), false));
+                cluster.flush(s(OBSERVER), 1);
+                say(&mut cluster, commit(5, z(1, 2), true));
+                cluster
+            },
+            rows: vec![
+                (3, new_leader(5, z(1, 2), false), ""),
+                (3, new_leader(5, z(1, 2), true), ""),
             ],
         },
         Situation {

@@ -1,6 +1,6 @@
 //! What broken variants decide otherwise in discovery.
 
-use crate::{Divergence, Payload, State, Storage, Variant, Zab};
+use crate::{Divergence, Memory, Payload, State, Storage, Variant, Zab};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -105,6 +105,14 @@ impl<P: Payload> Zab<P> {
     /// Whether a server remembers what it has promised.
     pub(crate) fn variant_remembers(&self, remembers: bool) -> bool {
         remembers || self.config.variant == Variant::EmptyDisksVote
+    }
+
+    /// What a learner takes its disk for when a Commit says that its word counts.
+    pub(crate) fn variant_doubts(&self, memory: Memory) -> Memory {
+        match (self.config.variant, memory) {
+            (Variant::OldCommitBelieved, Memory::Forgot) => Memory::New,
+            _ => memory,
+        }
     }
 
     /// The servers whose acknowledgements do not count in an epoch that can begin.
