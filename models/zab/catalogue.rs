@@ -1,6 +1,8 @@
 //! The models: what each leaves out, what it checks, and the bounds that `check` explores.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
+use super::features::{COUNTER, CUT, DISK_ERROR, MEMBERS, OBSERVER, OUTAGE, PENDING, SNAPSHOT};
+use super::features::{WEIGHTS, WIPE, with};
 use super::model::{Disks, Environment, Setting};
 use zab::{Elections, Variant};
 
@@ -192,6 +194,7 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(2, 1, 1, 0)
             },
             Bounds {
+                snapshots: 1,
                 reconfigure: Some(Reconfiguration::of_range(2, 1, 2)),
                 ..Bounds::new(3, 2, 1, 0)
             },
@@ -292,6 +295,27 @@ pub const ALL: &[Spec] = &[
             },
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
+            // Every three kinds meet somewhere.
+            with(1, 2, OBSERVER | SNAPSHOT | WIPE | CUT | PENDING),
+            with(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
+            with(2, 1, CUT | OUTAGE | PENDING | WEIGHTS | MEMBERS),
+            with(2, 2, SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
+            with(1, 1, OBSERVER | DISK_ERROR | COUNTER | MEMBERS),
+            with(1, 1, OBSERVER | CUT | OUTAGE | DISK_ERROR),
+            with(2, 2, OBSERVER | SNAPSHOT | CUT | WEIGHTS),
+            with(1, 2, OBSERVER | SNAPSHOT | WIPE | COUNTER),
+            with(1, 2, OBSERVER | SNAPSHOT | WIPE | OUTAGE),
+            with(2, 2, SNAPSHOT | DISK_ERROR | COUNTER),
+            with(2, 2, SNAPSHOT | OUTAGE | DISK_ERROR),
+            with(2, 1, CUT | DISK_ERROR | COUNTER | WEIGHTS),
+            with(1, 2, OBSERVER | SNAPSHOT | CUT | DISK_ERROR),
+            with(2, 1, OBSERVER | OUTAGE | WEIGHTS),
+            with(2, 1, OBSERVER | WEIGHTS | MEMBERS),
+            with(1, 1, CUT | DISK_ERROR | MEMBERS),
+            with(2, 1, OBSERVER | DISK_ERROR | WEIGHTS),
+            with(2, 1, OBSERVER | WIPE | DISK_ERROR),
+            with(2, 1, OUTAGE | DISK_ERROR | COUNTER),
+            with(1, 1, OUTAGE | DISK_ERROR | MEMBERS),
         ],
         invariants: &[OF_ONE_WRITE, OF_WRITES, OF_LATER_EPOCHS],
     },
@@ -361,6 +385,18 @@ pub const ALL: &[Spec] = &[
                 outages: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
+            // Every three kinds meet somewhere.
+            with(3, 1, WIPE | COUNTER | WEIGHTS | MEMBERS),
+            with(2, 1, WIPE | OUTAGE | PENDING | COUNTER),
+            with(2, 1, WIPE | CUT | OUTAGE | MEMBERS),
+            with(2, 1, WIPE | CUT | DISK_ERROR | COUNTER),
+            with(2, 1, OBSERVER | WIPE | MEMBERS),
+            with(3, 1, WIPE | PENDING | WEIGHTS),
+            with(2, 2, SNAPSHOT | WIPE | DISK_ERROR),
+            with(2, 1, WIPE | OUTAGE | DISK_ERROR),
+            with(3, 1, SNAPSHOT | WIPE | WEIGHTS),
+            with(3, 0, WIPE | OUTAGE | WEIGHTS),
+            with(3, 0, WIPE | DISK_ERROR | WEIGHTS),
         ],
         invariants: &[OF_DISKS, OF_REPLACED],
     },

@@ -1,6 +1,6 @@
 //! Which kinds of events meet in the default bounds.
 //!
-//! Most bugs of such protocols need two of them at once: a restart while members change, a snapshot while a learner is brought
+//! Most bugs of such protocols need two or three of them at once: a restart while members change, a snapshot while a learner is brought
 //! up to date. What it must never do: count bounds in which one of the two cannot happen.
 
 use super::bounds::{Bounds, Weights};
@@ -77,5 +77,22 @@ mod tests {
             .filter(|(one, other)| !need_not_meet(one, other))
             .collect();
         assert!(apart.is_empty(), "{apart:?}");
+    }
+
+    #[test]
+    fn every_three_features_meet_in_some_default_bounds() {
+        let others = ["timeouts", "crashes", "strays", "no reduction"];
+        let features = KINDS.iter().filter(|kind| !others.contains(&kind.name));
+        let features: Vec<_> = features.collect();
+        let all = || catalogue::ALL.iter().flat_map(|spec| spec.bounds);
+        for (place, one) in features.iter().enumerate() {
+            for (place, two) in features[..place].iter().enumerate() {
+                for three in &features[..place] {
+                    let kinds = [one, two, three];
+                    let meet = |bounds| kinds.iter().all(|kind| (kind.happens)(bounds));
+                    assert!(all().any(meet), "{:?}", kinds.map(|kind| kind.name));
+                }
+            }
+        }
     }
 }

@@ -11,6 +11,7 @@ pub mod eager;
 pub mod events;
 pub mod explain;
 pub mod faults;
+mod features;
 pub mod graph;
 pub mod model;
 pub mod node;
