@@ -45,7 +45,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     };
     let mut bounds = options.alive.unwrap_or_default().of(ensemble);
     if bounds.election {
-        bounds.epochs.get_or_insert(1); // Each further one takes ten times as long.
+        bounds.epochs.get_or_insert(1); // With two it takes far longer.
     }
     let (report, conclusion) = match &options.mutant {
         None => {

@@ -199,6 +199,9 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check run zab --disk-errors 1", "--pending-saves"),
         ("check run zab --epochs 2", "the model unbounded alone"),
         ("check run unbounded --crashes 1", "has no budgets"),
+        ("check run unbounded --snapshots 2", "has no budgets"),
+        ("check run unbounded --observers 1", "add --epochs 2"),
+        ("check run unbounded --election --entries 1", "nothing else"),
         ("check converge unbounded", "check run, explore and exact"),
         (
             "check live --mutant nothing",

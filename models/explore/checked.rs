@@ -121,6 +121,10 @@ pub trait Checked:
     fn remark(&self) -> Option<String> {
         None
     }
+    /// What is known beyond any budget if a search of it has ended and found nothing.
+    fn beyond_budgets(&self) -> Option<String> {
+        None
+    }
     /// What there is to tell after the last state of a counterexample.
     fn aftermath(&self, _last: &Self::State, _property: &str) -> String {
         String::new()

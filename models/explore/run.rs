@@ -22,6 +22,8 @@ pub struct Run {
     pub tally: Option<Tally>,
     /// What there is to say of it beside.
     pub remark: Option<String>,
+    /// See [`Checked::beyond_budgets`].
+    pub beyond_budgets: Option<String>,
 }
 
 impl Run {
@@ -41,6 +43,7 @@ impl Run {
             counterexample: None,
             tally: model.tally().map(Tally::so_far),
             remark: model.remark(),
+            beyond_budgets: model.beyond_budgets(),
         };
         run.counterexample = run
             .violation()

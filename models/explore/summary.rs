@@ -293,6 +293,10 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
             }
         }
     };
+    let reason = match runs.iter().find_map(|run| run.beyond_budgets.as_ref()) {
+        Some(beyond) if verdict == Passed => format!("{reason}; {beyond}"),
+        Some(_) | None => reason,
+    };
     let figures = format!(
         "{} distinct states in {}",
         grouped(distinct),

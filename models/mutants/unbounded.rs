@@ -4,8 +4,8 @@
 
 use super::cases;
 use crate::liveness::convergence;
+use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
-use crate::unbounded::{NAME, Unbounded};
 use explore::checked::{Exploration, Tried};
 use zab::Variant;
 
@@ -24,6 +24,11 @@ pub fn cases() -> impl Iterator<Item = Case> {
     safe.filter_map(|(name, case)| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.variant) {
+            // Each server begins epochs by itself then, and three of them have very many states.
+            ("election", Variant::HalfIsQuorum) => Bounds {
+                servers: 2,
+                ..Bounds::ELECTION
+            },
             ("election", _) => Bounds::ELECTION,
             // They do what the order of epochs rests on never being done: go back to an earlier one, or report before all is saved.
             (
@@ -60,7 +65,7 @@ impl Case {
 
 impl Tried for Case {
     fn place(&self) -> String {
-        format!("{NAME} {}", self.bounds)
+        self.bounds.to_string()
     }
 
     fn invariant(&self) -> &'static str {

@@ -338,7 +338,7 @@ fn no_reduction_hides_a_mutant_or_a_bug_or_changes_the_steps_that_it_takes() {
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(
         (compared, cases.len()),
-        (51, 69),
+        (51, 70),
         "the others have too many states"
     );
 }

@@ -128,9 +128,9 @@ impl Bounds {
             servers: self.servers,
             ..Self::ELECTION
         };
-        if self.election && self != alone {
+        if self.election && (self != alone || self.servers == 1) {
             Err(
-                "--election explores the election alone: it goes with --servers and nothing else"
+                "--election explores the election alone: it goes with two or more --servers and nothing else"
                     .to_owned(),
             )
         } else if self.epochs.is_none() && (!self.all_vote() || self.unreduced) {

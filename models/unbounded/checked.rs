@@ -1,10 +1,12 @@
 //! The model without budgets as `check` explores and explains it: a state is one of the model with budgets.
 
 use super::action::Action;
+use super::bounds::Bounds;
 use super::model::Unbounded;
 use crate::zab::model;
 use crate::zab::state::World;
 use display::svg::Diagram;
+use display::table::grouped;
 use explore::checked::{About, Checked};
 use explore::coverage::Tally;
 use explore::trace::Line;
@@ -95,30 +97,33 @@ impl Checked for Unbounded {
     }
 
     fn remark(&self) -> Option<String> {
+        let left_out = self.left_out.load(Relaxed);
         let bounds = self.bounds;
-        if bounds.election {
+        (left_out > 0).then(|| {
+            format!(
+                "{NAME} {bounds}: {} steps led to more epochs, and were left out",
+                grouped(left_out as usize)
+            )
+        })
+    }
+
+    fn beyond_budgets(&self) -> Option<String> {
+        let Bounds {
+            servers,
+            entries,
+            election,
+            ..
+        } = self.bounds;
+        if election {
             return Some(format!(
-                "{NAME} {bounds}: the election alone, with any number of crashes, timeouts and rounds"
+                "elections are safe for any number of crashes, timeouts and rounds ({servers} servers)"
             ));
         }
-        let more = [
-            (", snapshots", bounds.snapshots),
-            (", changes of the members", bounds.members.is_some()),
-        ];
-        let more: String = more
-            .iter()
-            .filter(|(_, has)| *has)
-            .map(|(name, _)| *name)
-            .collect();
-        let faults = format!("any number of crashes, timeouts, elections{more}");
-        Some(match self.left_out.load(Relaxed) {
-            0 => format!(
-                "{NAME} {bounds}: {faults}, epochs and writes; with at most {} transactions under way",
-                bounds.entries
-            ),
-            left_out => format!(
-                "{NAME} {bounds}: {faults} and writes. {left_out} steps led to more epochs, and were left out"
-            ),
+        (self.left_out.load(Relaxed) == 0).then(|| {
+            format!(
+                "replication is safe for any number of crashes, timeouts, elections, epochs and writes ({servers} servers, at most {entries} {} under way)",
+                if entries == 1 { "transaction" } else { "transactions" }
+            )
         })
     }
 

@@ -104,7 +104,6 @@ fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
         assert!(reached.contains(&outcome), "{budgets}:\n{world:?}");
         compared.insert(outcome);
     }
-    println!("{budgets}: {} of {}", compared.len(), reached.len());
     assert!(compared.len() > 10, "{budgets}: {}", compared.len());
 }
 

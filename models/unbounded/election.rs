@@ -8,17 +8,21 @@ use crate::zab::node::Inbox;
 use crate::zab::state::{Budget, Known, Sums, World};
 use search::intern::Interned;
 use std::collections::HashSet;
-use types::ServerId;
+use types::{Epoch, ServerId};
 
 /// So many rounds are told apart in an epoch: the first, and a later one for each server. In all later ones the same can be said and done.
 fn rounds(environment: &Environment) -> u32 {
     u32::from(environment.size()) + 1
 }
 
+/// No disk begins with so late an epoch. Only a server that takes itself for a quorum gets there.
+const LAST_EPOCH: Epoch = Epoch(3);
+
 /// Whether a server is in one of the rounds that are told apart.
 pub fn is_told_apart(environment: &Environment, process: &Known) -> bool {
     let mut states = process.state.iter();
-    states.all(|state| state.role().round().count <= rounds(environment))
+    process.mark.accepted_epoch <= LAST_EPOCH
+        && states.all(|state| state.role().round().count <= rounds(environment))
 }
 
 /// The same servers, with everything on its way that they can ever say.

@@ -57,6 +57,11 @@ pub const BOUNDS: &[Bounds] = &[
         members: Some(Reconfiguration::of_range(1, 2, 3)),
         ..Bounds::new(2, 1).with_epochs(2)
     },
+    Bounds {
+        members: Some(Reconfiguration::of_range(1, 1, 1)),
+        snapshots: true,
+        ..Bounds::new(2, 1).with_epochs(3)
+    },
     Bounds::new(5, 0),
     Bounds::ELECTION,
 ];

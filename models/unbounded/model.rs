@@ -45,7 +45,11 @@ impl Unbounded {
             keeps_obsolete: bounds.election,
             ..spec(bounds).setting
         };
-        let environment = Environment::new(setting, bounds.uncounted(), variant, ids, true);
+        let mut budgets = bounds.uncounted();
+        if bounds.election {
+            budgets.writes = 0;
+        }
+        let environment = Environment::new(setting, budgets, variant, ids, true);
         Self::of(environment, bounds)
     }
 

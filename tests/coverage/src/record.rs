@@ -26,6 +26,8 @@ pub type Counts = BTreeMap<String, Vec<Region>>;
 /// How many states of each default model are explored, breadth first. A part of what `check` explores
 /// reaches no more than the whole, and much less time suffices to reach as much.
 const STATES: &str = "150000";
+/// A state of the model without budgets takes ten times as long.
+const UNBOUNDED_STATES: &str = "30000";
 
 /// What is explored, the largest first. One thread each: two of them would lose counts.
 const RUNS: [&[&str]; 7] = [
@@ -97,7 +99,11 @@ fn count(root: &Path, profiles: &Path, run: &[&str]) -> Result<(), String> {
     let profile = profiles.join(format!("{}.profraw", run.join("-")));
     let output = Command::new(binary(root))
         .args(run)
-        .args(["--threads", "1", "--max-states", STATES])
+        .args(["--threads", "1", "--max-states"])
+        .arg(match run.contains(&"unbounded") {
+            true => UNBOUNDED_STATES,
+            false => STATES,
+        })
         .env("LLVM_PROFILE_FILE", &profile)
         .output()
         .map_err(|error| format!("cannot run check: {error}"))?;
