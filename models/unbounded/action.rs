@@ -47,7 +47,7 @@ pub enum Action {
     },
 }
 
-/// Whether an epoch is about to begin: nobody loses a role before that.
+/// Whether an epoch is about to begin. Nobody loses a role before that, so the mark of such a state is that no timeout is left.
 pub fn is_between(world: &World) -> bool {
     world.budget.timeouts == 0
 }
@@ -70,16 +70,37 @@ impl Unbounded {
         let terms = self.terms(world);
         // An epoch that does not begin comes to nothing. So nothing else happens until it has its promises.
         let waits = |id: &ServerId| terms.of(*id).is_some_and(|term| !term.has_begun);
-        let in_order = self.bounds.is_in_order();
-        let waiting = world.ids().find(waits).filter(|_| in_order);
-        let is_saving = |id: ServerId| !world.server(id).unsaved.is_empty();
-        // What becomes of pending saves may as well be decided before the next epoch: nobody reports to it while it has any.
-        let may_end = waiting.is_none() && !(in_order && world.ids().any(is_saving));
+        let waiting = world
+            .ids()
+            .find(waits)
+            .filter(|_| self.bounds.is_in_order());
+        self.other_roles(world, &steps, waiting, actions);
+        for step in steps.into_iter().filter(|_| waiting.is_none()) {
+            let is_over =
+                matches!(step, model::Action::Write(server) if terms.of(server).is_none());
+            if !is_over {
+                self.as_actions(world, step, actions);
+            }
+        }
+    }
+
+    /// Every way in which servers can lose their roles, to join a leader or to begin an epoch. While a leader is `waiting` for promises they can only
+    /// join that one.
+    fn other_roles(
+        &self,
+        world: &World,
+        steps: &[model::Action],
+        waiting: Option<ServerId>,
+        actions: &mut Vec<Action>,
+    ) {
+        // In order, what becomes of pending saves is decided before the next epoch: nobody reports to it while it has any.
+        let is_saving = |id| self.bounds.is_in_order() && !world.server(id).unsaved.is_empty();
+        let may_end = waiting.is_none() && !world.ids().any(is_saving);
         let is_crash = |lost: &model::Action| matches!(lost, model::Action::Crash { .. });
         let mut before: SmallVec<[(ServerId, Loss); 8]> = SmallVec::new();
         for server in world.ids() {
-            let mut ways = self.losses(world, &steps, server);
-            if in_order && is_saving(server) {
+            let mut ways = self.losses(world, steps, server);
+            if is_saving(server) {
                 let crashes = ways.iter().flatten().filter(|lost| is_crash(lost));
                 actions.extend(crashes.map(|crash| Action::Restart(*crash)));
                 ways.retain(|lost| !lost.as_ref().is_some_and(is_crash));
@@ -98,13 +119,6 @@ impl Unbounded {
                 let others = others.chain(alone.then_some((server, lost)));
                 actions.extend(others.map(|other| Action::Lose([other, (server, lost)])));
                 before.push((server, lost));
-            }
-        }
-        for step in steps.into_iter().filter(|_| waiting.is_none()) {
-            let is_over =
-                matches!(step, model::Action::Write(server) if terms.of(server).is_none());
-            if !is_over {
-                self.as_actions(world, step, actions);
             }
         }
     }
@@ -200,7 +214,7 @@ impl Unbounded {
             let step = self.environment.step_at(process, timeout);
             step.is_some_and(|step| looks(step.after))
         };
-        // Where nothing is lost by it, a crash is a timeout.
+        // Where nothing is lost by it, a crash is a timeout. A broken server may start as something else.
         let committed = process.state.as_ref().map(State::committed);
         let loses = !process.unsaved.is_empty()
             || committed > Some(Zxid::ZERO)

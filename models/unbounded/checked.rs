@@ -119,7 +119,7 @@ impl Checked for Unbounded {
                 "elections are safe for any number of crashes, timeouts and rounds ({servers} servers)"
             ));
         }
-        (self.left_out.load(Relaxed) == 0).then(|| {
+        (servers > 1 && self.left_out.load(Relaxed) == 0).then(|| {
             format!(
                 "replication is safe for any number of crashes, timeouts, elections, epochs and writes ({servers} servers, at most {entries} {} under way)",
                 if entries == 1 { "transaction" } else { "transactions" }
