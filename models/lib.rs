@@ -23,16 +23,16 @@ mod zab;
 #[cfg(not(target_family = "wasm"))]
 pub fn main() -> std::process::ExitCode {
     use clap::Parser as _;
-    use console::note;
+    use console::errln;
     use std::io::IsTerminal as _;
     use std::process::ExitCode;
 
     let cli = cli::Cli::try_parse().unwrap_or_else(|error| {
         if let Some(hint) = cli::hint(&error) {
-            note!("{hint}\n");
+            errln!("{hint}\n");
         }
         // Help and version are an output like any other.
-        console::settle(error.print());
+        console::exit_on_write_error(error.print());
         std::process::exit(error.exit_code())
     });
     match cli.run() {
@@ -41,8 +41,8 @@ pub fn main() -> std::process::ExitCode {
         Err(error) => {
             // A program that reads it gets one line.
             match std::io::stderr().is_terminal() {
-                true => note!("{}", display::style::wrapped("check: ", 4, &error)),
-                false => note!("check: {error}"),
+                true => errln!("{}", display::style::wrapped("check: ", 4, &error)),
+                false => errln!("check: {error}"),
             }
             ExitCode::from(2)
         }

@@ -7,7 +7,7 @@ use crate::mutants::controls::{Smaller, explore_faithful, explore_smaller, try_o
 use crate::mutants::{self, cases};
 use crate::report::elsewhere::{Row, TITLE, story, table};
 use crate::report::{self, json};
-use console::say;
+use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::unknown::unknown;
 use explore::checked::Tried;
@@ -79,7 +79,7 @@ pub fn run_bugs(
     if output.json {
         let passed = conclusion.is_passed();
         let report = json::bugs(&rows, &others, told, &faithful, smaller.as_ref(), passed);
-        say!("{report:#}");
+        outln!("{report:#}");
     } else {
         faithful.print();
         smaller.iter().for_each(Smaller::print);
@@ -111,7 +111,7 @@ impl Search {
 
     fn print(&self, text: impl FnOnce() -> String) {
         if self.prints {
-            say!("{}", text());
+            outln!("{}", text());
         }
     }
 

@@ -4,7 +4,7 @@
 
 use crate::mutants::cases;
 use clap::Args;
-use console::{note, say};
+use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::table::{grouped, seconds};
 use display::unknown::unknown;
@@ -65,12 +65,12 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
         ..Question::of(universe)
     });
     for (times, first) in report.against.values() {
-        say!("{first}");
+        outln!("{first}");
         if *times > 1 {
-            note!("That is the first of {}.\n", grouped(*times));
+            errln!("That is the first of {}.\n", grouped(*times));
         }
     }
-    say!(
+    outln!(
         "{} pasts of three servers. {} servers and {} datagrams satisfy the lemmas; {} steps in {}.",
         grouped(report.chronicles),
         grouped(report.servers),

@@ -8,7 +8,7 @@ use crate::unbounded::bounds;
 use crate::unbounded::live::{self, Report};
 use crate::zab::bounds as budgets;
 use clap::Args;
-use console::{note, say};
+use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::style::Paint;
 use display::table::{grouped, seconds};
@@ -65,7 +65,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
             (report, conclusion)
         }
     };
-    say!(
+    outln!(
         "{bounds}: the faults may end in {} states. {} states follow, with {} steps, in {}.",
         grouped(report.faults),
         grouped(report.states),
@@ -74,17 +74,17 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     );
     if let Some((_, run)) = &report.against {
         let title = run.trace.title();
-        console::put(format_args!(
+        console::write_stdout(format_args!(
             "{}",
             run.trace.text(&title, Paint::of_stdout())
         ));
-        say!();
+        outln!();
         if let Some(file) = &options.svg {
             trace_file::write(file, &run.diagram.draw())?;
-            note!("The sequence diagram is in {}", file.display());
+            errln!("The sequence diagram is in {}", file.display());
         }
     } else if options.svg.is_some() {
-        note!("check: there is no counterexample, so no file was written");
+        errln!("check: there is no counterexample, so no file was written");
     }
     conclusion.print();
     Ok(conclusion.is_passed())

@@ -30,7 +30,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::coverage;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
-use console::say;
+use console::outln;
 use explore::coverage::Tally;
 use explore::exact;
 use explore::output::{Files, Output};
@@ -333,7 +333,7 @@ impl Cli {
                 let plan = scope.plan()?;
                 let done = run_together(plan, &together, &how, output.clone())?;
                 if coverage && !output.json {
-                    say!("{}", run::exercised(&done.runs).table());
+                    outln!("{}", run::exercised(&done.runs).table());
                 }
                 if !output.json {
                     done.conclusion.print();
@@ -345,8 +345,8 @@ impl Cli {
             Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol).map(|()| true),
             Some(Command::List { json }) => {
                 match json {
-                    true => say!("{:#}", json::list()),
-                    false => console::put(format_args!("{}", list::text())),
+                    true => outln!("{:#}", json::list()),
+                    false => console::write_stdout(format_args!("{}", list::text())),
                 }
                 Ok(true)
             }
@@ -429,7 +429,7 @@ impl Cli {
             }) => {
                 let model = select::to_explore(&model, None, bounds)?;
                 let measured = bench::measure(model, engine, how.limits().threads)?;
-                say!("{}", serde_json::json!(measured));
+                outln!("{}", serde_json::json!(measured));
                 Ok(true)
             }
             Some(Command::Replay {
@@ -532,7 +532,7 @@ impl Everything {
             let tally = run::exercised(&done.runs);
             let converges = converge::run_all(&converge::runs(None), false, limits, &tally);
             if self.coverage {
-                say!("{}", tally.table());
+                outln!("{}", tally.table());
             }
             conclusion = conclusion.and(converges).and(run::covered(&tally));
         }

@@ -3,7 +3,7 @@
 use crate::bugs;
 use crate::mutants::controls::{Smaller, explore_smaller, try_out};
 use crate::report::{cases, json};
-use console::say;
+use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::unknown::unknown;
 use explore::output::Output;
@@ -42,14 +42,14 @@ pub fn run_mutants(
     }
     let table = cases::table("mutant", chosen.iter().map(|(name, case)| (*name, &**case)));
     if !output.json {
-        say!("{}\n{}", cases::COLUMNS, table.header());
+        outln!("{}\n{}", cases::COLUMNS, table.header());
     }
     let planned = chosen.len();
     let (mut rows, mut told) = (Vec::new(), Vec::new());
     for (known, case) in chosen {
         let (outcome, trace) = try_out(known, &*case, limits, name.is_some());
         if !output.json {
-            say!("{}", table.row(cases::row(known, &*case, &outcome)));
+            outln!("{}", table.row(cases::row(known, &*case, &outcome)));
         }
         told.extend(trace);
         rows.push((known, case, outcome));
@@ -78,9 +78,9 @@ pub fn run_mutants(
     if output.json {
         let passed = conclusion.is_passed();
         let report = json::mutants(&rows, &told, smaller.as_ref(), passed);
-        say!("{report:#}");
+        outln!("{report:#}");
     } else {
-        say!();
+        outln!();
         smaller.iter().for_each(Smaller::print);
         conclusion.print();
     }

@@ -4,7 +4,7 @@ use super::select::Plan;
 use crate::report::json;
 use crate::zab::coverage;
 use clap::ValueEnum;
-use console::{note, say};
+use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use explore::coverage::Tally;
 use explore::output::Output;
@@ -41,7 +41,7 @@ pub fn run_all(
     let table = summary::runs();
     let has_table = !output.json && !plan.runs.is_empty();
     if has_table {
-        say!("{}\n{}", summary::BOUNDS, table.header());
+        outln!("{}\n{}", summary::BOUNDS, table.header());
     }
     let mut done: Vec<Run> = Vec::new();
     let planned = plan.runs.len();
@@ -51,8 +51,8 @@ pub fn run_all(
             Engine::Stateright => exploration.run_by_stateright(limits),
         };
         match has_table {
-            true => say!("{}", table.row(summary::row(&run))),
-            false => note!("{}", summary::line(&run)),
+            true => outln!("{}", table.row(summary::row(&run))),
+            false => errln!("{}", summary::line(&run)),
         }
         let ended = run.outcome.end;
         done.push(run);
@@ -86,17 +86,17 @@ pub fn run_all(
     if output.json {
         let mut report = json::runs(&done, planned, &conclusion);
         report["claims"] = claims::json(&claims);
-        say!("{report:#}");
+        outln!("{report:#}");
     } else {
         if has_table {
-            say!("\n{}", summary::remarks(&done));
-            say!("{}\n{}\n", summary::VERDICTS, summary::verdicts(&done));
+            outln!("\n{}", summary::remarks(&done));
+            outln!("{}\n{}\n", summary::VERDICTS, summary::verdicts(&done));
         }
         told.into_iter().for_each(Told::print);
         if plan.told {
             of_claims.for_each(Told::print);
         }
-        console::put(format_args!("{}", claims::table(&claims)));
+        console::write_stdout(format_args!("{}", claims::table(&claims)));
     }
     Ok(Done {
         runs: done,

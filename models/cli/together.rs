@@ -6,7 +6,7 @@ use super::how::How;
 use super::kept::Kept;
 use super::run::Engine;
 use clap::Args;
-use console::note;
+use console::errln;
 use explore::run::Run;
 use search::engine::Limits;
 use search::intern::fingerprint;
@@ -114,7 +114,7 @@ impl Joined {
             let [sent, memory] =
                 [cost.sent, cost.memory].map(|bytes| bytes as f64 / states.max(1) as f64);
             let count = self.member.count();
-            note!(
+            errln!(
                 "{count} processes have sent each other {sent:.1} bytes for each state, and taken {memory:.1} of memory"
             );
             for child in &mut self.children {

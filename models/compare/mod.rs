@@ -5,7 +5,7 @@
 
 mod zab;
 
-use console::{note, say};
+use console::{errln, outln};
 use display::conclusion::{self, Conclusion};
 use display::style::wrapped;
 use display::table;
@@ -56,7 +56,7 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
     for kind in protocols::ALL {
         let card = kind.card();
         let bounds = card.bounds[0];
-        note!("{} {bounds}", card.name);
+        errln!("{} {bounds}", card.name);
         let exploration = kind.runs(Some(bounds)).swap_remove(0);
         let run = exploration.run(limits);
         let claimed = kind.claims(None);
@@ -96,7 +96,7 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
     rows.push(of_zab(limits));
     let passed = rows.iter().all(|row| !row.verdicts.contains(&Claim::Falls));
     match as_json {
-        true => say!("{:#}", json(&rows, passed)),
+        true => outln!("{:#}", json(&rows, passed)),
         false => print(&rows, passed),
     }
     Ok(passed)
@@ -122,7 +122,7 @@ fn verdict<'a>(
 }
 
 fn of_zab(limits: Limits) -> Row {
-    note!("{}", zab::NAME);
+    errln!("{}", zab::NAME);
     let run = zab::exploration().run(limits);
     let (first, next) = zab::measure();
     let goes_on = zab::goes_on_without(1);
@@ -186,23 +186,23 @@ fn print(rows: &[Row], passed: bool) {
         costs.add_row(cells);
     }
     table::align_right(&mut costs, 1..8);
-    say!(
+    outln!(
         "\n{}\n\nin part: as far as its invariant says; what goes wrong beyond that:\n",
         holds.trim_fmt()
     );
-    say!("{}\n", wrong.trim_fmt());
-    say!(
+    outln!("{}\n", wrong.trim_fmt());
+    outln!(
         "What these mean: check list. The first command, and the next one under the same leader, without faults:\n"
     );
-    say!("{}\n", costs.trim_fmt());
-    say!(
+    outln!("{}\n", costs.trim_fmt());
+    outln!(
         "messages: between servers, until all is quiet; delays: messages one after the other until the answer;\n\
          saves: how often a server waits for its disk. What must be on disk, and when:\n"
     );
     for row in rows {
-        say!("{}", wrapped(&format!("{}: ", row.name), 4, row.durable));
+        outln!("{}", wrapped(&format!("{}: ", row.name), 4, row.durable));
     }
-    say!();
+    outln!();
     let conclusion = match passed {
         true => Conclusion::new(
             conclusion::Verdict::Passed,

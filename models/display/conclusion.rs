@@ -68,7 +68,7 @@ impl Conclusion {
         let style = Style::new().bold().fg_color(Some(colour.into()));
         let line = self.to_string();
         let (verdict, rest) = line.split_once(':').unwrap_or((&line, ""));
-        console::settle(writeln!(
+        console::exit_on_write_error(writeln!(
             anstream::stdout(),
             "{style}{verdict}{style:#}:{rest}"
         ));

@@ -5,7 +5,7 @@
 
 use super::checked::{About, Checked, Exploration};
 use super::run;
-use console::say;
+use console::outln;
 use hashbrown::HashTable;
 use search::engine::{End, Limits, fingerprint};
 use search::memory;
@@ -134,7 +134,7 @@ pub fn run_all(runs: Vec<Box<dyn Exploration>>, limits: Limits) -> bool {
     for exploration in runs {
         let started = Instant::now();
         let compared = exploration.compare(limits);
-        say!(
+        outln!(
             "{} ({:.1} s)",
             compared.line(),
             started.elapsed().as_secs_f32()
@@ -146,8 +146,8 @@ pub fn run_all(runs: Vec<Box<dyn Exploration>>, limits: Limits) -> bool {
         }
     }
     match agree {
-        true => say!("EXACT: {count} counts are the same with whole states"),
-        false => say!("FAILED: the search by hashes misses states"),
+        true => outln!("EXACT: {count} counts are the same with whole states"),
+        false => outln!("FAILED: the search by hashes misses states"),
     }
     agree && count > 0
 }

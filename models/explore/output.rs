@@ -3,7 +3,7 @@
 use super::trace::Told;
 use super::trace_file;
 use clap::Args;
-use console::note;
+use console::errln;
 use std::path::PathBuf;
 
 /// What is printed, and what is written to files.
@@ -37,18 +37,18 @@ impl Files {
     pub fn write(&self, told: Option<&Told>) -> Result<(), String> {
         let Some(told) = told else {
             if self.are_wanted() {
-                note!("check: there is no counterexample, so no file was written");
+                errln!("check: there is no counterexample, so no file was written");
             }
             return Ok(());
         };
         if let Some(file) = &self.save {
             trace_file::save(file, &told.trace)?;
             let file = file.display();
-            note!("The counterexample is in {file}: check replay {file} repeats its steps");
+            errln!("The counterexample is in {file}: check replay {file} repeats its steps");
         }
         if let Some(file) = &self.svg {
             trace_file::write(file, &told.diagram)?;
-            note!("The sequence diagram is in {}", file.display());
+            errln!("The sequence diagram is in {}", file.display());
         }
         Ok(())
     }

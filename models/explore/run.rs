@@ -94,7 +94,7 @@ pub fn explore<M: Checked>(
 /// Runs `work` with a live line on the terminal, or a line now and then where there is none.
 #[cfg(not(target_family = "wasm"))]
 pub fn with_live_line<R>(work: impl FnOnce() -> R, mut line: impl FnMut() -> String + Send) -> R {
-    use console::note;
+    use console::errln;
     use indicatif::{ProgressBar, ProgressStyle};
     use std::io::IsTerminal as _;
     use std::time::Duration;
@@ -110,7 +110,7 @@ pub fn with_live_line<R>(work: impl FnOnce() -> R, mut line: impl FnMut() -> Str
             bar.tick();
         } else if last_line.elapsed() >= Duration::from_secs(10) {
             last_line = Instant::now();
-            note!("{}", line());
+            errln!("{}", line());
         }
     });
     bar.finish_and_clear();
@@ -135,14 +135,14 @@ fn current() -> &'static Mutex<Option<Arc<Progress>>> {
 /// Without this a signal ends the program at once, as it always does.
 #[cfg(unix)]
 fn listen() {
-    use console::note;
+    use console::errln;
     use signal_hook::consts::{SIGINT, SIGTERM};
     match signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
         Ok(mut signals) => drop(std::thread::spawn(move || {
             signals.forever().for_each(|_| stop_current());
         })),
         Err(error) => {
-            note!("check: Control-C will not print what is known so far: {error}");
+            errln!("check: Control-C will not print what is known so far: {error}");
         }
     }
 }

@@ -170,7 +170,7 @@ impl Told {
 
     /// Prints the whole.
     pub fn print(&self) {
-        console::put(format_args!("{}", self.text(Paint::of_stdout())));
+        console::write_stdout(format_args!("{}", self.text(Paint::of_stdout())));
     }
 
     /// The whole, as it is printed.

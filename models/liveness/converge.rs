@@ -10,7 +10,7 @@ use crate::zab::explain;
 use crate::zab::graph::Graph;
 use crate::zab::model::{Environment, Setting};
 use crate::zab::state::World;
-use console::say;
+use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::Paint;
 use display::table::{Rows, align_right, grouped, number, seconds, table_of, words};
@@ -114,7 +114,7 @@ pub fn run_all(
 ) -> Conclusion {
     let mut done = Vec::new();
     let table = lengths();
-    say!("\n{SCHEDULED}\n{}", table.header());
+    outln!("\n{SCHEDULED}\n{}", table.header());
     for (spec, bounds) in runs {
         let asked = model(spec, *bounds, Variant::Faithful);
         let title = format!("convergence of {} {bounds}", spec.setting.name);
@@ -134,8 +134,8 @@ pub fn run_all(
             break;
         }
     }
-    say!("\nStates by the rounds that they take at most, if all servers start:\n");
-    say!("{}", distribution(&done));
+    outln!("\nStates by the rounds that they take at most, if all servers start:\n");
+    outln!("{}", distribution(&done));
     for explored in &done {
         explored.print_violation();
         if worst {
@@ -190,7 +190,7 @@ impl Explored {
                 (found.depth - 1).to_string(),
                 first(seconds(self.outcome.elapsed)),
             ]);
-            say!("{row}");
+            outln!("{row}");
         }
     }
 
@@ -199,7 +199,7 @@ impl Explored {
             return;
         };
         let told = run::tell(&self.asked.model, &self.outcome, discovery);
-        console::put(format_args!("{}", told.text(Paint::of_stdout())));
+        console::write_stdout(format_args!("{}", told.text(Paint::of_stdout())));
     }
 
     fn print_worst(&self) {
@@ -209,10 +209,10 @@ impl Explored {
         let path = self.outcome.path_to(&self.asked.model, found.fingerprint);
         let title = format!("the worst state of {}", self.name());
         let trace = Trace::of(&self.asked.model, &path, None);
-        console::put(format_args!("{}", trace.text(&title, Paint::of_stdout())));
+        console::write_stdout(format_args!("{}", trace.text(&title, Paint::of_stdout())));
         let last = path.steps.last().map_or(&path.init, |step| &step.state);
         let rounds = usize::from(found.worst.rounds);
-        console::put(format_args!(
+        console::write_stdout(format_args!(
             "{}",
             self.asked.fault_free().story(last, found.schedule, rounds)
         ));

@@ -1,7 +1,7 @@
 //! The controls: within the same bounds the unmodified protocol passes, and within smaller ones nothing is found.
 
 use crate::bugs::case::Case;
-use console::say;
+use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use explore::checked::Tried;
 use explore::run::{explore, interrupted};
@@ -48,7 +48,7 @@ pub fn explore_faithful<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limit
 impl Faithful {
     pub fn print(&self) {
         for place in &self.failed {
-            say!("The unmodified protocol does not pass {place}");
+            outln!("The unmodified protocol does not pass {place}");
         }
     }
 
@@ -106,7 +106,7 @@ impl Smaller {
 
     pub fn print(&self) {
         for found in &self.found_in {
-            say!("{found}");
+            outln!("{found}");
         }
     }
 

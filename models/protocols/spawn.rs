@@ -4,7 +4,7 @@
 
 use super::environment::client;
 use super::protocol::Protocol;
-use console::say;
+use console::outln;
 use display::unknown::unknown;
 use stateright::actor::{Actor, Command, Id, Out, spawn};
 use std::borrow::Cow;
@@ -110,7 +110,7 @@ pub fn run(name: &str) -> Result<(), String> {
     let answer = kind.ask();
     env::set_current_dir(env::temp_dir()).map_err(failed)?;
     fs::remove_dir_all(&folder).map_err(failed)?;
-    say!("{}", answer?);
+    outln!("{}", answer?);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 //!
 //! How the steps are compared is in `models/explore/retrace.rs`.
 
-use console::say;
+use console::outln;
 use explore::checked::Exploration;
 use explore::output::Files;
 use explore::trace::{Told, Trace};
@@ -25,14 +25,14 @@ pub fn run(
     for path in paths {
         let (exploration, told) = file(path, open)?;
         told.print();
-        say!("{}: {}", path.display(), verdict(&told.trace));
+        outln!("{}: {}", path.display(), verdict(&told.trace));
         holds &= told.trace.invariant.is_none();
         last = Some((exploration, told));
     }
     output.write(last.as_ref().map(|(_, told)| told))?;
     if let (Some(port), Some((exploration, told))) = (port, last) {
         let address = &told.address;
-        say!("\nThe last state is at http://localhost:{port}/#/steps/{address}");
+        outln!("\nThe last state is at http://localhost:{port}/#/steps/{address}");
         exploration.serve(port)?;
     }
     Ok(holds)

@@ -7,7 +7,7 @@ use super::bounds::Bounds;
 use super::script::{Access, EMPTY, Op, Scenario, Script};
 use super::state::WatchKind;
 use super::{Model, invariants};
-use console::say;
+use console::outln;
 use jute::CreateMode;
 use search::engine::{self, End, Limits, Progress};
 use service::variant::Variant;
@@ -70,5 +70,5 @@ fn whatever_follows_a_write_sees_it_and_waits_for_it() {
             }
         }
     }
-    say!("{states} states in all");
+    outln!("{states} states in all");
 }

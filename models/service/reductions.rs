@@ -9,7 +9,7 @@ use super::record::SLOTS;
 use super::state::World;
 use super::successors::has_mail;
 use super::{Action, Model, faithful, mutants, script};
-use console::say;
+use console::outln;
 use search::engine::{self, End, Limits, Outcome, Progress};
 use search::intern::fingerprint;
 use stateright::Model as _;
@@ -62,7 +62,7 @@ fn no_reduction_changes_a_verdict_of_the_service() {
         let full = explore(&faithful(bounds.without_reductions()));
         let full = full.unwrap_or_else(|| panic!("{bounds} is too large"));
         let reduced = explore(&faithful(bounds)).expect("there are fewer states");
-        say!("{bounds}: {} of {}", reduced.distinct, full.distinct);
+        outln!("{bounds}: {} of {}", reduced.distinct, full.distinct);
         assert_eq!(full.end, End::Complete, "{bounds}: {:?}", found(&full));
         assert_eq!(found(&reduced), found(&full), "{bounds}");
     }
@@ -79,7 +79,7 @@ fn every_mutant_of_the_service_is_caught_without_reductions_too() {
             Some(outcome) => assert_eq!(outcome.end, End::Violation, "{}", mutant.name),
         }
     }
-    say!("not compared: {too_large:?}");
+    outln!("not compared: {too_large:?}");
     assert!(too_large.len() <= 4, "{too_large:?}");
 }
 
@@ -154,7 +154,7 @@ fn clients_observe_the_same_with_and_without_reductions() {
     let mut differences = Vec::new();
     for bounds in small() {
         let (reduced, full) = (observable(bounds), observable(bounds.without_reductions()));
-        say!("{bounds}: {} and {}", reduced.len(), full.len());
+        outln!("{bounds}: {} and {}", reduced.len(), full.len());
         let only = reduced.symmetric_difference(&full).next();
         differences.extend(only.map(|observed| format!("{bounds}: {observed}")));
     }

@@ -6,7 +6,7 @@ use super::merge::{Part, What};
 use super::stats::Stats;
 use super::workers::{self, Progress};
 use super::{Options, STEPS, Simulation, find, report};
-use console::say;
+use console::outln;
 use explore::output::Files;
 use explore::run;
 use search::engine::Limits;
@@ -193,34 +193,34 @@ impl<'a> Plan<'a> {
 
     /// Prints what has happened in this time. Whether all is well.
     pub fn report(&self, stats: &Stats, elapsed: Duration, files: &Files) -> Result<bool, String> {
-        console::put(format_args!("{}", report::tables(&*self.simulation, stats)));
+        console::write_stdout(format_args!("{}", report::tables(&*self.simulation, stats)));
         let missing = report::missing(&*self.simulation, stats);
         if !missing.is_empty() {
-            say!("never happened: {}", missing.join(", "));
+            outln!("never happened: {}", missing.join(", "));
         }
         let unseen = report::unseen(stats);
         if !unseen.is_empty() {
-            say!("never witnessed: {}", unseen.join(", "));
+            outln!("never witnessed: {}", unseen.join(", "));
         }
         if let Some(seed) = stats.fell {
             let steps = self.options.steps;
             let fell = self.simulation.describe(seed, steps);
             match &fell {
-                Some(fell) => say!("\nseed {seed}: {fell}"),
+                Some(fell) => outln!("\nseed {seed}: {fell}"),
                 None => {
-                    say!(
+                    outln!(
                         "\nseed {seed} went wrong once, but not again: this is a bug of the simulator"
                     )
                 }
             }
             files.write(fell.as_ref().map(|fell| &fell.told))?;
-            say!("To repeat this run: {}", self.replay(seed));
+            outln!("To repeat this run: {}", self.replay(seed));
         }
         let planned = self.seeds.end - self.seeds.start;
         let is_dull = self.is_whole && !missing.is_empty();
         let verdict = Ending::of(stats, planned, is_dull, self.options.mutant.is_some());
         let line = report::conclusion(&self.heading(), stats, planned, elapsed);
-        say!("{verdict}: {line}\n");
+        outln!("{verdict}: {line}\n");
         Ok(verdict.is_well())
     }
 

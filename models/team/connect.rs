@@ -4,7 +4,7 @@
 
 use super::Member;
 use super::link::{Gone, Link, watch};
-use console::note;
+use console::errln;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
@@ -152,7 +152,7 @@ pub fn connect(
         is_needed()?;
         if !has_said && started.elapsed() > PATIENCE {
             has_said = true;
-            note!("waiting for process {missing} at {}", hosts.0[missing]);
+            errln!("waiting for process {missing} at {}", hosts.0[missing]);
         }
         let mut is_idle = true;
         if let Ok((mut stream, _)) = listener.accept() {

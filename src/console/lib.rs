@@ -1,57 +1,60 @@
-//! Where the programs write what they have to say.
+//! Writes to standard output and standard error without panicking.
 //!
-//! Spec: `spec/8-reports.md`, "Where it is written". What it must never do: panic because a reader has gone, as `println!` does, or let a program
-//! end as if all was well whose output is lost.
+//! `println!` panics when the reader of a pipe has exited. The macros of this crate exit with a
+//! defined status instead, so a program never reports success after it has lost output.
+//!
+//! Spec: `spec/8-reports.md`.
 
 use std::fmt;
 use std::io::{self, Write};
 use std::process;
 
-/// The exit code of a program whose output cannot be written.
-pub const UNWRITTEN: i32 = 3;
-/// That of one whose reader has gone, as a shell reports SIGPIPE.
-const CLOSED: i32 = 141;
+/// The exit status of a program that cannot write its output.
+pub const EXIT_WRITE_FAILED: i32 = 3;
+/// The exit status after the reader has closed the pipe. A shell reports SIGPIPE as 141.
+const EXIT_BROKEN_PIPE: i32 = 141;
 
-/// Writes a line to the standard output, in the words of `println!`.
+/// Writes a line to standard output, like `println!`. Exits the process if the write fails.
 #[macro_export]
-macro_rules! say {
-    () => { $crate::put(::std::format_args!("\n")) };
-    ($($words:tt)*) => { $crate::put(::std::format_args!("{}\n", ::std::format_args!($($words)*))) };
+macro_rules! outln {
+    () => { $crate::write_stdout(::std::format_args!("\n")) };
+    ($($words:tt)*) => { $crate::write_stdout(::std::format_args!("{}\n", ::std::format_args!($($words)*))) };
 }
 
-/// Writes a line to the standard error, in the words of `eprintln!`, or nothing if nobody reads it.
+/// Writes a line to standard error, like `eprintln!`. Ignores a failed write.
 #[macro_export]
-macro_rules! note {
-    ($($words:tt)*) => { $crate::try_note(::std::format_args!($($words)*)) };
+macro_rules! errln {
+    ($($words:tt)*) => { $crate::write_stderr_line(::std::format_args!($($words)*)) };
 }
 
-/// Writes a line to the standard error, if that can be done.
-pub fn try_note(text: fmt::Arguments<'_>) {
-    // There is no other place to complain.
+/// Writes a line to standard error. Ignores a failed write.
+pub fn write_stderr_line(text: fmt::Arguments<'_>) {
+    // The failure cannot be reported anywhere else.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// Writes a text to the standard output. Ends the program if that cannot be done.
-pub fn put(text: fmt::Arguments<'_>) {
-    settle(try_put(text));
+/// Writes text to standard output. Exits the process if the write fails.
+pub fn write_stdout(text: fmt::Arguments<'_>) {
+    exit_on_write_error(try_write_stdout(text));
 }
 
-/// Writes a text to the standard output.
+/// Writes text to standard output and flushes it. Use this function if the program must clean up
+/// before it exits.
 ///
 /// # Errors
-/// If that cannot be done. Who has something to put in order first asks this way.
-pub fn try_put(text: fmt::Arguments<'_>) -> io::Result<()> {
+/// Returns the I/O error if the write or the flush fails.
+pub fn try_write_stdout(text: fmt::Arguments<'_>) -> io::Result<()> {
     let mut output = io::stdout().lock();
     output.write_fmt(text)?;
     output.flush()
 }
 
-/// Ends the program if the output could not be written: quietly if its reader has gone.
-pub fn settle(written: io::Result<()>) {
+/// Exits the process if `written` is an error. A broken pipe produces no message.
+pub fn exit_on_write_error(written: io::Result<()>) {
     let Err(error) = written else { return };
     if error.kind() == io::ErrorKind::BrokenPipe {
-        process::exit(CLOSED);
+        process::exit(EXIT_BROKEN_PIPE);
     }
-    note!("the output cannot be written: {error}");
-    process::exit(UNWRITTEN);
+    errln!("cannot write to standard output: {error}");
+    process::exit(EXIT_WRITE_FAILED);
 }

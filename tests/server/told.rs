@@ -177,7 +177,7 @@ fn an_output_that_cannot_be_written_is_an_error_and_a_reader_that_has_gone_is_no
     for argument in ["--help", "--version", "keygen"] {
         let (code, said) = run(argument, full().into());
         assert_eq!(code, Some(3), "{argument}: {said}");
-        assert!(said.contains("the output cannot be written"), "{said}");
+        assert!(said.contains("cannot write to standard output"), "{said}");
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
         assert_eq!(run(argument, writer.into()), (Some(141), String::new()));

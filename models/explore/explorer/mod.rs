@@ -8,7 +8,7 @@ mod walk;
 
 use super::checked::{About, Checked};
 use super::erased::AnyModel;
-use console::say;
+use console::outln;
 use hunt::Hunt;
 use serde_json::json;
 pub use stateright::STEPS;
@@ -35,9 +35,9 @@ pub fn serve(model: impl Checked + Send + 'static, port: u16) -> Result<(), Stri
     let name = heading(&model);
     let model = AnyModel::of(model).keep_idle_steps();
     let inner = stateright::Inner::start(model.clone(), name.clone())?;
-    say!("{name}");
-    say!("The explorer is at http://localhost:{port}/ (Control-C ends it).");
-    say!("Stateright's own is at http://localhost:{port}/stateright");
+    outln!("{name}");
+    outln!("The explorer is at http://localhost:{port}/ (Control-C ends it).");
+    outln!("Stateright's own is at http://localhost:{port}/stateright");
     let served = Arc::new(Served {
         model,
         hunt: Hunt::default(),

@@ -19,7 +19,7 @@ mod trace;
 mod window;
 
 use crate::zab::diagram;
-use console::say;
+use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::svg::Mark;
@@ -73,7 +73,7 @@ pub fn run(dirs: &[PathBuf], window: &Window, output: &Files) -> Result<bool, St
             file.display()
         ));
     }
-    say!("{}", run.report());
+    outln!("{}", run.report());
     let conclusion = run.conclusion();
     conclusion.print();
     Ok(conclusion.is_passed())
@@ -100,9 +100,9 @@ pub fn explain(dirs: &[PathBuf], file: &Path) -> Result<bool, String> {
         report: run.report(),
     };
     trace::write(file, &page.html())?;
-    narrator.story.lines().for_each(|line| say!("{line}"));
-    say!("\n{}", wrapped("", 0, &narrator.story.summary()));
-    say!("The same as a page, with diagrams: {}", file.display());
+    narrator.story.lines().for_each(|line| outln!("{line}"));
+    outln!("\n{}", wrapped("", 0, &narrator.story.summary()));
+    outln!("The same as a page, with diagrams: {}", file.display());
     conclusion.print();
     Ok(conclusion.is_passed())
 }

@@ -1,7 +1,7 @@
 //! `keepright backup` and `keepright restore`.
 
 use super::files::{Directory, zxid};
-use console::{note, say};
+use console::{errln, outln};
 use server::storage::Layout;
 use server::storage::backup::{self, BackupError, Start};
 use std::path::PathBuf;
@@ -62,7 +62,7 @@ pub fn backup(options: &BackupOptions) -> ExitCode {
     let layout = options.directory.layout().map_err(BackupError::from);
     end(layout.and_then(|layout| {
         let extent = backup::backup(&layout, &options.file)?;
-        say!(
+        outln!(
             "{} holds every state from zxid 0x{:x} to 0x{:x}",
             options.file.display(),
             extent.first.0,
@@ -80,7 +80,7 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
         epoch: options.epoch.map(Epoch),
     };
     end(backup::restore(&options.file, &layout, start).map(|restored| {
-        say!(
+        outln!(
             "{} holds {} znodes, as they were after zxid 0x{:x}; an ensemble goes on from there in epoch {}",
             options.dir.display(),
             restored.znodes,
@@ -94,7 +94,7 @@ fn end(outcome: Result<(), BackupError>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            note!("{error}");
+            errln!("{error}");
             ExitCode::FAILURE
         }
     }

@@ -2,7 +2,7 @@
 
 use super::hosts::Hosts;
 use super::tls::TlsOptions;
-use console::{note, say};
+use console::{errln, outln};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use server::load::{Figures, Plan, Running, Target};
@@ -68,13 +68,13 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     match measure(options) {
         Err(problem) => {
-            note!("{problem}");
+            errln!("{problem}");
             ExitCode::FAILURE
         }
         Ok(figures) => {
             match options.json {
-                true => say!("{}", as_json(&figures)),
-                false => say!("{}", as_table(&figures)),
+                true => outln!("{}", as_json(&figures)),
+                false => outln!("{}", as_table(&figures)),
             }
             match figures.refused + figures.lost {
                 0 => ExitCode::SUCCESS,

@@ -155,7 +155,7 @@ async fn run_servers(options: &Options) -> Result<(), String> {
 
 /// Says something. If nobody can read it the servers are stopped, as by whoever sends SIGTERM: they would run on unseen.
 fn tell(words: fmt::Arguments<'_>) {
-    if console::try_put(format_args!("{words}\n")).is_err() {
+    if console::try_write_stdout(format_args!("{words}\n")).is_err() {
         // The handler is there before anything is said.
         let _ = raise(Signal::SIGTERM);
     }

@@ -1,6 +1,6 @@
 //! `keepright config check`: what a start would say of a configuration.
 
-use console::say;
+use console::outln;
 use server::{Config, rehearsal};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -58,23 +58,23 @@ pub fn run(command: &Command) -> ExitCode {
         }
     };
     for error in &errors {
-        say!("error: {error}");
+        outln!("error: {error}");
     }
     for warning in &warnings {
-        say!("warning: {warning}");
+        outln!("warning: {warning}");
     }
     let Some(config) = config.filter(|_| errors.is_empty()) else {
-        say!("a server would not start");
+        outln!("a server would not start");
         return ExitCode::from(REFUSED);
     };
     for place in rehearsal::places(&config) {
-        say!("{place}");
+        outln!("{place}");
     }
     let ensemble = match &config.members {
         None => "alone".to_owned(),
         Some(members) => format!("as one of {}", members.servers().len()),
     };
-    say!("server {} would start, {ensemble}", config.my_id);
+    outln!("server {} would start, {ensemble}", config.my_id);
     match warnings.is_empty() || !strict {
         true => ExitCode::SUCCESS,
         false => ExitCode::from(WARNED),

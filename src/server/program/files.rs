@@ -1,6 +1,6 @@
 //! `keepright fsck` and `keepright dump`: what a data directory holds, and whether it is sound.
 
-use console::{note, say};
+use console::{errln, outln};
 use server::storage::dump::{self, DumpError, Selection};
 use server::storage::inspect::{self, FileState, Report};
 use server::storage::{Layout, StorageError};
@@ -91,11 +91,11 @@ pub fn fsck(directory: &Directory) -> ExitCode {
     let report = directory.layout().and_then(|layout| inspect::fsck(&layout));
     match report {
         Err(error) => {
-            note!("{error}");
+            errln!("{error}");
             ExitCode::from(NOT_EXAMINED)
         }
         Ok(report) => {
-            console::settle(print_report(&report));
+            console::exit_on_write_error(print_report(&report));
             match report.is_sound() {
                 true => ExitCode::SUCCESS,
                 false => ExitCode::from(DAMAGED),
@@ -109,13 +109,13 @@ pub fn adopt(directory: &Directory) -> ExitCode {
     match directory.layout().and_then(|layout| layout.put_aside()) {
         Ok(moved) => {
             for (from, to) in moved {
-                say!("{} was renamed to {}", from.display(), to.display());
+                outln!("{} was renamed to {}", from.display(), to.display());
             }
-            say!("when it is started again, this server copies the data of the others");
+            outln!("when it is started again, this server copies the data of the others");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            note!("{error}");
+            errln!("{error}");
             ExitCode::from(NOT_EXAMINED)
         }
     }
@@ -171,14 +171,14 @@ pub fn dump(options: &DumpOptions) -> ExitCode {
     let shown = match options.directory.layout() {
         Ok(layout) => dump::dump(&layout, selection, &mut out),
         Err(error) => {
-            note!("{error}");
+            errln!("{error}");
             return ExitCode::from(NOT_EXAMINED);
         }
     };
     match shown.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(DumpError::Output(error)) => {
-            console::settle(Err(error));
+            console::exit_on_write_error(Err(error));
             ExitCode::SUCCESS
         }
         Err(DumpError::Storage(
@@ -186,11 +186,11 @@ pub fn dump(options: &DumpOptions) -> ExitCode {
         )) => {
             // What comes before the damage is shown first.
             let _ = out.flush();
-            note!("{error}");
+            errln!("{error}");
             ExitCode::from(DAMAGED)
         }
         Err(error) => {
-            note!("{error}");
+            errln!("{error}");
             ExitCode::from(NOT_EXAMINED)
         }
     }

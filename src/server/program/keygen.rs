@@ -1,6 +1,6 @@
 //! `keepright keygen`: a secret key for an ensemble.
 
-use console::say;
+use console::outln;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -23,7 +23,7 @@ pub fn run(file: Option<&Path>) -> Result<(), String> {
     let key = server::channel::generate();
     let key = key.map_err(|error| format!("the operating system has no random bytes: {error}"))?;
     let Some(file) = file else {
-        say!("{key}");
+        outln!("{key}");
         return Ok(());
     };
     let mut options = OpenOptions::new();

@@ -129,7 +129,7 @@ enum Command {
 fn main() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| {
         // Help and version are an output like any other.
-        console::settle(error.print());
+        console::exit_on_write_error(error.print());
         std::process::exit(match error.use_stderr() {
             true => USAGE.into(),
             false => 0,

@@ -4,7 +4,7 @@ use super::hosts::Hosts;
 use super::session::{Failure, Session};
 use super::status;
 use super::tls::TlsOptions;
-use console::{note, say};
+use console::{errln, outln};
 use jute::Request;
 use members::Endpoint;
 use server::survey::{self, Ensemble, Manner, Role, Server};
@@ -56,11 +56,11 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     match move_leader(options) {
         Ok(outcome) => {
-            say!("{outcome}");
+            outln!("{outcome}");
             ExitCode::SUCCESS
         }
         Err(problem) => {
-            note!("{problem}");
+            errln!("{problem}");
             ExitCode::FAILURE
         }
     }

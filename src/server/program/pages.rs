@@ -10,7 +10,7 @@ pub fn completions<Program: CommandFactory>(shell: Shell) {
     let (mut command, mut script) = (Program::command(), Vec::new());
     let name = command.get_name().to_owned();
     clap_complete::generate(shell, &mut command, name, &mut script);
-    console::put(format_args!("{}", String::from_utf8_lossy(&script)));
+    console::write_stdout(format_args!("{}", String::from_utf8_lossy(&script)));
 }
 
 /// Writes a page for the program and one for each of its commands into a directory.

@@ -3,7 +3,7 @@
 use super::hosts::Hosts;
 use super::session::Session;
 use super::tls::TlsOptions;
-use console::{note, say};
+use console::{errln, outln};
 use jute::{Request, Response};
 use members::Endpoint;
 use server::survey::{self, Ensemble, Health, Known, Manner, Role, Server};
@@ -57,7 +57,7 @@ pub fn run(options: &Options) -> ExitCode {
     let dialer = match options.tls.dialer() {
         Ok(dialer) => dialer,
         Err(problem) => {
-            note!("{problem}");
+            errln!("{problem}");
             return ExitCode::from(NOT_KNOWN);
         }
     };
@@ -68,20 +68,20 @@ pub fn run(options: &Options) -> ExitCode {
     let ensemble = match ensemble_of(&options.hosts.places, &manner) {
         Ok(ensemble) => ensemble,
         Err(error) => {
-            note!("the operating system refuses: {error}");
+            errln!("the operating system refuses: {error}");
             return ExitCode::from(NOT_KNOWN);
         }
     };
     match options.json {
-        true => say!(
+        true => outln!(
             "{}",
             serde_json::to_string_pretty(&ensemble).unwrap_or_default()
         ),
         false => {
-            say!("{}\n{}", table(&ensemble.servers), ensemble.summary);
+            outln!("{}\n{}", table(&ensemble.servers), ensemble.summary);
             for server in &ensemble.servers {
                 if let Some(note) = &server.note {
-                    say!("{}: {note}", server.name());
+                    outln!("{}: {note}", server.name());
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
-use console::{note, say};
+use console::{errln, outln};
 use server::simulation::{
     ALONE, Failure, INCIDENTS, MARKS, Options, Part, Report, Shard, Slowdown, blackouts, give_up,
     learn_anew, lose, need_latecomer, on_large_tree, one_fault, run, shrink, toll, use_up, work,
@@ -93,7 +93,7 @@ const STANDARD: u64 = 300;
 
 fn main() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| {
-        console::settle(error.print());
+        console::exit_on_write_error(error.print());
         std::process::exit(error.exit_code())
     });
     let options = Options {
@@ -104,7 +104,7 @@ fn main() -> ExitCode {
         variant: match arguments.mutant.as_deref().map(variant).transpose() {
             Ok(variant) => variant.unwrap_or_default(),
             Err(error) => {
-                note!("error: {error}");
+                errln!("error: {error}");
                 return ExitCode::FAILURE;
             }
         },
@@ -117,11 +117,11 @@ fn main() -> ExitCode {
     if let Some(writes) = arguments.writes {
         return match toll(writes, Duration::ZERO) {
             Ok(toll) => {
-                say!("{toll:?}");
+                outln!("{toll:?}");
                 ExitCode::SUCCESS
             }
             Err(problem) => {
-                say!("FAILED: {problem}");
+                outln!("FAILED: {problem}");
                 ExitCode::FAILURE
             }
         };
@@ -130,23 +130,23 @@ fn main() -> ExitCode {
     let incident = incidents.find(|incident| arguments.incident.as_deref() == Some(incident.name));
     if let (Some(seed), Some(incident)) = (arguments.seed, incident) {
         let done = incident.run(seed, options.variant);
-        return end(done.map(|()| say!("PASSED: it has done no harm")));
+        return end(done.map(|()| outln!("PASSED: it has done no harm")));
     }
     if let (Some(seed), Some(megabytes)) = (arguments.seed, arguments.tree) {
-        let done = on_large_tree(seed, megabytes, |line| say!("{line}"));
-        return end(done.map(|()| say!("PASSED: all limits are kept")));
+        let done = on_large_tree(seed, megabytes, |line| outln!("{line}"));
+        return end(done.map(|()| outln!("PASSED: all limits are kept")));
     }
     match arguments.seed {
         Some(seed) if arguments.blackouts => end(blackouts(seed, 1).map(|(runs, holes)| {
-            say!("PASSED: nothing acknowledged was lost in {runs} power cuts");
-            say!("{holes} logs had holes, and their servers started all the same");
+            outln!("PASSED: nothing acknowledged was lost in {runs} power cuts");
+            outln!("{holes} logs had holes, and their servers started all the same");
         })),
         Some(seed) if arguments.trials => end(trials(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
-            .map(|answered| say!("{answered} requests answered"))),
+            .map(|answered| outln!("{answered} requests answered"))),
         Some(seed) => match run(seed, &options) {
             Ok(report) => {
-                say!("{report:#?}");
+                outln!("{report:#?}");
                 ExitCode::SUCCESS
             }
             Err(_) => ExitCode::FAILURE, // Its last line has said it.
@@ -160,7 +160,7 @@ fn end(done: Result<(), Failure>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            say!("{}\nFAILED: {}", failure.story.join("\n"), failure.what);
+            outln!("{}\nFAILED: {}", failure.story.join("\n"), failure.what);
             ExitCode::FAILURE
         }
     }
@@ -180,33 +180,35 @@ fn trials(seed: u64) -> Result<(), Failure> {
     for kind in ALONE {
         for hits_leader in [false, true] {
             let noticed = one_fault(seed, kind, hits_leader)?;
-            say!("{kind:?}: {noticed:?}");
+            outln!("{kind:?}: {noticed:?}");
             bear(noticed)?;
         }
     }
     for flush in [1, 100, 500].map(Duration::from_millis) {
         let life = use_up(seed, 9, flush)?;
-        say!("nine epochs end, and a flush of the leader takes {flush:?}: {life:?}");
+        outln!("nine epochs end, and a flush of the leader takes {flush:?}: {life:?}");
     }
     for loss in [1, 10, 30, 100] {
         let noticed = lose(seed, loss)?;
-        say!("of 1,000 datagrams {loss} are lost: {noticed:?}");
+        outln!("of 1,000 datagrams {loss} are lost: {noticed:?}");
     }
     for loss in [0, 10, 30] {
         let took = write_large(seed, 20, loss)?;
-        say!("of 1,000 datagrams {loss} are lost: 20 values of 900 KB take {took:?}");
+        outln!("of 1,000 datagrams {loss} are lost: 20 values of 900 KB take {took:?}");
     }
     for loss in [10, 30, 100] {
         let times = give_up(seed, loss)?;
-        say!(
+        outln!(
             "of 1,000 datagrams {loss} are lost: the leader lacks a follower at {times} looks of 1,200"
         );
     }
     let (noticed, took) = learn_anew(seed, 20_000, 5 << 20)?;
-    say!("a member learns 20 MB anew, 5 MB a second: it takes {took:?}; {noticed:?}");
+    outln!("a member learns 20 MB anew, 5 MB a second: it takes {took:?}; {noticed:?}");
     bear(noticed)?;
     let took = need_latecomer(seed, 20_000, 3 << 20)?;
-    say!("a leader needs a member that lacks 20 MB, 3 MB a second: it has a quorum after {took:?}");
+    outln!(
+        "a leader needs a member that lacks 20 MB, 3 MB a second: it has a quorum after {took:?}"
+    );
     Ok(())
 }
 
@@ -226,10 +228,10 @@ fn many(arguments: &Arguments, options: &Options) -> ExitCode {
     let shard = arguments.shard.unwrap_or(Shard::ALL);
     let seeds = shard.part(&(from..from.saturating_add(arguments.runs)));
     if seeds.is_empty() {
-        say!("PASSED: there is no run in this part");
+        outln!("PASSED: there is no run in this part");
         return ExitCode::SUCCESS;
     }
-    say!("seeds {} to {}", seeds.start, seeds.end - 1);
+    outln!("seeds {} to {}", seeds.start, seeds.end - 1);
     let (next, began) = (AtomicU64::new(seeds.start), Instant::now());
     let (reports, failures) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -270,15 +272,15 @@ fn many(arguments: &Arguments, options: &Options) -> ExitCode {
     let missed = summarize(&reports, began.elapsed());
     match failures.is_empty() {
         true if !missed.is_empty() && reports.len() as u64 >= STANDARD => {
-            say!("FAILED: what should be rare has not happened at all: {missed:?}");
+            outln!("FAILED: what should be rare has not happened at all: {missed:?}");
             ExitCode::FAILURE
         }
         true => {
-            say!("PASSED: nothing was wrong in {} runs", reports.len());
+            outln!("PASSED: nothing was wrong in {} runs", reports.len());
             ExitCode::SUCCESS
         }
         false => {
-            say!(
+            outln!(
                 "FAILED: something was wrong in {} runs of {}",
                 failures.len(),
                 failures.len() + reports.len()
@@ -291,12 +293,12 @@ fn many(arguments: &Arguments, options: &Options) -> ExitCode {
 /// Says what is wrong, and looks for a smaller run that fails as well.
 fn tell(arguments: &Arguments, options: &Options, failure: &Failure) {
     let Failure { seed, what, .. } = failure;
-    say!(
+    outln!(
         "seed {seed}: {what}\n    {}",
         command(arguments, options, *seed)
     );
     let (shrunk, smaller) = shrink(options, failure);
-    say!(
+    outln!(
         "seed {seed}, shrunk from {} faults to {}: {}\n    {}",
         failure.faults.len(),
         smaller.faults.len(),
@@ -351,31 +353,31 @@ fn summarize(reports: &[Report], took: Duration) -> Vec<&'static str> {
     }
     let mut recovered: Vec<Duration> = reports.iter().map(|report| report.recovered).collect();
     recovered.sort();
-    say!(
+    outln!(
         "{:.1} simulated hours in {:.0} s, {:.0} times real time; {answered} requests answered, {expirations} sessions expired",
         simulated.as_secs_f64() / 3600.0,
         took.as_secs_f64(),
         simulated.as_secs_f64() / took.as_secs_f64()
     );
     if let (Some(half), Some(most)) = (recovered.get(recovered.len() / 2), recovered.last()) {
-        say!(
+        outln!(
             "everybody was served again after {half:?} in half of the runs, and after {most:?} at most"
         );
     }
     let mut leaderless: Vec<u64> = reports.iter().map(|report| report.leaderless).collect();
     leaderless.sort_unstable();
     if let (Some(half), Some(most)) = (leaderless.get(leaderless.len() / 2), leaderless.last()) {
-        say!(
+        outln!(
             "nobody served for {half} ticks after the last fault in half of the runs, and for {most} at most"
         );
     }
     let kept = reports.iter().map(|report| report.kept).max();
-    say!(
+    outln!(
         "no server kept more than {} KB because of another one",
         kept.unwrap_or_default() >> 10
     );
-    say!("faults: {faults:?}");
-    say!("met on the way: {marks:?}");
+    outln!("faults: {faults:?}");
+    outln!("met on the way: {marks:?}");
     let missed = MARKS.iter().filter(|mark| !marks.contains_key(*mark));
     missed.copied().collect()
 }

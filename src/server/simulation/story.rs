@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/11-simulation.md`, "Marks". What it must never do: change a run.
 
-use console::say;
+use console::outln;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -124,7 +124,7 @@ pub fn tell(words: &str) {
             *story.marks.entry(mark).or_default() += 1;
         }
         if story.prints {
-            say!("{line}");
+            outln!("{line}");
         }
         story.lines.push_back(line);
         if story.lines.len() > KEPT {

@@ -13,7 +13,7 @@ use super::tls::TlsOptions;
 use arguments::Line;
 use clap::{CommandFactory, Parser};
 use completion::Completion;
-use console::note;
+use console::errln;
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Config, Editor, ExternalPrinter};
@@ -103,7 +103,7 @@ pub fn run(options: &Options) -> ExitCode {
     let hosts = match hosts {
         Ok(hosts) => hosts,
         Err(problem) => {
-            note!("{problem}");
+            errln!("{problem}");
             return ExitCode::from(MISUSED);
         }
     };
@@ -113,7 +113,7 @@ pub fn run(options: &Options) -> ExitCode {
     let dialer = match options.tls.dialer() {
         Ok(dialer) => dialer,
         Err(problem) => {
-            note!("{problem}");
+            errln!("{problem}");
             return ExitCode::FAILURE;
         }
     };
@@ -123,7 +123,7 @@ pub fn run(options: &Options) -> ExitCode {
         match Editor::with_config(Config::builder().auto_add_history(false).build()) {
             Ok(made) => editor = Some(made),
             Err(error) => {
-                note!("this terminal cannot be used: {error}");
+                errln!("this terminal cannot be used: {error}");
                 return ExitCode::FAILURE;
             }
         }
@@ -141,7 +141,7 @@ pub fn run(options: &Options) -> ExitCode {
     let session = match Session::open(&hosts.places, dialer, patience, listener) {
         Ok(session) => session,
         Err(error) => {
-            note!("the operating system refuses: {error}");
+            errln!("the operating system refuses: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -176,7 +176,7 @@ fn end(outcome: Result<(), Trouble>) -> ExitCode {
 
 fn tell(trouble: &Trouble) {
     let (Trouble::Failed(problem) | Trouble::Misused(problem)) = trouble;
-    note!("{}", problem.trim_end());
+    errln!("{}", problem.trim_end());
 }
 
 fn failed(failure: &Failure, path: &str) -> Trouble {
@@ -197,7 +197,7 @@ fn parse(words: &[String]) -> Result<Option<Line>, Trouble> {
     match Line::try_parse_from(words) {
         Ok(line) => Ok(Some(line)),
         Err(error) if !error.use_stderr() => {
-            console::settle(error.print());
+            console::exit_on_write_error(error.print());
             Ok(None)
         }
         Err(error) => Err(Trouble::Misused(error.to_string())),
@@ -217,7 +217,7 @@ impl Shell {
             false if text.is_empty() => Ok(()),
             false => out.write_all(&text).and_then(|()| out.write_all(b"\n")),
         };
-        console::settle(written.and_then(|()| out.flush()));
+        console::exit_on_write_error(written.and_then(|()| out.flush()));
         Ok(())
     }
 }
@@ -254,7 +254,7 @@ fn converse(editor: &mut Prompt, hosts: &Hosts, shell: &Rc<Shell>) {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => break,
             Err(error) => {
-                note!("{error}");
+                errln!("{error}");
                 break;
             }
         };
@@ -267,7 +267,7 @@ fn converse(editor: &mut Prompt, hosts: &Hosts, shell: &Rc<Shell>) {
     if let Some(file) = history
         && let Err(error) = save_history(editor, &file)
     {
-        note!("{}: {error}; the history is lost", file.display());
+        errln!("{}: {error}; the history is lost", file.display());
     }
     editor.set_helper(None);
 }
@@ -278,7 +278,7 @@ fn follow(editor: &mut Prompt, shell: &Shell, line: &str) -> ControlFlow<()> {
         Ok(words) => words,
         Err(problem) => {
             let _ = editor.add_history_entry(line);
-            note!("{problem}");
+            errln!("{problem}");
             return ControlFlow::Continue(());
         }
     };
@@ -314,7 +314,7 @@ fn listener(editor: Option<&mut Prompt>) -> Box<dyn FnMut(Notice) + Send> {
         match &mut printer {
             // If that fails, there is no other place to say it.
             Some(printer) => drop(printer.print(text + "\n")),
-            None => note!("{text}"),
+            None => errln!("{text}"),
         }
     })
 }
