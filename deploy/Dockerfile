@@ -15,12 +15,12 @@ RUN deploy/static.sh /out \
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
-RUN cargo install --locked --root /out --path models --bin keepright-check
+RUN cargo install --locked --root /out --path models
 
 FROM debian:stable-slim AS check
-COPY --from=build-check /out/bin/keepright-check /usr/local/bin/
+COPY --from=build-check /out/bin/check /usr/local/bin/
 USER 10001:10001
-CMD ["keepright-check", "--help"]
+CMD ["check", "--help"]
 
 FROM scratch
 COPY --from=build /out/keepright /keepright

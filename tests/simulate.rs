@@ -107,7 +107,7 @@ fn runs_that_were_shared_out_are_reported_as_one_simulation() {
         let tally = directory.path().join(format!("{shard}.json"));
         let tally = tally.to_str().expect("text").to_owned();
         let (text, code) = check(&format!(
-            "simulate ensemble --runs 230 --shard {shard}/3 --tally {tally}"
+            "simulate ensemble --runs 230 --shard {shard}/3 --results {tally}"
         ));
         assert_eq!(code, Some(0), "{text}");
         tally

@@ -86,7 +86,7 @@ fn start_both(options: &str, directory: &Path) -> [Child; 2] {
 fn a_search_whose_process_was_killed_says_so_and_goes_on_later() {
     let directory = tempfile::tempdir().expect("a directory");
     let kept = directory.path().join("kept");
-    let [first, mut second] = start_both("--keep-every 0 --keep", &kept);
+    let [first, mut second] = start_both("--checkpoint-interval 0 --checkpoint", &kept);
     let is_under_way = || {
         let searches = std::fs::read_dir(&kept).into_iter().flatten().flatten();
         let files =

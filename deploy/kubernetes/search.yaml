@@ -35,7 +35,7 @@ spec:
             - sh
             - -c
             - >-
-              exec keepright-check run zab --writes 3 --timeouts 3 --crashes 1 --process "$JOB_COMPLETION_INDEX" --hosts
+              exec check run zab --writes 3 --timeouts 3 --crashes 1 --process "$JOB_COMPLETION_INDEX" --hosts
               keepright-search-0.keepright-search:2101,keepright-search-1.keepright-search:2101,keepright-search-2.keepright-search:2101,keepright-search-3.keepright-search:2101
           ports:
             - {containerPort: 2101}

@@ -2,7 +2,7 @@
 #   docker build -f deploy/Dockerfile --target check -t keepright-check .
 #   kubectl apply -f simulate.yaml
 #   kubectl wait --for=condition=complete --timeout=24h job/keepright-simulate
-#   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | keepright-check merge -
+#   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check merge -
 # How many pods there are stands in three places: completions, parallelism and OF.
 apiVersion: batch/v1
 kind: Job
@@ -29,8 +29,8 @@ spec:
             - sh
             - -c
             - >-
-              exec keepright-check simulate ensemble --runs 1000000
-              --shard "$((JOB_COMPLETION_INDEX + 1))/$OF" --tally /dev/stdout
+              exec check simulate ensemble --runs 1000000
+              --shard "$((JOB_COMPLETION_INDEX + 1))/$OF" --results /dev/stdout
           resources:
             requests: {cpu: "2", memory: 2Gi}
             limits: {memory: 2Gi}

@@ -1,12 +1,12 @@
 #!/bin/sh
 # Random walks of the checker on many machines, as a Slurm array.
 #   sbatch --array=1-16 deploy/slurm/simulate.sbatch ensemble --runs 1000000
-#   keepright-check merge simulated-*.json          when all have ended
+#   check merge simulated-*.json          when all have ended
 #SBATCH --job-name=keepright-simulate
 #SBATCH --cpus-per-task=4
 #SBATCH --mem-per-cpu=1G
 set -eu
-exec keepright-check simulate "$@" \
+exec check simulate "$@" \
     --shard "$SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT" \
     --threads "${SLURM_CPUS_PER_TASK:-1}" \
-    --tally "simulated-$SLURM_ARRAY_TASK_ID.json"
+    --results "simulated-$SLURM_ARRAY_TASK_ID.json"

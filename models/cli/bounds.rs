@@ -83,7 +83,7 @@ pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<(),
     match alive {
         None => Ok(()),
         Some(_) => Err(
-            "--epochs, --entries, --overlap and --election are for the model unbounded alone"
+            "--epochs, --max-in-flight, --overlap and --election are for the model unbounded alone"
                 .to_owned(),
         ),
     }

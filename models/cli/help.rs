@@ -88,8 +88,8 @@ Exit code: 1 if an invariant is violated, or if an event that should happen now 
 
 pub const MERGE: &str = "\
 Examples:
-  check simulate zab --runs 1000000 --shard 1/2 --tally one.json
-  check simulate zab --runs 1000000 --shard 2/2 --tally two.json
+  check simulate zab --runs 1000000 --shard 1/2 --results one.json
+  check simulate zab --runs 1000000 --shard 2/2 --results two.json
   check merge one.json two.json            as if one machine had made all runs
 Exit code: as of check simulate.";
 
@@ -113,7 +113,7 @@ It asks this of the model unbounded. What is fair, and what is asked: spec/13-li
 pub const INDUCT: &str = "\
 Examples:
   check induct                             two epochs, histories of one transaction
-  check induct --entries 2                 of two
+  check induct --max-history 2                 of two
   check induct --epochs 3                  three epochs: some minutes
   check induct --pending-saves             slow disks
   check induct --snapshots                 snapshots, and histories whose beginning is dropped

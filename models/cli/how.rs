@@ -19,7 +19,7 @@ pub struct How {
     #[arg(long, value_name = "MB", value_parser = at_least_one)]
     pub(super) max_memory: Option<usize>,
     /// Tell states apart by other hashes: what a collision has hidden in one run is not hidden in another
-    #[arg(long, value_name = "N")]
+    #[arg(long = "hash-seed", value_name = "N")]
     pub(super) hashes: Option<u64>,
 }
 

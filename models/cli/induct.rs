@@ -23,7 +23,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=3))]
     epochs: u8,
     /// How many transactions a history may have
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
+    #[arg(long = "max-history", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
     entries: u8,
     /// Saves become durable later, and a crash may come before
     #[arg(long)]
@@ -135,7 +135,7 @@ fn of_mutant(report: &Report) -> Conclusion {
         (false, _) => Conclusion::new(Verdict::Passed, "it was caught, as it should be"),
         (true, true) => Conclusion::new(
             Verdict::Failed,
-            "no step breaks a lemma here; it may take more --epochs, --entries, --pending-saves or --snapshots, or what only check mutants has",
+            "no step breaks a lemma here; it may take more --epochs, --max-history, --pending-saves or --snapshots, or what only check mutants has",
         ),
         (true, false) => Conclusion::new(
             Verdict::Incomplete,

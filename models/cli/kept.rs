@@ -1,4 +1,4 @@
-//! `check run --keep`, `--resume` and `--spill`: what of a search is written to files.
+//! `check run --checkpoint`, `--resume` and `--spill`: what of a search is written to files.
 //!
 //! What it must never do: begin anew in silence where somebody wants to go on.
 
@@ -12,11 +12,11 @@ use std::time::Duration;
 #[derive(Args)]
 pub struct Kept {
     /// Write down in this directory how far the search has come, now and then between two levels
-    #[arg(long, value_name = "DIR", group = "directory")]
+    #[arg(long = "checkpoint", value_name = "DIR", group = "directory")]
     keep: Option<PathBuf>,
     /// How much time is between that, at least
     #[arg(
-        long,
+        long = "checkpoint-interval",
         value_name = "SECONDS",
         requires = "directory",
         default_value_t = 600

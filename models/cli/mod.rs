@@ -190,7 +190,7 @@ enum Command {
     /// Add up the tallies of simulations that were shared out
     #[command(after_help = help::MERGE)]
     Merge {
-        /// What check simulate --tally has written, or logs in which it stands; - for the standard input
+        /// What check simulate --results has written, or logs in which it stands; - for the standard input
         #[arg(required = true, value_name = "FILE")]
         tallies: Vec<PathBuf>,
         #[command(flatten, next_help_heading = "Output")]

@@ -174,7 +174,7 @@ fn runs_to_converge(
             let (spec, is_eager) = (find(name)?, bounds.eager);
             let bounds = spec.sensible(bounds)?;
             match is_eager {
-                true => Err("--eager leaves states out, and check converge asks from every state how long it takes".to_owned()),
+                true => Err("--por leaves states out, and check converge asks from every state how long it takes".to_owned()),
                 false => Ok(vec![(spec, bounds)]),
             }
         }

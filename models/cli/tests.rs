@@ -181,9 +181,9 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ),
         ("check converge paxos", "not a model of Zab"),
         ("check converge service --worst", "the models of Zab"),
-        ("check converge zab --eager", "asks from every state"),
-        ("check run ensemble --eager", "for the model zab"),
-        ("check run zab --eager --cuts 1", "--eager goes with"),
+        ("check converge zab --por", "asks from every state"),
+        ("check run ensemble --por", "for the model zab"),
+        ("check run zab --por --link-failures 1", "--por goes with"),
         ("check converge zab --scenario locks", "the model service"),
         ("check run ensembel", "is ensemble meant?"),
         ("check mutants no_trunk", "is no_trunc meant?"),
@@ -201,7 +201,10 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check run unbounded --crashes 1", "has no budgets"),
         ("check run unbounded --snapshots 2", "has no budgets"),
         ("check run unbounded --observers 1", "add --epochs 2"),
-        ("check run unbounded --election --entries 1", "nothing else"),
+        (
+            "check run unbounded --election --max-in-flight 1",
+            "nothing else",
+        ),
         ("check converge unbounded", "check run, explore and exact"),
         (
             "check live --mutant nothing",
@@ -213,7 +216,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check induct --mutant nothing",
             "no mutant is called nothing; there are",
         ),
-        ("check run ensemble --strays 2", "at most 1"),
+        ("check run ensemble --malformed-votes 2", "at most 1"),
         ("check run zab --scenario locks", "the model service"),
         (
             "check run service --timeouts 2",

@@ -107,7 +107,7 @@ pub fn remarks(runs: &[Run]) -> String {
     if collision > LIKELY {
         let _ = writeln!(
             text,
-            "That is much: run it again with --hashes 1. Both together miss a state with a probability of {:.1e}.",
+            "That is much: run it again with --hash-seed 1. Both together miss a state with a probability of {:.1e}.",
             collision * collision
         );
     }

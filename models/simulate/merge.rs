@@ -1,6 +1,6 @@
 //! Simulations that were shared out, reported as one.
 //!
-//! `check simulate --tally FILE` adds a line to a file for each model; `check merge` adds up the lines of many files. What it must never do:
+//! `check simulate --results FILE` adds a line to a file for each model; `check merge` adds up the lines of many files. What it must never do:
 //! count a run twice, or call a simulation whole of which a part is missing.
 
 use super::plan::Plan;
@@ -88,7 +88,7 @@ pub fn merge(files: &[PathBuf], limits: Limits, output: &Files) -> Result<bool, 
     }
     if parts.is_empty() {
         return Err(
-            "none of these files tells of a simulation: make some with check simulate --tally FILE"
+            "none of these files tells of a simulation: make some with check simulate --results FILE"
                 .to_owned(),
         );
     }

@@ -66,7 +66,7 @@ pub struct Options {
     #[arg(long, value_name = "ID")]
     invariant: Option<String>,
     /// Add what has happened to this file, a line for each model: check merge adds up such files
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "results", value_name = "FILE")]
     tally: Option<PathBuf>,
     /// Make the runs in this process and write their tally, in bytes, to standard output
     #[arg(long, hide = true)]

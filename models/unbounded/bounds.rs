@@ -14,7 +14,7 @@ pub struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=40))]
     pub epochs: Option<u8>,
     /// Transactions that not every server has, at one moment [default: 1, and 0 with --election]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
+    #[arg(long = "max-in-flight", value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
     pub entries: Option<u8>,
     /// Let earlier epochs go on beside later ones, in every order: far more states. It is always so with observers or other members
     #[arg(long, default_value_t = false)]
@@ -175,7 +175,10 @@ impl Bounds {
 
     /// The bounds as options of the command line.
     pub fn flags(&self) -> String {
-        let mut flags = format!("--servers {} --entries {}", self.servers, self.entries);
+        let mut flags = format!(
+            "--servers {} --max-in-flight {}",
+            self.servers, self.entries
+        );
         if let Some(epochs) = self.epochs {
             flags += &format!(" --epochs {epochs}");
         }
@@ -201,7 +204,7 @@ impl fmt::Display for Bounds {
         if let Some(members) = self.members {
             write!(f, " or {}", members.ids())?;
         }
-        write!(f, "; alive: entries {}", self.entries)?;
+        write!(f, "; in flight: {}", self.entries)?;
         if let Some(epochs) = self.epochs {
             write!(f, ", epochs {epochs}")?;
         }

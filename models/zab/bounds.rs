@@ -35,7 +35,7 @@ pub struct Bounds {
     pub wipes: u8,
     /// How often a leader hears no more from one server, and goes on with the others; in the model links: how often a server finds
     /// that it can speak with others than before
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
+    #[arg(long = "link-failures", value_name = "N", default_value_t = 0, value_parser = budget())]
     pub cuts: u8,
     /// How often a server's service takes a snapshot and older transactions are dropped
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
@@ -45,7 +45,7 @@ pub struct Bounds {
     #[arg(long, default_value_t = false)]
     pub pending_saves: bool,
     /// Malformed votes in the network from the beginning, each for another server (half of --servers at most)
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
+    #[arg(long = "malformed-votes", value_name = "N", default_value_t = 0, value_parser = budget())]
     pub strays: u8,
     /// The last counter of an epoch: with a small one the leader moves on to new epochs
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
@@ -59,7 +59,7 @@ pub struct Bounds {
     pub unreduced: bool,
     /// Take at once what can only help, and late what can only hinder: far fewer states, the same verdicts, and now and then a longer
     /// counterexample
-    #[arg(long, default_value_t = false)]
+    #[arg(long = "por", default_value_t = false)]
     pub eager: bool,
     /// Which write makes whom the voters, as `1=2,3`; servers that have no part before are added
     #[arg(long)]
@@ -213,7 +213,7 @@ impl Bounds {
             ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
         };
         if self.eager && self != plain {
-            Err("--eager goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, --pending-saves and --weights alone".to_owned())
+            Err("--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, --pending-saves and --weights alone".to_owned())
         } else if self.membership().voters.is_empty() {
             Err("--weights gives none of the --servers a vote".to_owned())
         } else if self
@@ -230,7 +230,7 @@ impl Bounds {
         } else if self.strays > strays {
             let servers = self.servers;
             Err(format!(
-                "--strays can be at most {strays} with --servers {servers}: one for each other server"
+                "--malformed-votes can be at most {strays} with --servers {servers}: one for each other server"
             ))
         } else {
             Ok(self)
@@ -293,9 +293,9 @@ impl Bounds {
             ("outages", self.outages),
             ("disk errors", self.disk_errors),
             ("wipes", self.wipes),
-            ("cuts", self.cuts),
+            ("link failures", self.cuts),
             ("snapshots", self.snapshots),
-            ("strays", self.strays),
+            ("malformed votes", self.strays),
         ]
         .into_iter()
         .filter(|(_, value)| *value > 0)
@@ -417,7 +417,7 @@ impl Bounds {
             flags.push_str(" --unreduced");
         }
         if self.eager {
-            flags.push_str(" --eager");
+            flags.push_str(" --por");
         }
         flags
     }
@@ -452,7 +452,7 @@ impl fmt::Display for Bounds {
             write!(f, " unreduced")?;
         }
         if self.eager {
-            write!(f, " eager")?;
+            write!(f, " por")?;
         }
         Ok(())
     }

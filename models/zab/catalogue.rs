@@ -445,7 +445,7 @@ impl Spec {
         };
         let is_zab = self.setting.name == ZAB.name;
         if bounds.eager && !is_zab {
-            return Err("--eager is for the model zab".to_owned());
+            return Err("--por is for the model zab".to_owned());
         }
         Bounds { wipes, ..bounds }.sensible()?;
         Ok(bounds)

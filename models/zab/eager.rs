@@ -1,6 +1,6 @@
 //! Strides: several steps in one, where the states between them need not be kept.
 //!
-//! Spec: `spec/0-assumptions.md`, "Eager steps". With `--eager` the search takes what can only help at once, and what can only hinder as late
+//! Spec: `spec/0-assumptions.md`, "Eager steps". With `--por` the search takes what can only help at once, and what can only hinder as late
 //! as can be. What it must never do: take a step early that could keep anybody from anything, or pass a state in which an invariant is violated.
 
 use super::faults;

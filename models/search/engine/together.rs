@@ -277,7 +277,7 @@ where
         let changed = self.tell_all(&[place.is_changed().into()])?;
         if changed.iter().any(|words| words[0] != 0) {
             return Err(Failure(
-                "the search that was kept had other hashes (--hashes), or is of another version of this program".to_owned(),
+                "the search that was kept had other hashes (--hash-seed), or is of another version of this program".to_owned(),
             ));
         }
         match depths.iter().position(Vec::is_empty) {
