@@ -7,7 +7,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 check() { cargo run --quiet --locked --release --bin check -- "$@"; }
-simulate() { cargo run --quiet --locked --release -p keepright --features simulation --bin keepright-simulate -- "$@"; }
+simulate() { cargo run --quiet --locked --release -p keepright-simulation -- "$@"; }
 mutate() {
     cargo mutants --version || cargo install --locked --root target/tools cargo-mutants || return
     cargo run --locked --manifest-path tests/mutation/Cargo.toml -- --unlisted "$@"

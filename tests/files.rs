@@ -2,11 +2,11 @@
 //!
 //! Spec: `spec/6-server.md`, "Tools".
 
-use server::storage::{Compression, DataDir, Layout, LogEvent, LogWriter, Purge, ZooKeeperCodec};
 use service::ZooKeeper;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use storage::{Compression, DataDir, Layout, LogEvent, LogWriter, Purge, ZooKeeperCodec};
 use tempfile::TempDir;
 use types::{Epoch, Zxid};
 use zab::{Snapshot, Storage};

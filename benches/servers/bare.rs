@@ -5,12 +5,12 @@
 //! What it must never do: answer a write before those flushes.
 
 use bytes::{Buf, BufMut, BytesMut};
+use client::dial::session::take_message;
 use jute::opcode::{GET_DATA, PING};
 use jute::{ConnectResponse, encode_connect_response};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 use nix::sys::socket::{setsockopt, sockopt};
-use server::dial::session::take_message;
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::fs::{self, File};

@@ -3,10 +3,10 @@
 
 use super::load::Clients;
 use bytes::{BufMut, Bytes};
+use client::load::Plan;
 use h2::client::SendRequest;
 use hdrhistogram::Histogram;
 use prost::Message;
-use server::load::Plan;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

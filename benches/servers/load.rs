@@ -1,9 +1,9 @@
 //! Clients that ask as fast as they are answered: those of `keepright bench`. What it must never do: count a request that was not done.
 
+use client::dial::Dialer;
+use client::load::{Plan, Running, Target};
 use hdrhistogram::Histogram;
 use members::Endpoint;
-use server::dial::Dialer;
-use server::load::{Plan, Running, Target};
 use std::error::Error;
 use std::fmt;
 use std::net::SocketAddr;

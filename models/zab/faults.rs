@@ -1,7 +1,7 @@
 //! What can happen to servers and their disks.
 //!
 //! Spec: `spec/0-assumptions.md`, "Crashes and saves". What it must never do: say by itself what a save that is torn leaves on
-//! a disk: the tests of `src/server/storage/` know nothing of that.
+//! a disk: the tests of `src/storage/` know nothing of that.
 
 use super::model::{Action, Disks, Environment};
 use super::state::{Budget, Process, World, Writes};

@@ -4,18 +4,17 @@
 //! `runtime.rs`, those of a simulated one in `simulation/`. What this must never do: wait, look at a clock of its own, or let anything leave
 //! before the journal has what brought it about.
 
-use super::announce::Announcer;
-use super::client::ConnectionId;
-use super::edge::{Arrival, Edge};
-use super::encoding::Encoded;
-use super::journal::Journal;
-use super::resend::{Resend, Unaccepted};
-use super::silence::{self, Silence};
-use super::storage::{Save, Saves};
-use super::timers::Timers;
-use super::transport::links::Hello;
-use super::transport::{Greeting, Transport};
+use crate::announce::Announcer;
+use crate::journal::Journal;
+use crate::timers::Timers;
 use members::PeerAddress;
+use peer::edge::{Arrival, Edge};
+use peer::encoding::Encoded;
+use peer::resend::{Resend, Unaccepted};
+use peer::silence::{self, Silence};
+use peer::transport::links::Hello;
+use peer::transport::{Greeting, Transport};
+use port::ConnectionId;
 use service::Input;
 use service::clock::Time;
 use service::replica::{State, Timer};
@@ -25,6 +24,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
+use storage::{Save, Saves};
 use tracing::Level;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};

@@ -3,7 +3,7 @@
 //! Spec: `spec/6-server.md`, "What the log says". What it must never do: blame the disk for the time in which it had nothing to do, or fill
 //! the log of a server whose disk is slow.
 
-use super::metrics::Spread;
+use metrics::Spread;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -79,7 +79,7 @@ impl Flushes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Latency;
+    use metrics::Latency;
 
     #[test]
     fn a_slow_flush_is_told_once_in_a_while_and_waiting_for_another_one_is_not_blamed_on_it() {

@@ -22,7 +22,7 @@ use std::time::Duration;
 const ROOM: usize = 1 << 20;
 
 /// The journal of one life of a server: one file.
-pub(super) struct Journal {
+pub struct Journal {
     path: PathBuf,
     /// `None` after it could not be written.
     file: Option<File>,
@@ -34,7 +34,7 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Begins a new file in `dir`, after those that are there.
-    pub(super) fn create(dir: &Path, replica: &Replica) -> io::Result<Self> {
+    pub fn create(dir: &Path, replica: &Replica) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         let mut last = 0;
         for entry in fs::read_dir(dir)? {
@@ -62,23 +62,23 @@ impl Journal {
     }
 
     /// Where it is written.
-    pub(super) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Begins the record of an input that the actor is about to be given, so long after the Unix epoch.
-    pub(super) fn begin(&mut self, since_epoch: Duration, input: &Input) -> Open {
+    pub fn begin(&mut self, since_epoch: Duration, input: &Input) -> Open {
         begin_record(&mut self.gathered, since_epoch.as_nanos() as u64, input)
     }
 
     /// Ends the record with what the actor did.
-    pub(super) fn end(&mut self, record: Open, out: &Out<Replica>) {
+    pub fn end(&mut self, record: Open, out: &Out<Replica>) {
         let (before, scratch) = (self.seal, &mut self.scratch);
         self.seal = end_record(&mut self.gathered, record, before, out, scratch);
     }
 
     /// Hands what was gathered to the operating system.
-    pub(super) fn flush(&mut self) {
+    pub fn flush(&mut self) {
         if let Some(file) = &mut self.file
             && let Err(error) = file.write_all(&self.gathered)
         {

@@ -3,9 +3,9 @@
 //! Spec: `spec/10-lineage.md`, "A disk that forgets"; ZooKeeper's `db.autocreate` and its file `initialize`. What it must never do: let a server
 //! whose disk may have forgotten something count as one that remembers, unless somebody says so.
 
-use super::config::Config;
-use super::storage::{DataDir, StorageError, ZooKeeperCodec};
+use config::Config;
 use service::ZooKeeper;
+use storage::{DataDir, StorageError, ZooKeeperCodec};
 use types::Epoch;
 use zab::Memory;
 
@@ -16,7 +16,7 @@ const INITIALIZE: &str = "initialize";
 ///
 /// # Errors
 /// If the disk fails.
-pub(super) fn settle(
+pub fn settle(
     config: &Config,
     dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
 ) -> Result<(), StorageError> {

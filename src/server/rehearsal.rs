@@ -2,22 +2,21 @@
 //!
 //! Spec: `spec/6-server.md`, "Configuration". What it must never do: open a port or the data, or write anything.
 
-use super::channel::system_random;
-use super::config::{Config, HttpPlace};
-use super::runtime;
-use super::tls::FreshAcceptor;
+use config::{Config, HttpPlace};
 use members::Endpoint;
+use peer::channel::system_random;
+use tls::FreshAcceptor;
 
 /// What would stop the start although the configuration makes sense: files that cannot be used.
 pub fn problems(config: &Config) -> Vec<String> {
     let directories = match config.make_directories {
         true => Ok(()),
-        false => runtime::layout(config).must_exist(),
+        false => storage::Layout::from(config).must_exist(),
     };
     let admin = config.monitoring.admin.as_ref();
     let ports = config.security.tls.iter();
     let ports = ports.chain(admin.and_then(|admin| admin.tls.as_ref()));
-    let peers = runtime::transport(config, 0, system_random());
+    let peers = crate::runtime::transport(config, 0, system_random());
     [
         directories.map_err(|error| error.to_string()).err(),
         peers.err(),

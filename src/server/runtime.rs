@@ -4,25 +4,22 @@
 //! Spec: `spec/6-server.md`, "Event loop". What it must never do: wait for a disk, say Saved before
 //! the log writer has, or go on after the disk has failed.
 
-use super::audit;
-use super::channel::{Channels, Identity, Random, system_random};
-use super::client::{ClientPort, ConnectionId, Door, Held, Start, Status, StatusRequest, Threads};
-use super::clock::Clock;
-use super::config::Config;
-use super::encoding::Encoded;
-use super::event_loop::{EventLoop, Surroundings};
-use super::flushes::Flushes;
-use super::http;
-use super::journal::Journal;
-use super::memory;
-use super::metrics::Progress;
-use super::peers::{PeerEvent, PeerSockets};
-use super::signals::{Asked, Signals};
-use super::storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
-use super::supervisor;
-use super::traces::{Traces, Writes};
-use super::transport::{Greeting, Transport};
+use crate::clock::Clock;
+use crate::event_loop::{EventLoop, Surroundings};
+use crate::flushes::Flushes;
+use crate::journal::Journal;
+use crate::memory;
+use crate::signals::{Asked, Signals};
+use crate::supervisor;
+use config::Config;
 use members::PeerAddress;
+use metrics::Progress;
+use peer::channel::{Channels, Identity, Random, system_random};
+use peer::encoding::Encoded;
+use peer::peers::{PeerEvent, PeerSockets};
+use peer::transport::{Greeting, Transport};
+use port::audit;
+use port::{ClientPort, ConnectionId, Door, Held, Start, Status, StatusRequest, Threads};
 use service::Input;
 use service::clock::Time;
 use service::replica::State;
@@ -36,8 +33,10 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
+use traces::{Traces, Writes};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Reaction, Zab};
@@ -80,7 +79,7 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    let layout = layout(&config);
+    let layout = Layout::from(&config);
     if !config.make_directories {
         layout.must_exist()?;
     }
@@ -105,17 +104,6 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
         traces.end();
     }
     result
-}
-
-/// Where the files are that the configuration describes.
-pub(super) fn layout(config: &Config) -> Layout {
-    Layout {
-        data_dir: config.data_dir.clone(),
-        log_dir: config.data_log_dir.clone(),
-        retain: config.snap_retain_count as usize,
-        purge: config.purge,
-        compression: config.snapshot_compression,
-    }
 }
 
 async fn serve(
@@ -205,7 +193,7 @@ async fn serve(
         port.open(door);
     }
     // Beside the loop: a name may take long to be found.
-    spawn_local(http::open(Arc::clone(&port), config.monitoring.clone()));
+    spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
     spawn_local(supervisor::tell(Arc::clone(&port)));
     // As a task like the connections: else the runtime would ask the system for news whenever one of them hands over to it.
     let mut working = spawn_local(work(config, server, log_events, events));
@@ -359,7 +347,7 @@ fn random<const N: usize>() -> std::io::Result<[u8; N]> {
 }
 
 /// What the configuration tells the actor: the protocol, and the service.
-pub(super) fn tell(
+pub fn tell(
     config: &Config,
     entropy: [u8; LENGTH],
     incarnation: u64,
@@ -393,11 +381,7 @@ pub(super) fn tell(
 ///
 /// # Errors
 /// If a file cannot be used by which this server proves itself: which, and how to mend that.
-pub(super) fn transport(
-    config: &Config,
-    first_message: u64,
-    random: Random,
-) -> Result<Transport, String> {
+pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<Transport, String> {
     let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
     let Some(proof) = &config.peers.proof else {
         return Ok(transport);
@@ -613,7 +597,7 @@ mod tests {
             service.max_session_timeout_ms,
         );
         assert_eq!((sessions, service.snap_count), ((2000, 20_000), 1000));
-        let layout = layout(&config);
+        let layout = Layout::from(&config);
         assert_eq!(layout.retain, 4);
         let dirs = [layout.data_dir, layout.log_dir];
         assert_eq!(dirs, ["data", "logs"].map(|name| dir.path().join(name)));

@@ -3,7 +3,7 @@
 //! Spec: `spec/6-server.md`, "Supervisors". What it must never do: say that a server is ready which serves nobody, or that it is alive if
 //! the event loop is not; or wait for a supervisor that does not listen.
 
-use super::client::ClientPort;
+use port::ClientPort;
 use std::env;
 use std::ffi::OsStr;
 use std::io;
@@ -23,7 +23,7 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 const PATIENCE: &str = "WATCHDOG_USEC";
 
 /// Tells the supervisor how this server is, as long as it runs. Returns at once if nobody wants to know. Runs on a `LocalSet`.
-pub(super) async fn tell(port: Arc<ClientPort>) {
+pub async fn tell(port: Arc<ClientPort>) {
     if env::var_os(SOCKET).is_none() {
         return;
     }
@@ -59,7 +59,7 @@ pub(super) async fn tell(port: Arc<ClientPort>) {
 }
 
 /// Tells it that this server stops, and does not hang.
-pub(super) fn tell_end() {
+pub fn tell_end() {
     // It will see the end.
     let _ = say("STOPPING=1\n");
 }

@@ -2,20 +2,20 @@
 //!
 //! Spec: `spec/6-server.md`, "Event loop". What it must never do: fire a timer that was cancelled.
 
-use super::chance::Chance;
+use crate::chance::Chance;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Deadlines by timer. There are only a few: the least is found by looking at each.
-pub(super) struct Timers<T> {
+pub struct Timers<T> {
     deadlines: BTreeMap<T, Instant>,
     chance: Chance,
 }
 
 impl<T: Ord + Clone> Timers<T> {
     /// Timers whose moments are drawn by `seed`.
-    pub(super) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self {
             deadlines: BTreeMap::new(),
             chance: Chance::new(seed),
@@ -23,28 +23,28 @@ impl<T: Ord + Clone> Timers<T> {
     }
 
     /// Sets or resets a timer to a moment drawn from the range.
-    pub(super) fn set(&mut self, now: Instant, timer: T, range: Range<Duration>) {
+    pub fn set(&mut self, now: Instant, timer: T, range: Range<Duration>) {
         let width = range.end.saturating_sub(range.start).as_nanos() as u64;
         let extra = self.chance.below(width.max(1));
         let deadline = now + range.start + Duration::from_nanos(extra);
         self.deadlines.insert(timer, deadline);
     }
 
-    pub(super) fn cancel(&mut self, timer: &T) {
+    pub fn cancel(&mut self, timer: &T) {
         self.deadlines.remove(timer);
     }
 
-    pub(super) fn is_set(&self, timer: &T) -> bool {
+    pub fn is_set(&self, timer: &T) -> bool {
         self.deadlines.contains_key(timer)
     }
 
     /// When the next timer fires.
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub fn next(&self) -> Option<Instant> {
         self.deadlines.values().min().copied()
     }
 
     /// Takes a timer whose moment has come.
-    pub(super) fn take_due(&mut self, now: Instant) -> Option<T> {
+    pub fn take_due(&mut self, now: Instant) -> Option<T> {
         let (timer, deadline) = self
             .deadlines
             .iter()

@@ -48,7 +48,7 @@ def problems(fixes, faults):
             yield f"the text of the fix {name} stands {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no fault is without the fix {name}"
-    incidents = (ROOT / "src/server/simulation/incidents/mod.rs").read_text()
+    incidents = (ROOT / "tests/simulation/incidents/mod.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
@@ -84,7 +84,7 @@ def build(woven):
             if not copy.exists() or copy.read_bytes() != content:
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 copy.write_bytes(content)
-    command = "cargo build --locked -p keepright --features simulation --bin keepright-simulate".split()
+    command = "cargo build --locked -p keepright-simulation".split()
     built = subprocess.run([*command, "--target-dir", WORK / "target"], cwd=WORK / "tree", capture_output=True, text=True)
     if built.returncode != 0:
         sys.exit(f"{built.stderr}\nFAILED: the copy does not build")

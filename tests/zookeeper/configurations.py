@@ -1,4 +1,4 @@
-"""Starts Apache ZooKeeper with the configurations of src/server/config/tests/as_zookeeper.txt, and compares what it does with what is said there."""
+"""Starts Apache ZooKeeper with the configurations of src/config/tests/as_zookeeper.txt, and compares what it does with what is said there."""
 
 import json
 import os
@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ensemble import free_ports
 
-LIST = Path(__file__).resolve().parents[2] / "src/server/config/tests/as_zookeeper.txt"
+LIST = Path(__file__).resolve().parents[2] / "src/config/tests/as_zookeeper.txt"
 USUAL = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "dataDir": "DIR", "clientPort": "2181", "clientPortAddress": "127.0.0.1"}
 PORTS = ["2181", "2182", "2281", "2888", "2889", "2890", "3888", "3889", "3890"]
 JAVA = ["java", "-Dzookeeper.admin.enableServer=false", "-cp", os.environ["ZOOKEEPER_CLASSPATH"], "org.apache.zookeeper.server.quorum.QuorumPeerMain"]

@@ -1,6 +1,6 @@
 //! What a power cut in the middle of a save may leave on a disk.
 //!
-//! Spec: `spec/6-server.md`, "Storage". This is the one definition of it: the tests of `src/server/storage/` hold that the
+//! Spec: `spec/6-server.md`, "Storage". This is the one definition of it: the tests of `src/storage/` hold that the
 //! store leaves nothing else, whichever call fails and whatever is lost, and the checker starts servers from all of it. What
 //! it must never do: leave out anything that the store may leave.
 

@@ -2,7 +2,7 @@
 
 use super::{BUFFERS, Door, GROWTH};
 use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
-use server::client::frames::Frames;
+use port::frames::Frames;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};

@@ -1,11 +1,10 @@
 //! What an operator writes: configurations, lists of members, users, keys and certificates.
 
 use super::{BUFFERS, Door, GROWTH, pieces};
+use ::config::Config;
+use ::config::{ClientAuth, Offered, Tls, jaas};
 use members::Members;
 use rustls::pki_types::CertificateDer;
-use server::Config;
-use server::config::{ClientAuth, Offered, Tls, jaas};
-use server::tls;
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;

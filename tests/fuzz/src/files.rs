@@ -1,12 +1,12 @@
 //! What is in a data directory: records of logs, snapshots, and all of its files together.
 
 use super::{BUFFERS, Door, GROWTH, peers, pieces};
-use server::storage::inspect::fsck;
-use server::storage::{Compression, DataDir, Layout, LogWriter, Purge, ZooKeeperCodec};
 use service::{PeerMsg, ZooKeeper};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use storage::inspect::fsck;
+use storage::{Compression, DataDir, Layout, LogWriter, Purge, ZooKeeperCodec};
 use tempfile::TempDir;
 use types::{Epoch, Zxid};
 use zab::{Entry, Message, Snapshot};

@@ -2,9 +2,9 @@
 
 use super::ensemble::SERVERS;
 use super::{BUFFERS, Door, GROWTH, pieces};
-use server::channel::{Channels, Identity};
-use server::config::Proof;
-use server::transport::{PROTOCOL, Request, Transport};
+use config::Proof;
+use peer::channel::{Channels, Identity};
+use peer::transport::{PROTOCOL, Request, Transport};
 use service::replica::Timer;
 use service::{Input, PeerMsg};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ fn address(server: ServerId) -> SocketAddr {
 /// How far the clock goes on from one datagram to the next.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Bytes before the content of a datagram; `src/server/transport/wire.rs` has them.
+/// Bytes before the content of a datagram; `src/peer/transport/wire.rs` has them.
 const HEADER: usize = 8;
 
 /// Datagrams from a member, each a piece: its kind and its content, to which the right header is added. What this server answers is
@@ -142,7 +142,7 @@ fn channels(own: ServerId) -> Channels {
         std::fs::write(file.path(), key).expect("a key");
         Identity::load(
             &Proof::Secret(file.path().to_owned()),
-            server::channel::system_random(),
+            peer::channel::system_random(),
         )
         .expect("an identity")
     });
@@ -151,7 +151,7 @@ fn channels(own: ServerId) -> Channels {
 
 /// The golden bytes of a message of each kind.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
-    let lines = include_str!("../../../src/server/transport/golden.txt").lines();
+    let lines = include_str!("../../../src/peer/transport/golden.txt").lines();
     let messages = lines.filter(|line| !line.starts_with(['#', 'd']));
     let hex = messages.filter_map(|line| line.rsplit_once(": "));
     hex.map(|(_, hex)| {

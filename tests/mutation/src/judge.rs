@@ -63,65 +63,62 @@ pub const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "transport",
-        package: SERVER,
-        root: ROOT_OF_SERVER,
+        package: "keepright-peer",
+        root: "src/peer/lib.rs",
         files: &[
-            "src/server/transport/**",
-            "src/server/edge.rs",
-            "src/server/farewell.rs",
-            "src/server/feed.rs",
-            "src/server/patience.rs",
-            "src/server/repair.rs",
-            "src/server/resend.rs",
+            "src/peer/transport/**",
+            "src/peer/edge.rs",
+            "src/peer/farewell.rs",
+            "src/peer/feed.rs",
+            "src/peer/patience.rs",
+            "src/peer/repair.rs",
+            "src/peer/resend.rs",
         ],
         suites: OF_TRANSPORT,
     },
     Subject {
         name: "channel",
-        package: SERVER,
-        root: ROOT_OF_SERVER,
-        files: &["src/server/channel/**"],
+        package: "keepright-peer",
+        root: "src/peer/lib.rs",
+        files: &["src/peer/channel/**"],
         suites: OF_CHANNEL,
     },
     Subject {
         name: "storage",
-        package: SERVER,
-        root: ROOT_OF_SERVER,
+        package: "keepright-storage",
+        root: "src/storage/lib.rs",
         files: &[
-            "src/server/storage/diff.rs",
-            "src/server/storage/flushed.rs",
-            "src/server/storage/format.rs",
-            "src/server/storage/lineage.rs",
-            "src/server/storage/pairing.rs",
-            "src/server/storage/place.rs",
-            "src/server/storage/purge.rs",
-            "src/server/storage/reach.rs",
-            "src/server/storage/readers.rs",
-            "src/server/storage/recovery.rs",
-            "src/server/storage/save.rs",
-            "src/server/storage/segment.rs",
-            "src/server/storage/snapshots.rs",
-            "src/server/storage/store.rs",
-            "src/server/storage/writer.rs",
+            "src/storage/diff.rs",
+            "src/storage/flushed.rs",
+            "src/storage/format.rs",
+            "src/storage/lineage.rs",
+            "src/storage/pairing.rs",
+            "src/storage/place.rs",
+            "src/storage/purge.rs",
+            "src/storage/reach.rs",
+            "src/storage/readers.rs",
+            "src/storage/recovery.rs",
+            "src/storage/save.rs",
+            "src/storage/segment.rs",
+            "src/storage/snapshots.rs",
+            "src/storage/store.rs",
+            "src/storage/writer.rs",
         ],
         suites: OF_STORAGE,
     },
     Subject {
         name: "port",
-        package: SERVER,
-        root: ROOT_OF_SERVER,
+        package: "keepright-port",
+        root: "src/port/lib.rs",
         files: &[
-            "src/server/client/answers.rs",
-            "src/server/client/frames.rs",
-            "src/server/client/throttle.rs",
-            "src/server/client/turns.rs",
+            "src/port/answers.rs",
+            "src/port/frames.rs",
+            "src/port/throttle.rs",
+            "src/port/turns.rs",
         ],
         suites: OF_PORT,
     },
 ];
-
-const SERVER: &str = "keepright";
-const ROOT_OF_SERVER: &str = "src/server/lib.rs";
 
 /// The test program of the models.
 pub const OF_MODELS: &str = "lib checker";
@@ -130,7 +127,7 @@ const OF_TRANSPORT: &[Suite] = &[
     Suite {
         name: "units",
         about: "unit tests of the same files",
-        target: OF_SERVER,
+        target: "lib peer",
         arguments: &[
             "transport::",
             "edge::part_tests",
@@ -150,14 +147,14 @@ const OF_TRANSPORT: &[Suite] = &[
     Suite {
         name: "floods",
         about: "those unit tests that send very much",
-        target: OF_SERVER,
+        target: "lib peer",
         arguments: FLOODS,
         patience: 30,
     },
     Suite {
         name: "edge",
         about: "whole replicas over their edges",
-        target: OF_SERVER,
+        target: "lib peer",
         arguments: &["edge::tests"],
         patience: 120,
     },
@@ -174,7 +171,7 @@ const OF_CHANNEL: &[Suite] = &[
     Suite {
         name: "units",
         about: "unit tests of the same files",
-        target: OF_SERVER,
+        target: "lib peer",
         arguments: &[
             "channel::",
             "certificates_that_replace",
@@ -190,7 +187,7 @@ const OF_CHANNEL: &[Suite] = &[
     Suite {
         name: "long",
         about: "those unit tests that make hundreds of handshakes",
-        target: OF_SERVER,
+        target: "lib peer",
         arguments: LONG,
         patience: 60,
     },
@@ -206,47 +203,31 @@ const OF_STORAGE: &[Suite] = &[
     Suite {
         name: "units",
         about: "unit tests of the same files",
-        target: OF_SERVER,
+        target: "lib storage",
         arguments: &[
-            "storage::",
-            "--skip",
-            FAULTS,
-            "--skip",
-            STARTS[0],
-            "--skip",
-            STARTS[1],
-            "--skip",
-            STARTS[2],
-            "--skip",
-            STARTS[3],
-            "--skip",
-            STARTS[4],
-            "--skip",
-            STARTS[5],
-            "--skip",
-            STARTS[6],
-            "--skip",
-            STARTS[7],
+            "--skip", FAULTS, "--skip", STARTS[0], "--skip", STARTS[1], "--skip", STARTS[2],
+            "--skip", STARTS[3], "--skip", STARTS[4], "--skip", STARTS[5], "--skip", STARTS[6],
+            "--skip", STARTS[7],
         ],
         patience: 10,
     },
     Suite {
         name: "starts",
         about: "those unit tests that start servers dozens of times, or wait",
-        target: OF_SERVER,
+        target: "lib storage",
         arguments: STARTS,
         patience: 20,
     },
     Suite {
         name: "faults",
         about: "whatever call of the disk fails, wherever the power is cut, whatever byte changes",
-        target: OF_SERVER,
+        target: "lib storage",
         arguments: &[FAULTS],
         patience: 120,
     },
 ];
 
-const FAULTS: &str = "storage::fault_tests";
+const FAULTS: &str = "fault_tests";
 const STARTS: &[&str] = &[
     "what_the_log_writer_has_reported_survives",
     "a_server_of_zookeeper_that_was_killed",
@@ -262,13 +243,10 @@ const STARTS: &[&str] = &[
 const OF_PORT: &[Suite] = &[Suite {
     name: "units",
     about: "unit tests of the same files",
-    target: OF_SERVER,
-    arguments: &["client::"],
+    target: "lib port",
+    arguments: &[],
     patience: 30,
 }];
-
-/// The test program of the server.
-const OF_SERVER: &str = "lib server";
 
 const OF_SERVICE: &[Suite] = &[
     Suite {

@@ -31,7 +31,18 @@ const COPIED: &[&str] = &[
     "spec/checked.txt",
     "Cargo.lock",
     // The server, and what its unit tests read.
+    "src/config",
+    "src/metrics",
+    "src/tls",
+    "src/traces",
+    "src/storage",
+    "src/peer",
+    "src/client",
+    "src/port",
+    "src/admin",
     "src/server",
+    "src/cli",
+    "tests/simulation",
     "tests/Cargo.toml",
     "tests/lib.rs",
     "tests/spec.rs",
@@ -72,17 +83,6 @@ pub fn is(id: usize) -> bool {
     *CHOSEN == id
 }
 "#;
-
-/// How the paths in the server begin whose tests are compiled. What only the other tests use needs no machine code then.
-const JUDGING: &[&str] = &[
-    "channel",
-    "client",
-    "edge",
-    "repair",
-    "resend",
-    "storage",
-    "transport",
-];
 
 const PROFILE: &str = "
 [profile.mutants]
@@ -195,10 +195,7 @@ impl Tree {
         *root = format!("#![allow(warnings)]\n{root}\npub mod mutant;\n");
         mirror(plain, &self.folder, &|path| {
             let file = path.strip_prefix(plain).ok()?.to_str()?;
-            woven
-                .get(file)
-                .cloned()
-                .or_else(|| without_tests(file, path))
+            woven.get(file).cloned()
         })?;
         for id in &left_out {
             eprintln!(
@@ -338,16 +335,6 @@ fn copy_package(root: &Path, to: &Path) -> io::Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let manifest = manifest + PROFILE;
     write(&to.join("Cargo.toml"), manifest.as_bytes())
-}
-
-/// A source of the server that judges nothing, with its tests made ordinary functions.
-fn without_tests(file: &str, path: &Path) -> Option<String> {
-    let module = file.strip_prefix("src/server/")?.strip_suffix(".rs")?;
-    if JUDGING.iter().any(|begin| module.starts_with(begin)) {
-        return None;
-    }
-    let text = fs::read_to_string(path).ok()?;
-    Some(text.replace("#[test]", "").replace("#[tokio::test]", ""))
 }
 
 /// Copies a file or a folder, with another text for some of the files.

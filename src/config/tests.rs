@@ -1,0 +1,566 @@
+//! What a zoo.cfg may say, and what is said of one that cannot be used.
+
+mod as_zookeeper;
+mod security;
+
+use super::*;
+use proptest::prelude::*;
+
+/// Loads a configuration with `myid` in its data directory.
+fn load(text: &str, my_id: Option<&str>) -> Result<Config, ConfigError> {
+    let dir = tempfile::tempdir().unwrap();
+    if let Some(my_id) = my_id {
+        fs::write(dir.path().join("myid"), my_id).unwrap();
+    }
+    let file = dir.path().join("zoo.cfg");
+    let text = text.replace("DIR", &dir.path().display().to_string());
+    fs::write(&file, text).unwrap();
+    Config::load(&file)
+}
+
+const THREE: &str =
+    "dataDir=DIR\nclientPort=2181\nserver.1=a:1:2\nserver.2=b:3:4\nserver.3=c:5:6\n";
+
+#[test]
+fn a_file_without_server_lines_is_a_standalone_server() {
+    let config = load("tickTime=2000\ndataDir=DIR\nclientPort=2181\n", None).unwrap();
+    assert!(config.is_standalone());
+    assert_eq!(config.my_id, ServerId(1));
+    assert_eq!(config.data_log_dir, config.data_dir);
+    assert_eq!(config.min_session_timeout, Duration::from_secs(4));
+    assert_eq!(config.max_session_timeout, Duration::from_secs(40));
+    assert_eq!(config.warnings, [""; 0]);
+}
+
+#[test]
+fn a_mark_of_the_encoding_belongs_to_no_key() {
+    let config = load(
+        "\u{feff}tickTime=2500\ndataDir=DIR\nclientPort=2181\n",
+        None,
+    )
+    .unwrap();
+    assert_eq!(config.tick_time, Duration::from_millis(2500));
+    assert_eq!(config.warnings, [""; 0]);
+}
+
+#[test]
+fn what_is_too_long_for_a_configuration_is_not_read_to_its_end() {
+    let error = load(&"# nothing\n".repeat(200_000), None).unwrap_err();
+    assert!(error.to_string().contains("is longer than 1 MB"), "{error}");
+}
+
+#[test]
+fn one_server_line_is_a_standalone_server_with_its_own_id_and_port() {
+    let config = load("dataDir=DIR\nserver.7=h:1:2;127.0.0.1:2185\n", Some("7\n")).unwrap();
+    assert!(config.is_standalone());
+    assert_eq!(config.my_id, ServerId(7));
+    assert_eq!(config.client_port, Some(2185));
+    assert_eq!(config.client_address.as_deref(), Some("127.0.0.1"));
+}
+
+#[test]
+fn one_server_is_an_ensemble_if_none_may_stand_alone() {
+    let text = "dataDir=DIR\nstandaloneEnabled=false\nserver.7=h:1:2;2185\n";
+    let config = load(text, Some("7")).unwrap();
+    assert!(!config.is_standalone());
+    let alone = [ServerId(7)].into_iter().collect();
+    assert_eq!(config.membership(), Membership::majority(alone));
+    let service = config.service.tell(service::Config {
+        members: config.members,
+        ..service::Config::new(ServerId(7), 1, Duration::from_secs(2))
+    });
+    assert!(!service.standalone && !service.reconfig);
+}
+
+#[test]
+fn server_lines_give_addresses_roles_and_client_ports() {
+    let text = "dataDir=DIR\ndataLogDir=/logs \nserver.1=10.0.0.1:2888:3888;2181\n\
+                server.2=[::1]:2888:3888:observer;[::1]:2182\nserver.3=c.example:2888:3888:participant\n";
+    let config = load(text, Some("1")).unwrap();
+    assert_eq!(config.data_log_dir, Path::new("/logs"));
+    assert_eq!(config.client_port, Some(2181));
+    let members = config.members.unwrap();
+    assert_eq!(members.servers().len(), 3);
+    let second = &members.servers()[&ServerId(2)];
+    assert_eq!(second.peer().host, "::1");
+    assert!(second.observer);
+    assert_eq!(second.to_string(), "[::1]:2888:3888:observer;[::1]:2182");
+    assert!(!members.servers()[&ServerId(3)].observer);
+    assert_eq!(
+        members.to_string(),
+        "server.1=10.0.0.1:2888:3888:participant;0.0.0.0:2181\n\
+         server.2=[::1]:2888:3888:observer;[::1]:2182\n\
+         server.3=c.example:2888:3888:participant\nversion=0"
+    );
+}
+
+#[test]
+fn the_service_is_told_what_the_file_says_and_zookeepers_defaults_otherwise() {
+    let defaults = load(THREE, Some("1")).unwrap().service;
+    assert!(!defaults.extended_types && !defaults.enforce_quota && !defaults.reads_through_quorum);
+    assert!(defaults.leader_serves);
+    assert_eq!(defaults.max_request, 1_048_575);
+    let text = format!(
+        "{THREE}zookeeper.extendedTypesEnabled=true\nenforceQuota=TRUE\nreadsThroughQuorum=false\n\
+         leaderServes=no\nkeeper.operations=true\nlocalSessionsEnabled=true\nznode.container.checkIntervalMs=500\njute.maxbuffer=0x200000\n"
+    );
+    let config = load(&text, Some("1")).unwrap();
+    let alone = service::Config::new(ServerId(1), 1, Duration::from_secs(2));
+    let one_of_three = service::Config {
+        members: config.members.clone(),
+        ..alone.clone()
+    };
+    let told = config.service.tell(alone);
+    assert!(told.leader_serves && !told.local_sessions);
+    let told = config.service.tell(one_of_three);
+    assert!(told.extended_types && told.enforce_quota && !told.reads_through_quorum);
+    assert!(!told.leader_serves && told.local_sessions && !told.local_sessions_upgrading);
+    assert!(told.keeper_operations && !defaults.keeper_operations);
+    assert_eq!(told.container_check_ms, 500);
+    assert_eq!(config.service.max_request, 2 << 20);
+    assert_eq!(config.warnings.len(), 1, "only that peers speak in clear");
+}
+
+#[test]
+fn an_unknown_key_warns_and_does_no_harm() {
+    let keys = "speling=1\nelectionAlg=3\ncommitProcessor.numWorkerThreads=8\n";
+    let config = load(&format!("{THREE}{keys}"), Some("1")).unwrap();
+    assert_eq!(config.warnings.len(), 4, "and one for peers in clear");
+    assert!(config.warnings[0].contains("line 6: speling is not a key"));
+    assert!(config.warnings[1].contains("line 7: electionAlg has no effect"));
+    assert!(config.warnings[2].contains("commitProcessor.numWorkerThreads has no effect"));
+}
+
+#[test]
+fn an_error_names_file_line_problem_and_remedy() {
+    let error = load("dataDir=DIR\n\ntickTime=soon\n", None).unwrap_err();
+    assert_eq!(error.line, Some(3));
+    let text = error.to_string();
+    assert!(text.contains("zoo.cfg, line 3: tickTime: `soon` cannot be used; write a number"));
+}
+
+#[test]
+fn what_is_missing_or_contradicts_is_an_error() {
+    let problem = |text: &str, my_id| load(text, my_id).unwrap_err().to_string();
+    assert!(problem("clientPort=1\n", None).contains("dataDir is not set"));
+    assert!(problem("dataDir=DIR\n", None).contains("no port for clients"));
+    assert!(problem(THREE, None).contains("myid: cannot be read"));
+    assert!(problem(THREE, Some("nine")).contains("`nine` is not the number of a server"));
+    assert!(problem(THREE, Some("4")).contains("there is no server.4"));
+    assert!(problem(&format!("{THREE}server.256=a:1:2\n"), Some("1")).contains("0 to 255"));
+    assert!(problem(&format!("{THREE}server.4=a:1\n"), Some("1")).contains("two ports"));
+    assert!(problem(&format!("{THREE}server.4=a:1:2;3;4\n"), Some("1")).contains("not a port"));
+    let observers = "dataDir=DIR\nclientPort=1\nserver.1=a:1:2:observer\nserver.2=a:3:4:observer\n";
+    assert!(problem(observers, Some("1")).contains("every server is an observer"));
+    let ports = "dataDir=DIR\nclientPort=1\nserver.1=a:1:2;5\nserver.2=a:3:4\n";
+    assert!(problem(ports, Some("1")).contains("disagree"));
+    let timeouts = "dataDir=DIR\nclientPort=1\nminSessionTimeout=9\nmaxSessionTimeout=8\n";
+    assert!(problem(timeouts, None).contains("minSessionTimeout 9 is above"));
+}
+
+#[test]
+fn groups_and_weights_say_what_a_quorum_is() {
+    let five = format!("{THREE}server.4=d:1:2\nserver.5=e:1:2:observer\n");
+    let text = format!("{five}group.1=1:2\ngroup.2=3 : 4\nweight.2=2\nweight.3=0\n");
+    let config = load(&text, Some("1")).unwrap();
+    let set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect();
+    let membership = config.membership();
+    assert_eq!(
+        membership.voters,
+        set(&[1, 2, 4]),
+        "3 has no weight, 5 observes"
+    );
+    assert_eq!(membership.observers, set(&[5]));
+    assert!(membership.is_quorum(&set(&[2, 4])));
+    assert!(!membership.is_quorum(&set(&[1, 4])), "one of three");
+    assert!(!membership.is_quorum(&set(&[1, 2, 3])), "one group");
+    let lines = "group.1=1:2\ngroup.2=3:4\nweight.2=2\nweight.3=0\nversion=0";
+    let shown = config.members.unwrap().to_string();
+    assert!(shown.ends_with(lines), "{shown}");
+    assert_eq!(config.warnings.len(), 1, "only that peers speak in clear");
+}
+
+#[test]
+fn every_voter_is_in_one_group() {
+    let problem = |lines: &str| {
+        let text = format!("{THREE}{lines}");
+        load(&text, Some("1")).unwrap_err().to_string()
+    };
+    assert!(problem("group.1=1:2\n").contains("server 3 votes and is in no group"));
+    assert!(problem("weight.1=2\n").contains("server 1 votes and is in no group"));
+    assert!(problem("group.1=1:2\ngroup.2=2:3\n").contains("server 2 is in group 1 as well"));
+    assert!(problem("group.1=1:2:3:3\n").contains("server 3 stands there twice"));
+    assert!(problem("group.1=1:2:3:9\n").contains("there is no server.9"));
+    assert!(problem("group.1=1::2:3\n").contains("`` is not the number of a server"));
+    assert!(problem("group.1=1:2:x\n").contains("`x` is not the number of a server"));
+    assert!(problem("group.x=1:2:3\n").contains("group.x"));
+    assert!(problem("group.1=1:2:3\nweight.1=-1\n").contains("weight.1: `-1` cannot be used"));
+    let zero = "dataDir=DIR\nclientPort=1\nserver.0=a:1:2\nserver.1=b:1:2\ngroup.1=0:1:\n";
+    let voters = load(zero, Some("0")).unwrap().membership().voters;
+    assert_eq!(voters.len(), 2, "a colon too many does no harm");
+    let nobody = "group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0\n";
+    assert!(problem(nobody).contains("no server has a weight above 0"));
+}
+
+#[test]
+fn a_misspelt_key_is_told_which_one_is_meant() {
+    let config = load(&format!("{THREE}tikTime=3\nservr.4=d:1:2\n"), Some("1")).unwrap();
+    assert!(config.warnings[0].ends_with("it is ignored; is tickTime meant?"));
+    assert!(config.warnings[1].ends_with("it is ignored; is server.4 meant?"));
+    // What it leads to says so, because nobody sees the warnings then.
+    let error = load("dataDir=DIR\ncleintPort=2181\n", None).unwrap_err();
+    let error = error.to_string();
+    assert!(error.contains("there is no port for clients"), "{error}");
+    assert!(error.contains("line 2: cleintPort") && error.ends_with("is clientPort meant?"));
+}
+
+#[test]
+fn every_key_that_is_served_is_known_to_the_spelling() {
+    let keys = include_str!("lib.rs").lines().filter_map(|line| {
+        let arms = line.strip_prefix("            \"")?;
+        let (key, rest) = arms.split_once('"')?;
+        rest.contains("=>").then_some(key)
+    });
+    for key in keys {
+        assert_eq!(nearest(key).as_deref(), Some(key));
+    }
+}
+
+#[test]
+fn a_word_that_is_not_served_is_named() {
+    let config = load(
+        &format!("{THREE}4lw.commands.whitelist=srvr, lsnp\n"),
+        Some("1"),
+    )
+    .unwrap();
+    assert!(config.warnings[0].contains("not served: lsnp; there are ruok"));
+}
+
+#[test]
+fn the_whitelist_replaces_the_default_words() {
+    let config = load(
+        &format!("{THREE}4lw.commands.whitelist=ruok, srvr\n"),
+        Some("1"),
+    )
+    .unwrap();
+    assert_eq!(
+        config.four_letter_words,
+        ["ruok", "srvr"].map(str::to_owned).into()
+    );
+    // ZooKeeper's own scripts ask for this one.
+    let none = load(&format!("{THREE}4lw.commands.whitelist=\n"), Some("1")).unwrap();
+    assert_eq!(none.four_letter_words, ["srvr".to_owned()].into());
+    let config = load(&format!("{THREE}4lw.commands.whitelist=*\n"), Some("1")).unwrap();
+    assert!(config.four_letter_words.contains("*"));
+    let unsaid = load(THREE, Some("1")).unwrap().four_letter_words;
+    assert!(unsaid.len() == 9 && !unsaid.contains("dump"));
+}
+
+#[test]
+fn server_lines_may_stand_in_a_dynamic_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    fs::write(path("myid"), "2").unwrap();
+    fs::write(path("dyn"), "server.1=a:1:2;3\nserver.2=b:1:2;4\n").unwrap();
+    let data_dir = dir.path().display();
+    let text = format!("dataDir={data_dir}\ndynamicConfigFile={data_dir}/dyn\n");
+    fs::write(path("zoo.cfg"), text).unwrap();
+    let config = Config::load(&path("zoo.cfg")).unwrap();
+    assert_eq!(config.members.unwrap().servers().len(), 2);
+    assert_eq!(config.client_port, Some(4));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn no_file_makes_the_parser_panic(
+        lines in prop::collection::vec("(server\\.|)[a-zA-Z0-9.]{0,9}[=: ][a-z0-9:;\\[\\].|-]{0,20}", 0..8),
+    ) {
+        let _ = load(&lines.join("\n"), Some("1"));
+    }
+}
+
+#[test]
+fn directories_are_made_unless_the_key_says_otherwise() {
+    let made = |line: &str| {
+        let config = load(&format!("dataDir=DIR\nclientPort=1\n{line}"), None).unwrap();
+        assert_eq!(config.warnings, [""; 0]);
+        config.make_directories
+    };
+    assert!(made(""));
+    assert!(made("datadir.autocreate=True\n"));
+    assert!(!made("datadir.autocreate=false\n"));
+    assert!(problem("zookeeper.datadir.autocreate=no\n").contains("neither true nor false"));
+}
+
+#[test]
+fn snapshots_and_their_removal_are_as_zookeeper_has_them() {
+    let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
+    let defaults = with("").unwrap();
+    assert_eq!(defaults.snap_count, 100_000);
+    assert_eq!(defaults.snap_size_limit, 4 << 30);
+    assert_eq!(defaults.snapshot_compression, Compression::None);
+    assert_eq!(defaults.purge, Purge::WithSnapshots);
+    let config = with(
+        "snapSizeLimitInKb=100\nzookeeper.snapshot.compression.method=snappy\n\
+         autopurge.purgeInterval=24\nautopurge.snapRetainCount=9\n",
+    );
+    let config = config.unwrap();
+    assert_eq!(config.snap_size_limit, 102_400);
+    assert_eq!(config.snapshot_compression, Compression::Snappy);
+    let day = Duration::from_secs(86_400);
+    assert_eq!(
+        (config.purge, config.snap_retain_count),
+        (Purge::Every(day), 9)
+    );
+    assert_eq!(config.warnings, [""; 0]);
+    assert_eq!(
+        with("autopurge.purgeInterval=0\n").unwrap().purge,
+        Purge::Never
+    );
+    let refused = with("snapshot.compression.method=lz4\n")
+        .unwrap_err()
+        .to_string();
+    assert!(refused.contains("write gz, snappy or nothing"), "{refused}");
+}
+
+/// What stands in the way of a configuration with these lines behind a standalone server's.
+fn problem(lines: &str) -> String {
+    let result = load(&format!("dataDir=DIR\nclientPort=2181\n{lines}"), None);
+    result.map_or_else(|error| error.to_string(), |_| String::new())
+}
+
+#[test]
+fn keys_of_the_command_line_count_more_than_the_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("zoo.cfg");
+    let jaas = dir.path().join("jaas.conf");
+    fs::write(
+        &jaas,
+        "Server { x required user_ann=\"a\" user_super=\"b\"; };",
+    )
+    .unwrap();
+    let text = format!(
+        "dataDir={}\nclientPort=2181\nmaxCnxns=7\n",
+        dir.path().display()
+    );
+    fs::write(&file, text).unwrap();
+    let options = [
+        "zookeeper.DigestAuthenticationProvider.superDigest=super:abc=".to_owned(),
+        format!("java.security.auth.login.config={}", jaas.display()),
+        "zookeeper.SASLAuthenticationProvider.superPassword=c".to_owned(),
+        "readonlymode.enabled=true".to_owned(),
+        "maxCnxns=8".to_owned(),
+        "file.encoding=UTF-8".to_owned(),
+    ];
+    let config = Config::load_with(&file, &options).unwrap();
+    let security = &config.security;
+    assert_eq!(security.super_digest.as_deref(), Some("super:abc="));
+    let users = security.sasl_users.iter();
+    let users: Vec<_> = users
+        .map(|(user, password)| (&user[..], &password.0[..]))
+        .collect();
+    assert_eq!(users, [("ann", "a"), ("super", "c")]);
+    assert!(security.sasl && config.read_only_mode);
+    assert_eq!(config.max_cnxns, 8);
+    assert!(config.warnings[0].starts_with("the command line: file.encoding is not a key"));
+    let wrong = Config::load_with(&file, &["maxCnxns=x".to_owned()]).unwrap_err();
+    assert!(wrong.to_string().starts_with("the command line: maxCnxns"));
+}
+
+#[test]
+fn the_command_line_says_which_server_it_is_unless_the_directory_is_anothers() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("zoo.cfg");
+    let text = format!(
+        "dataDir={}\nclientPort=2181\nmyid=1\nserver.1=a:1:1\nserver.2=b:1:1\n",
+        dir.path().display()
+    );
+    fs::write(&file, text).unwrap();
+    let load = |id: &str| Config::load_with(&file, &[format!("myid={id}")]);
+    let config = load("2").unwrap();
+    assert_eq!(config.my_id, ServerId(2));
+    let warning = "line 3: myid counts on the command line alone";
+    assert!(config.warnings[0].ends_with(warning), "{config:?}");
+    let error = load("256").unwrap_err().to_string();
+    assert!(error.starts_with("the command line: myid"), "{error}");
+    fs::write(dir.path().join("myid"), "1").unwrap();
+    assert_eq!(load("1").unwrap().my_id, ServerId(1));
+    let error = load("2").unwrap_err().to_string();
+    assert!(error.contains("2 by the command line, and 1 by"), "{error}");
+}
+
+#[test]
+fn clients_are_throttled_by_the_keys_that_zookeeper_documents() {
+    let none = load("dataDir=DIR\nclientPort=2181\n", None)
+        .unwrap()
+        .throttling;
+    assert_eq!((none.outstanding, none.at_a_time), (1000, 0));
+    assert_eq!(none.large_requests, 100 * 1024 * 1024);
+    let connections = &none.connections;
+    assert_eq!((connections.tokens, connections.fill_count), (0, 1));
+    assert_eq!(connections.fill_time, Duration::from_millis(1));
+    assert_eq!(connections.weights, None);
+    let text = "dataDir=DIR\nclientPort=2181\nglobalOutstandingLimit=7\nrequestThrottleLimit=8\n\
+                connectionMaxTokens=9\nzookeeper.connection_throttle_fill_time=10\n\
+                connection_throttle_weight_enabled=true\nconnection_throttle_local_session_weight=2\n";
+    let config = load(text, None).unwrap();
+    assert_eq!(config.warnings, [""; 0]);
+    let set = config.throttling;
+    assert_eq!((set.outstanding, set.at_a_time), (7, 8));
+    assert_eq!(set.connections.tokens, 9);
+    assert_eq!(set.connections.fill_time, Duration::from_millis(10));
+    let weights = Weights {
+        global: 3,
+        renewed: 2,
+        local: 2,
+    };
+    assert_eq!(set.connections.weights, Some(weights));
+    let wrong = load("dataDir=DIR\nconnection_throttle_fill_time=x\n", None).unwrap_err();
+    assert!(wrong.to_string().contains("connection_throttle_fill_time"));
+}
+
+/// What ZooKeeper 3.9.5 does with these lines, as it was seen to (D46 has the exceptions).
+#[test]
+fn odd_values_are_taken_as_zookeeper_takes_them() {
+    let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
+    for lines in [
+        "reconfigEnabled=yes\n",
+        "localSessionsEnabled=1\n",
+        "reconfigEnabled=true # yes\n",
+        "syncEnabled=maybe\n",
+        "leaderServes=false\n",
+        "standaloneEnabled=false\n",
+        "electionAlg=1\n",
+        "clientPortListenBacklog=many\n",
+        "metricsProvider.className=org.example.None\n",
+        "tickTime=0\n",
+        "tickTime=-1\n",
+        "maxSessionTimeout=0\n",
+        "group.1=1\n",
+    ] {
+        assert!(with(lines).is_err(), "{lines}");
+    }
+    let config = with(
+        "maxClientCnxns=-1\nmaxCnxns=-5\nminSessionTimeout=0\nautopurge.purgeInterval=-1\n\
+         autopurge.snapRetainCount=-1\nsnapCount=1\nsnapSizeLimitInKb=-1\njute.maxbuffer=512\ninitLimit=0\n",
+    );
+    let config = config.unwrap();
+    assert_eq!((config.max_client_cnxns, config.max_cnxns), (0, 0));
+    assert_eq!(config.min_session_timeout, Duration::ZERO);
+    assert_eq!((config.purge, config.snap_retain_count), (Purge::Never, 3));
+    assert_eq!((config.snap_count, config.snap_size_limit), (2, 0));
+    assert_eq!(config.service.max_request, 1_048_575);
+    let limits = format!("{THREE}syncLimit=0\n");
+    let error = load(&limits, Some("1")).unwrap_err().to_string();
+    assert!(error.contains("syncLimit is 0"), "{error}");
+}
+
+#[test]
+fn the_last_of_equal_keys_counts() {
+    let config = load(
+        &format!("tickTime=soon\nserver.1=z:7:8\n{THREE}tickTime=500\n"),
+        Some("1"),
+    );
+    let config = config.unwrap();
+    assert_eq!(config.tick_time, Duration::from_millis(500));
+    assert_eq!(
+        config.members.unwrap().servers()[&ServerId(1)].peer().host,
+        "a"
+    );
+    assert!(
+        config.warnings[0].ends_with("line 1: tickTime stands again in line 8: that one counts")
+    );
+}
+
+#[test]
+fn a_server_alone_may_have_any_number_and_no_file_for_it() {
+    let alone = "dataDir=DIR\nclientPort=1\n";
+    let id = |text: &str, my_id| load(text, my_id).map(|config| config.my_id);
+    assert_eq!(id(alone, Some("0\n")), Ok(ServerId(0)));
+    assert_eq!(id(alone, Some("70000\n")), Ok(ServerId(1)));
+    assert_eq!(id(alone, Some("2\nrack-a\n")), Ok(ServerId(2)));
+    assert!(id(alone, Some("zk-1\n")).is_err());
+    let one = format!("{alone}server.3=a:1:2\n");
+    assert_eq!(id(&one, None), Ok(ServerId(3)));
+    assert_eq!(id(&one, Some("2")), Ok(ServerId(2)));
+    assert!(id(&format!("{one}standaloneEnabled=false\n"), None).is_err());
+    assert_eq!(
+        id(&format!("{THREE}server.0=d:1:2\n"), Some("0")),
+        Ok(ServerId(0))
+    );
+}
+
+#[test]
+fn a_dynamic_file_has_members_and_nothing_else_and_has_them_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().display();
+    fs::write(dir.path().join("myid"), "1").unwrap();
+    let problem = |more: &str, dynamic: &str| {
+        fs::write(dir.path().join("dyn"), dynamic).unwrap();
+        let text = format!("dataDir={path}\nclientPort=1\ndynamicConfigFile={path}/dyn\n{more}");
+        fs::write(dir.path().join("zoo.cfg"), text).unwrap();
+        let loaded = Config::load(&dir.path().join("zoo.cfg"));
+        loaded.map_or_else(|error| error.to_string(), |_| String::new())
+    };
+    let members = "server.1=a:1:2\nserver.2=b:1:2\n";
+    assert_eq!(problem("", members), "");
+    assert!(problem("server.3=c:1:2\n", members).contains("move the line into that file"));
+    assert!(problem("", &format!("{members}tickTime=1\n")).contains("not about members"));
+    assert!(problem("", &format!("{members}version=1\n")).contains("not about members"));
+}
+
+#[test]
+fn the_address_for_clients_is_the_one_that_all_lines_name() {
+    let with = |key: &str, line: &str| {
+        let text = format!(
+            "dataDir=DIR\nclientPort=5\n{key}server.1=a:1:2{line}\nserver.2=b:3:4::\nserver.3=b:5:6;;\n"
+        );
+        load(&text, Some("1"))
+    };
+    let address = |key, line| with(key, line).map(|config| config.client_address);
+    let local = || Ok(Some("127.0.0.1".to_owned()));
+    assert_eq!(address("clientPortAddress=\n", ""), local());
+    assert_eq!(
+        address("clientPortAddress=127.0.0.1\n", ";127.0.0.1:5"),
+        local()
+    );
+    assert_eq!(address("", ";127.0.0.1:5"), local());
+    assert_eq!(
+        address("clientPortAddress=::1%lo\n", ";"),
+        Ok(Some("::1".to_owned()))
+    );
+    // What the key keeps in, no line lets out.
+    for line in [";5", ";0.0.0.0:5", ";10.0.0.1:5", ";127.0.0.1:6"] {
+        assert!(
+            address("clientPortAddress=127.0.0.1\n", line).is_err(),
+            "{line}"
+        );
+    }
+}
+
+/// Each row of the list says what becomes of its key, and this holds it to that.
+#[test]
+fn what_would_forbid_or_record_something_is_obeyed_or_stops_the_start() {
+    let list = include_str!("../../docs/src/reference/restrictions.md");
+    let rows = list.lines().filter(|line| line.starts_with("| `"));
+    let mut count = 0;
+    for row in rows {
+        let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
+        let [line, _, outcome] = cells[..] else {
+            panic!("{row}");
+        };
+        let (line, outcome) = (line.trim_matches('`'), outcome.split([':', ',']).next());
+        let problem = problem(&format!("{line}\n"));
+        let key = line.split('=').next().unwrap_or_default();
+        match outcome {
+            Some("stops the start") => assert!(problem.contains(key), "{row}: `{problem}`"),
+            Some("obeyed") => assert_eq!(nearest(key).as_deref(), Some(key), "{row}"),
+            Some("nothing to forbid") => assert_eq!(problem, "", "{row}"),
+            _ => panic!("{row}"),
+        }
+        count += 1;
+    }
+    assert!(count > 50, "{count} rows");
+}

@@ -1,0 +1,51 @@
+//! What the operating system knows of this process, by the names that client libraries of Prometheus give it.
+//!
+//! Spec: `spec/6-server.md`, "Metrics". What it must never do: say anything that the system does not tell.
+
+use super::{Metric, Value};
+use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
+use std::fs;
+
+/// How many files this process has open, if the system tells.
+pub fn open_files() -> Option<i64> {
+    const FILES: &str = "/proc/self/fd";
+    // Since Linux 6.2 the size of the directory is their number. Before that they have to be counted, and looking opens one.
+    let files = match fs::metadata(FILES).ok()?.len() {
+        0 => fs::read_dir(FILES).ok()?.count().saturating_sub(1) as u64,
+        files => files,
+    };
+    i64::try_from(files).ok()
+}
+
+/// How many it may have.
+pub fn most_files() -> Option<i64> {
+    let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
+    Some(i64::try_from(soft).unwrap_or(i64::MAX))
+}
+
+/// Its time on the processors, its memory and its files.
+pub fn process() -> Vec<Metric> {
+    let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
+    let seconds = usage.map(|usage| {
+        let times = [usage.user_time(), usage.system_time()];
+        let times = times.map(|time| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6);
+        Value::Total(times.iter().sum())
+    });
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let memory = |key: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(key))?;
+        let kibibytes: i64 = line.split_whitespace().next()?.parse().ok()?;
+        Some(Value::Gauge(kibibytes << 10))
+    };
+    let values = [
+        ("process_cpu_seconds_total", seconds),
+        ("process_resident_memory_bytes", memory("VmRSS:")),
+        ("process_virtual_memory_bytes", memory("VmSize:")),
+        ("process_open_fds", open_files().map(Value::Gauge)),
+        ("process_max_fds", most_files().map(Value::Gauge)),
+    ];
+    let known = values.into_iter();
+    known
+        .filter_map(|(name, value)| Some(Metric::new(name, value?)))
+        .collect()
+}

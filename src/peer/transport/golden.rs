@@ -1,0 +1,390 @@
+//! One message of each kind between servers, and one datagram of each kind, against the bytes in `golden.txt`.
+//!
+//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: let the bytes change without anybody noticing. Servers of two versions
+//! that mean different things by the same bytes would believe each other.
+
+use super::wire::{self, Ack, Datagram, Fragment, MessageId, Request, Whole};
+use super::{Hello, ServerId};
+use jute::{CreateMode, Reconfiguration};
+use service::forward::{Forward, StreamId};
+use service::write::{Operation, Submission, Write};
+use service::{PeerMsg, ZooKeeper};
+use std::sync::Arc;
+use types::{Epoch, EpochName, Round, Zxid};
+use zab::lineage::Reason;
+use zab::{
+    Difference, Divergence, Entry, Lineage, Memory, Message, Notification, Snapshot, Stance, Term,
+    Vote,
+};
+use znode::{AuthId, Data, ErrorCode, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
+
+const EPOCH: Epoch = Epoch(3);
+const AFTER: Zxid = Zxid(0x3_0000_0001);
+const ZXID: Zxid = Zxid(0x3_0000_0002);
+
+fn path() -> String {
+    "/a".to_owned()
+}
+
+fn data() -> Data {
+    b"data".to_vec().into()
+}
+
+fn txns() -> Vec<TxnBody> {
+    let create = |lifetime| TxnBody::Create {
+        path: path(),
+        data: data(),
+        acl: acl::open_unsafe(),
+        lifetime,
+        parent_cversion: 1,
+    };
+    let delete = TxnBody::Delete { path: path() };
+    vec![
+        create(Lifetime::Persistent),
+        create(Lifetime::Ephemeral),
+        create(Lifetime::Container),
+        create(Lifetime::Ttl(Ttl::new(1000).expect("a second"))),
+        delete.clone(),
+        TxnBody::SetData {
+            path: path(),
+            data: Data::NULL,
+            version: 1,
+        },
+        TxnBody::Reconfigure { data: data() },
+        TxnBody::Activate,
+        TxnBody::SetAcl {
+            path: path(),
+            acl: acl::open_unsafe(),
+            version: 1,
+        },
+        TxnBody::Check {
+            path: path(),
+            version: 1,
+        },
+        TxnBody::CreateSession { timeout_ms: 4000 },
+        TxnBody::CloseSession {
+            ephemerals: vec![path()],
+        },
+        TxnBody::Error(Some(ErrorCode::NoNode)),
+        TxnBody::Multi(vec![delete]),
+        TxnBody::FailedMulti(vec![None, Some(ErrorCode::NoNode)]),
+    ]
+}
+
+fn entry(body: TxnBody) -> Entry<Arc<Txn>> {
+    let txn = Txn {
+        session: SessionId(0x10),
+        cxid: 7,
+        time: 1_700_000_000_000,
+        body,
+        digest: Some(9),
+    };
+    Entry {
+        zxid: ZXID,
+        txn: txn.into(),
+    }
+}
+
+fn writes() -> Vec<Write> {
+    let create = |mode| Operation::Create {
+        path: path(),
+        data: data(),
+        acl: acl::open_unsafe().to_vec(),
+        mode,
+    };
+    let version = 1;
+    let operations = vec![
+        create(CreateMode::EphemeralSequential),
+        create(CreateMode::Ttl(1000)),
+        Operation::Delete {
+            path: path(),
+            version,
+        },
+        Operation::SetData {
+            path: path(),
+            data: data(),
+            version,
+        },
+        Operation::SetAcl {
+            path: path(),
+            acl: acl::open_unsafe().to_vec(),
+            version,
+        },
+        Operation::Check {
+            path: path(),
+            version,
+        },
+    ];
+    let timeout_ms = 4000;
+    vec![
+        Write::CreateSession { timeout_ms },
+        Write::Resume { timeout_ms },
+        Write::CloseSession,
+        Write::Sync,
+        Write::Operation(create(CreateMode::Persistent)),
+        Write::Multi(operations),
+        Write::Reconfigure(Reconfiguration::default()),
+        Write::MoveLeader {
+            to: Some(ServerId(2)),
+        },
+    ]
+}
+
+fn zab_messages() -> Vec<Message<ZooKeeper>> {
+    let name = EpochName {
+        leader: ServerId(1),
+        draw: 8,
+    };
+    let lineage = Lineage::of(vec![Term {
+        epoch: EPOCH,
+        name,
+        after: AFTER,
+        voters: [1, 2, 3].map(ServerId).into_iter().collect(),
+    }]);
+    let vote = Vote {
+        leader: ServerId(2),
+        current_epoch: EPOCH,
+        last_zxid: ZXID,
+        change: AFTER,
+        tells_members: true,
+    };
+    let stances = [
+        Stance::Looking(vote),
+        Stance::Asking,
+        Stance::Following(ServerId(1)),
+        Stance::Leading { established: true },
+    ];
+    let round = Round::first(EPOCH);
+    let notifications = stances.map(|stance| Message::Notification(Notification { round, stance }));
+    let steps = [
+        Difference::Diff {
+            after: AFTER,
+            entries: vec![entry(TxnBody::Activate)],
+        },
+        Difference::Trunc {
+            from: ZXID,
+            to: AFTER,
+        },
+        Difference::Snap {
+            snapshot: Snapshot {
+                zxid: ZXID,
+                state: Tree::default(),
+            }
+            .into(),
+            entries: Vec::new(),
+        },
+    ];
+    let syncs = steps.map(|step| Message::Sync {
+        epoch: EPOCH,
+        step,
+        lineage: lineage.clone(),
+    });
+    let refusals = [Reason::NumberTwice(EPOCH), Reason::Committed(ZXID)];
+    let refusals = refusals.map(|reason| Message::Refuse {
+        epoch: EPOCH,
+        current_epoch: EPOCH,
+        last_zxid: ZXID,
+        divergence: Divergence {
+            reason,
+            common: Zxid::ZERO,
+            last: AFTER,
+            other: ZXID,
+        },
+    });
+    let proposals = txns().into_iter().map(|body| Message::Propose {
+        epoch: EPOCH,
+        after: AFTER,
+        entry: entry(body),
+    });
+    let others = [
+        Message::FollowerInfo {
+            accepted_epoch: EPOCH,
+        },
+        Message::NewEpoch {
+            epoch: EPOCH,
+            name,
+            current_epoch: EPOCH,
+            last_zxid: ZXID,
+            lineage: lineage.clone(),
+        },
+        Message::AckEpoch {
+            epoch: EPOCH,
+            current_epoch: EPOCH,
+            last_zxid: ZXID,
+            promise: true,
+            lineage: lineage.clone(),
+            memory: Memory::Forgot,
+            draw: 8,
+            newer: Some(Box::new(Difference::Trunc {
+                from: ZXID,
+                to: AFTER,
+            })),
+        },
+        Message::NewLeader {
+            epoch: EPOCH,
+            last_zxid: ZXID,
+            lineage,
+            counts: true,
+        },
+        Message::Ack {
+            epoch: EPOCH,
+            zxid: ZXID,
+        },
+        Message::Commit {
+            epoch: EPOCH,
+            zxid: ZXID,
+            counts: true,
+        },
+        Message::Inform {
+            epoch: EPOCH,
+            after: AFTER,
+            entry: entry(TxnBody::Activate),
+        },
+    ];
+    let all = notifications.into_iter().chain(syncs).chain(refusals);
+    all.chain(others).chain(proposals).collect()
+}
+
+fn messages() -> Vec<PeerMsg> {
+    let stream = StreamId {
+        incarnation: 5,
+        term: 1,
+    };
+    let forwards = writes().into_iter().map(|write| {
+        let submission = Submission {
+            connection: (1 << 32).into(),
+            session: SessionId(0x10),
+            is_local: false,
+            cxid: 7,
+            auth: [AuthId::anyone()].into(),
+            write,
+        };
+        PeerMsg::Forward(Forward {
+            stream,
+            began: EPOCH,
+            first: 1,
+            writes: vec![submission.into()],
+        })
+    });
+    let others = [
+        PeerMsg::Accepted { stream, through: 4 },
+        PeerMsg::Refused { stream },
+        PeerMsg::Differs { zxid: ZXID },
+        PeerMsg::Touch {
+            sessions: vec![SessionId(0x10)],
+            ticks_ago: 1,
+        },
+        PeerMsg::StandAside { epoch: EPOCH },
+    ];
+    let zab = zab_messages().into_iter().map(PeerMsg::Zab);
+    zab.chain(forwards).chain(others).collect()
+}
+
+fn datagrams() -> Vec<Vec<u8>> {
+    let own = ServerId(2);
+    let write = |write: &dyn Fn(&mut Vec<u8>)| {
+        let mut datagram = Vec::new();
+        write(&mut datagram);
+        datagram
+    };
+    let fragment = |total| Fragment {
+        id: MessageId(7),
+        whole: Whole {
+            total,
+            checksum: wire::checksum(b"whole"),
+            chunk: 3,
+        },
+        index: 1,
+        bytes: b"le",
+    };
+    let ack = Ack {
+        id: MessageId(7),
+        base: 1,
+        bits: vec![2],
+    };
+    let request = Request {
+        epoch: EPOCH,
+        after: AFTER,
+        through: ZXID,
+        room: 1 << 20,
+    };
+    let hello = Hello {
+        beat: 5,
+        hears: [1, 3].map(ServerId).into_iter().collect(),
+        stops: false,
+    };
+    vec![
+        write(&|datagram| {
+            wire::begin_messages(datagram, own);
+            wire::push_message(datagram, b"one");
+            wire::push_message(datagram, b"other");
+            wire::seal(datagram);
+        }),
+        write(&|datagram| wire::write_fragment(datagram, own, &fragment(5))),
+        write(&|datagram| {
+            let fragment = Fragment {
+                bytes: b"ole",
+                ..fragment(1 << 32)
+            };
+            wire::write_fragment(datagram, own, &fragment);
+        }),
+        write(&|datagram| wire::write_ack(datagram, own, &ack)),
+        write(&|datagram| wire::write_request(datagram, own, &request)),
+        write(&|datagram| wire::write_over(datagram, own, EPOCH)),
+        write(&|datagram| wire::write_hello(datagram, own, hello)),
+    ]
+}
+
+/// A line of the file: a name, and the bytes in hexadecimal.
+fn line(name: &str, bytes: &[u8]) -> String {
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{name}: {hex}")
+}
+
+#[test]
+fn the_bytes_between_servers_are_those_that_are_written_down() {
+    let datagrams = datagrams().into_iter().map(|datagram| {
+        let name = match wire::read(&datagram).expect("it is one").1 {
+            Datagram::Messages(_) => "messages",
+            Datagram::Fragment(_) => "fragment",
+            Datagram::Ack(_) => "acknowledgement",
+            Datagram::Request(_) => "request",
+            Datagram::Over(_) => "over",
+            Datagram::Hello(_) => "hello",
+        };
+        line(&format!("datagram {name}"), &datagram)
+    });
+    let messages = messages().into_iter().map(|message| {
+        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        line(&message.to_string(), &bytes)
+    });
+    let found: Vec<_> = datagrams.chain(messages).collect();
+    let written = include_str!("golden.txt").lines();
+    let written: Vec<_> = written.filter(|line| !line.starts_with('#')).collect();
+    assert!(
+        found == written,
+        "the bytes between servers are others than in src/peer/transport/golden.txt. If that is meant: raise VERSION in wire.rs, say in \
+         CHANGELOG.md that all servers must be stopped first, and write down what there is now:\n{}",
+        found.join("\n")
+    );
+}
+
+/// Whether there is a message of this number: then it can be read with zeros for all that it says.
+fn is_message(number: &[u8]) -> bool {
+    let bytes = [number, &[0; 64]].concat();
+    postcard::take_from_bytes::<PeerMsg>(&bytes).is_ok()
+}
+
+#[test]
+fn no_kind_of_message_is_missing() {
+    let zab = zab_messages().into_iter().map(|message| {
+        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        [0, bytes[0]]
+    });
+    let last = zab.max().expect("there are some");
+    assert!(is_message(&last) && !is_message(&[0, last[1] + 1]));
+    let others = messages().into_iter();
+    let last = others.map(|message| postcard::to_stdvec(&message).expect("in memory")[0]);
+    let last = last.max().expect("there are some");
+    assert!(is_message(&[last]) && !is_message(&[last + 1]));
+}

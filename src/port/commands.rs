@@ -1,0 +1,461 @@
+//! The commands of ZooKeeper's AdminServer, as far as they only read.
+//!
+//! Spec: `spec/6-server.md`, "AdminServer". The JSON is ZooKeeper's; a field that has no value here is left out. What this must never do: change
+//! anything, tell secrets, or go through the tree or all watches on the thread of the event loop.
+//!
+//! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
+
+use super::figures::{figures, uptime};
+use super::stats::ConnectionStats;
+use super::status::Status;
+use super::words::{NOT_SERVING, environment};
+use super::{ClientPort, VERSION};
+use members::PeerAddress;
+use metrics::Sizes;
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde_json::{Map, Value, json};
+use service::quorum::Standing;
+use service::stats::Mode;
+use stateright::actor::Id;
+use std::collections::{BTreeMap, BTreeSet};
+use storage::Layout;
+use tokio::task::spawn_blocking;
+use types::ServerId;
+use znode::SessionId;
+
+/// A command that is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Command {
+    Configuration,
+    Connections,
+    Dirs,
+    Dump,
+    Environment,
+    Hash,
+    IsReadOnly,
+    LastSnapshot,
+    Leader,
+    Monitor,
+    Observers,
+    Ruok,
+    ServerStats,
+    Stats,
+    TraceMask,
+    VotingView,
+    WatchSummary,
+    Watches,
+    WatchesByPath,
+    ZabState,
+}
+
+/// The commands with their names; the first is the one that answers bear.
+const COMMANDS: [(Command, &[&str]); 20] = [
+    (Command::Configuration, &["configuration", "conf", "config"]),
+    (Command::Connections, &["connections", "cons"]),
+    (Command::Dirs, &["dirs"]),
+    (Command::Dump, &["dump"]),
+    (Command::Environment, &["environment", "env", "envi"]),
+    (Command::TraceMask, &["get_trace_mask", "gtmk"]),
+    (Command::Hash, &["hash"]),
+    (Command::IsReadOnly, &["is_read_only", "isro"]),
+    (Command::LastSnapshot, &["last_snapshot", "lsnp"]),
+    (Command::Leader, &["leader", "lead"]),
+    (Command::Monitor, &["monitor", "mntr"]),
+    (Command::Observers, &["observers", "obsr"]),
+    (Command::Ruok, &["ruok"]),
+    (Command::ServerStats, &["server_stats", "srvr"]),
+    (Command::Stats, &["stats", "stat"]),
+    (Command::VotingView, &["voting_view"]),
+    (Command::WatchSummary, &["watch_summary", "wchs"]),
+    (Command::Watches, &["watches", "wchc"]),
+    (Command::WatchesByPath, &["watches_by_path", "wchp"]),
+    (Command::ZabState, &["zabstate"]),
+];
+
+/// The fields of an answer.
+pub(super) type Fields = Map<String, Value>;
+
+/// An answer in ZooKeeper's order: which command, and what went wrong, come last.
+struct Answer {
+    fields: Fields,
+    command: String,
+    error: Option<String>,
+}
+
+impl Serialize for Answer {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        for (name, value) in &self.fields {
+            map.serialize_entry(name, value)?;
+        }
+        map.serialize_entry("command", &self.command)?;
+        map.serialize_entry("error", &self.error)?;
+        map.end()
+    }
+}
+
+impl ClientPort {
+    /// The names of the commands.
+    pub fn commands() -> impl Iterator<Item = &'static str> {
+        COMMANDS
+            .iter()
+            .filter_map(|(_, names)| names.first().copied())
+    }
+
+    /// What a command answers, as JSON. Errors are answers, too.
+    pub async fn command(&self, name: &str) -> String {
+        let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
+        let (command, outcome) = match known {
+            Some((command, names)) => (names[0], self.outcome(*command).await),
+            None => (name, Err(format!("Unknown command: {name}"))),
+        };
+        let (fields, error) = match outcome {
+            Ok(fields) => (fields, None),
+            Err(error) => (Fields::new(), Some(error)),
+        };
+        let answer = Answer {
+            fields,
+            command: command.to_owned(),
+            error,
+        };
+        // Text, numbers and maps with text for keys can always be written.
+        serde_json::to_string_pretty(&answer).unwrap_or_default()
+    }
+
+    /// What a command tells, for the word of the same name; `None` while nobody is served.
+    pub(super) async fn told(&self, name: &str) -> Option<Fields> {
+        let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
+        self.outcome(known?.0).await.ok()
+    }
+
+    async fn outcome(&self, command: Command) -> Result<Fields, String> {
+        let status = self.status().await;
+        let status = status.ok_or_else(|| NOT_SERVING.trim().to_owned())?;
+        let answers_always = matches!(
+            command,
+            Command::Environment | Command::ZabState | Command::TraceMask
+        );
+        if status.stats.mode == Mode::Looking && !answers_always {
+            return Err(NOT_SERVING.trim().to_owned());
+        }
+        let value = match command {
+            Command::Configuration => self.configuration(),
+            Command::Connections => self.connections(true),
+            Command::Dirs => {
+                let [data, log] = self.sizes().await;
+                json!({"datadir_size": data, "logdir_size": log})
+            }
+            Command::Dump => ephemerals(status).await,
+            Command::Environment => json!(environment().into_iter().collect::<BTreeMap<_, _>>()),
+            Command::Hash => digests(&status),
+            Command::IsReadOnly => json!({"read_only": status.stats.mode == Mode::ReadOnly}),
+            Command::LastSnapshot => self.last_snapshot().await?,
+            Command::Leader => leader(&status)?,
+            Command::Monitor => Value::Object(metrics::object(&figures(self, &status))),
+            Command::Observers => observers(&status),
+            Command::Ruok => json!({}),
+            Command::ServerStats => self.server_stats(&status).await,
+            Command::Stats => {
+                let mut stats = self.server_stats(&status).await;
+                if let (Value::Object(stats), Value::Object(connections)) =
+                    (&mut stats, self.connections(false))
+                {
+                    stats.extend(connections);
+                }
+                stats
+            }
+            Command::TraceMask => json!({"tracemask": self.mask.get()}),
+            Command::VotingView => voting_view(&status),
+            Command::WatchSummary | Command::Watches | Command::WatchesByPath => {
+                self.watches(command, status).await
+            }
+            Command::ZabState => zab_state(&status),
+        };
+        match value {
+            Value::Object(fields) => Ok(fields),
+            _ => Ok(Fields::new()),
+        }
+    }
+
+    fn configuration(&self) -> Value {
+        let config = &self.config;
+        json!({
+            "client_port": config.client_port.map_or(-1, i32::from),
+            "data_dir": config.data_dir.join("version-2"),
+            "data_log_dir": config.data_log_dir.join("version-2"),
+            "tick_time": config.tick_time.as_millis() as u64,
+            "max_client_cnxns": config.max_client_cnxns,
+            "min_session_timeout": config.min_session_timeout.as_millis() as u64,
+            "max_session_timeout": config.max_session_timeout.as_millis() as u64,
+            "client_port_listen_backlog": -1,
+            "server_id": config.my_id.0,
+        })
+    }
+
+    /// The connections of both ports, with their sessions or in short.
+    fn connections(&self, in_full: bool) -> Value {
+        let connections = self.connections.lock();
+        let shown = |is_secure: bool| -> Vec<Value> {
+            let all = connections.values().map(|handle| handle.stats.lock());
+            let own = all.filter(|stats| stats.is_secure == is_secure);
+            own.map(|stats| self.connection(&stats, in_full)).collect()
+        };
+        json!({"connections": shown(false), "secure_connections": shown(true)})
+    }
+
+    fn connection(&self, stats: &ConnectionStats, in_full: bool) -> Value {
+        let mut shown = json!({
+            "remote_socket_address": stats.address.to_string(),
+            "interest_ops": 1,
+            "outstanding_requests": stats.queued(),
+            "packets_received": stats.received,
+            "packets_sent": stats.sent,
+        });
+        if let Value::Object(shown) = &mut shown
+            && in_full
+        {
+            let latency = stats.latency;
+            let more = [
+                ("session_id", json!(stats.session.0)),
+                ("last_operation", json!(stats.last_operation)),
+                ("established", json!(stats.established)),
+                ("session_timeout", json!(stats.timeout_ms)),
+                ("last_cxid", json!(stats.last_xid)),
+                ("last_zxid", json!(stats.last_zxid.0)),
+                (
+                    "last_response_time",
+                    json!(self.elapsed(stats.last_response) as u64),
+                ),
+                ("last_latency", json!(stats.last_latency)),
+                ("min_latency", json!(latency.least)),
+                ("avg_latency", json!(latency.average().round() as u64)),
+                ("max_latency", json!(latency.most)),
+            ];
+            shown.extend(more.map(|(name, value)| (name.to_owned(), value)));
+        }
+        shown
+    }
+
+    /// The bytes of the files in both directories.
+    pub(super) async fn sizes(&self) -> [u64; 2] {
+        let layout = Layout::from(&self.config);
+        // It fails only while the server stops.
+        spawn_blocking(move || layout.sizes())
+            .await
+            .unwrap_or_default()
+    }
+
+    async fn last_snapshot(&self) -> Result<Value, String> {
+        let layout = Layout::from(&self.config);
+        let newest = spawn_blocking(move || layout.newest_snapshot()).await;
+        let (zxid, seconds) = newest.ok().flatten().ok_or("there is no snapshot")?;
+        Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds}))
+    }
+
+    async fn server_stats(&self, status: &Status) -> Value {
+        let [data, log] = self.sizes().await;
+        let stats = self.stats.lock();
+        let (arrivals, latency) = (&stats.arrivals, stats.latency);
+        let answers = buffer(&stats.answers);
+        let mut shown = json!({
+            "version": VERSION,
+            "read_only": status.stats.mode == Mode::ReadOnly,
+            "server_stats": {
+                "packets_sent": stats.sent,
+                "packets_received": stats.received,
+                "fsync_threshold_exceed_count": status.slow_flushes,
+                "client_response_stats": answers,
+                "data_dir_size": data,
+                "log_dir_size": log,
+                "last_processed_zxid": status.stats.applied.0,
+                "outstanding_requests": stats.outstanding,
+                "server_state": status.stats.mode.name(),
+                "avg_latency": metrics::rounded(latency.average()),
+                "max_latency": latency.most,
+                "min_latency": latency.least,
+                "num_alive_client_connections": self.connection_count(),
+                "auth_failed_count": arrivals.unproved,
+                "non_mtlsremote_conn_count": arrivals.clear_remote,
+                "non_mtlslocal_conn_count": arrivals.clear_local,
+                "uptime": uptime(status),
+            },
+            "client_response": answers,
+            "node_count": status.stats.znodes,
+        });
+        if status.stats.mode == Mode::Leader {
+            shown["proposal_stats"] = buffer(&status.seen.proposals);
+        }
+        shown
+    }
+
+    /// Whose session each connection is.
+    fn sessions(&self) -> BTreeMap<Id, SessionId> {
+        let connections = self.connections.lock();
+        let sessions = connections.iter();
+        sessions
+            .map(|(id, handle)| (Id::from(*id), handle.stats.lock().session))
+            .collect()
+    }
+
+    /// The watches by session, by path, or counted.
+    async fn watches(&self, command: Command, status: Status) -> Value {
+        let sessions = self.sessions();
+        let sorted = spawn_blocking(move || {
+            let watches = status.watches.iter();
+            let watches = watches.filter_map(|(path, id)| Some((path, sessions.get(&id)?.0)));
+            let watches: BTreeSet<(&str, i64)> = watches.collect();
+            match command {
+                Command::Watches => {
+                    let mut by_session = BTreeMap::<i64, Vec<&str>>::new();
+                    for (path, session) in watches {
+                        by_session.entry(session).or_default().push(path);
+                    }
+                    json!({"session_id_to_watched_paths": by_session})
+                }
+                Command::WatchesByPath => {
+                    let mut by_path = BTreeMap::<&str, Vec<i64>>::new();
+                    for (path, session) in watches {
+                        by_path.entry(path).or_default().push(session);
+                    }
+                    json!({"path_to_session_ids": by_path})
+                }
+                _ => {
+                    let paths: BTreeSet<&str> = watches.iter().map(|(path, _)| *path).collect();
+                    let sessions: BTreeSet<i64> = watches.iter().map(|(_, id)| *id).collect();
+                    json!({
+                        "num_connections": sessions.len(),
+                        "num_paths": paths.len(),
+                        "num_total_watches": watches.len(),
+                    })
+                }
+            }
+        });
+        sorted.await.unwrap_or_default()
+    }
+}
+
+fn buffer(sizes: &Sizes) -> Value {
+    let [last, least, most] = sizes.shown();
+    json!({"last_buffer_size": last, "min_buffer_size": least, "max_buffer_size": most})
+}
+
+/// The digests of the tree after some of the last transactions.
+fn digests(status: &Status) -> Value {
+    let shown = status.digests.iter().map(|(zxid, digest)| {
+        json!({"zxid": zxid.0, "digest": digest, "digest_version": znode::digest::VERSION})
+    });
+    json!({"digests": shown.collect::<Vec<_>>()})
+}
+
+/// The sessions with their timeouts, and the ephemerals of each.
+async fn ephemerals(status: Status) -> Value {
+    let found = spawn_blocking(move || {
+        let sessions = status.tree.sessions().keys();
+        let owned = sessions.map(|session| (session.0, status.tree.ephemerals(*session)));
+        let owned = owned.filter(|(_, paths)| !paths.is_empty());
+        let timeouts = status.tree.sessions().iter();
+        let timeouts = timeouts.map(|(session, timeout_ms)| (session.0, timeout_ms));
+        json!({
+            "session_id_to_timeout_ms": timeouts.collect::<BTreeMap<_, _>>(),
+            "session_id_to_ephemeral_paths": owned.collect::<BTreeMap<_, _>>(),
+        })
+    });
+    found.await.unwrap_or_default()
+}
+
+/// The server that leads, as far as this one knows.
+fn leader_of(status: &Status) -> Option<ServerId> {
+    match status.quorum.standing {
+        Standing::Looking { .. } => None,
+        Standing::Following { leader, .. } => Some(leader),
+        Standing::Leading { .. } => Some(status.quorum.sid),
+    }
+}
+
+fn leader(status: &Status) -> Result<Value, String> {
+    let leader = leader_of(status).filter(|_| status.stats.mode != Mode::Standalone);
+    let leader = leader.ok_or("server is not initialized")?;
+    let host = status.servers.get(&leader);
+    Ok(json!({
+        "is_leader": leader == status.quorum.sid,
+        "leader_id": leader.0,
+        "leader_ip": host.map(|server| &server.peer().host),
+    }))
+}
+
+/// The observers that this leader has brought up to date.
+fn observers(status: &Status) -> Value {
+    let learners = status.stats.synced_learners.iter();
+    let observers = learners.filter(|learner| status.quorum.now.observers.contains(**learner));
+    let shown = observers.map(|observer| {
+        let address = status.servers.get(observer);
+        let address = address.map(|server| endpoint(&server.peer().host, server.peer().port));
+        json!({"sid": observer.0, "remote_socket_address": address})
+    });
+    let shown: Vec<Value> = shown.collect();
+    json!({"synced_observers": shown.len(), "observers": shown})
+}
+
+fn endpoint(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
+/// Where a server speaks with its peers, and the port that ZooKeeper has for elections.
+fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
+    let places = || server.places.iter();
+    let of_peers = places().map(|place| endpoint(&place.peer.host, place.peer.port));
+    let of_elections = places().map(|place| endpoint(&place.peer.host, place.election_port));
+    [of_peers.collect(), of_elections.collect()]
+}
+
+fn client_address(server: &PeerAddress) -> Option<String> {
+    let client = server.client.as_ref()?;
+    let host = match client.host.is_empty() {
+        true => "0.0.0.0",
+        false => &client.host,
+    };
+    Some(endpoint(host, client.port))
+}
+
+fn voting_view(status: &Status) -> Value {
+    let voters = status.servers.iter().filter(|(_, server)| !server.observer);
+    let shown = voters.map(|(id, server)| {
+        let [peers, elections] = addresses(server);
+        let view = json!({
+            "server_addresses": peers,
+            "election_addresses": elections,
+            "client_address": client_address(server).unwrap_or_default(),
+            "learner_type": "participant",
+        });
+        (id.0.to_string(), view)
+    });
+    json!({"current_config": shown.collect::<Fields>()})
+}
+
+fn zab_state(status: &Status) -> Value {
+    let quorum = &status.quorum;
+    let Some(own) = status.servers.get(&quorum.sid) else {
+        return json!({"voting": false, "zabstate": ""});
+    };
+    let zxid = quorum.last;
+    let [peers, elections] = addresses(own);
+    json!({
+        "myid": quorum.sid.0,
+        "is_leader": leader_of(status) == Some(quorum.sid),
+        "quorum_address": {"all_addresses": peers},
+        "election_address": {"all_addresses": elections},
+        "client_address": client_address(own),
+        "voting": quorum.now.voters.contains(quorum.sid),
+        "last_zxid": format!("0x{:x}", zxid.0),
+        "zab_epoch": zxid.0 >> 32,
+        "zab_counter": zxid.0 as u32,
+        "zabstate": match &quorum.standing {
+            Standing::Looking { .. } => "election",
+            _ if quorum.is_there() => "broadcast",
+            Standing::Following { .. } | Standing::Leading { .. } => "synchronization",
+        },
+    })
+}
