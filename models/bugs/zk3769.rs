@@ -19,7 +19,7 @@ pub const BUG: Bug = Bug {
         variant: Variant::MalformedVoteDeafens,
         model: "ensemble",
         bounds: Bounds {
-            strays: 1,
+            malformed_votes: 1,
             ..Bounds::new(3, 0, 0, 0)
         },
         invariant: "converges",

@@ -117,7 +117,7 @@ mod tests {
         let zab = catalogue::find("zab").expect("zab is in the catalogue");
         let bounds = Bounds::new(3, 1, 0, 1);
         for (engine, threads) in ENGINES {
-            let measured = measure(zab.faithful(bounds), engine, threads).expect("it holds");
+            let measured = measure(zab.unmodified(bounds), engine, threads).expect("it holds");
             let counts = (measured.distinct, measured.generated);
             assert_eq!(counts, (6_073, 15_912), "{engine:?} {threads}");
             assert!(measured.seconds > 0.0 && measured.peak_bytes > 1 << 20);

@@ -8,7 +8,7 @@ use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::table::{grouped, seconds};
 use display::unknown::unknown;
-use induction::{Question, Report, Universe};
+use induction::{Options as Induction, Report, Universe};
 use search::engine::Limits;
 use std::time::Instant;
 use zab::Variant;
@@ -24,7 +24,7 @@ pub struct Options {
     epochs: u8,
     /// How many transactions a history may have
     #[arg(long = "max-history", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
-    entries: u8,
+    max_history: u8,
     /// Saves become durable later, and a crash may come before
     #[arg(long)]
     pending_saves: bool,
@@ -53,18 +53,18 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     };
     let universe = Universe {
         epochs: options.epochs.into(),
-        entries: options.entries.into(),
+        max_history: options.max_history.into(),
         pending_saves: options.pending_saves,
         snapshots: options.snapshots,
     };
-    let report = induction::check(Question {
+    let report = induction::check(Induction {
         variant,
         threads: limits.threads,
         finds_all: variant == Variant::Faithful,
         is_over: &is_over,
-        ..Question::of(universe)
+        ..Induction::of(universe)
     });
-    for (times, first) in report.against.values() {
+    for (times, first) in report.violations.values() {
         outln!("{first}");
         if *times > 1 {
             errln!("That is the first of {}.\n", grouped(*times));
@@ -72,7 +72,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     }
     outln!(
         "{} pasts of three servers. {} servers and {} datagrams satisfy the lemmas; {} steps in {}.",
-        grouped(report.chronicles),
+        grouped(report.ghosts),
         grouped(report.servers),
         grouped(report.datagrams),
         grouped(report.steps),
@@ -89,13 +89,13 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
 fn of_faithful(report: &Report, options: &Options) -> Conclusion {
     let Options {
         epochs,
-        entries,
+        max_history,
         pending_saves,
         snapshots,
         ..
     } = options;
-    if !report.against.is_empty() {
-        let broken: Vec<_> = report.against.keys().copied().collect();
+    if !report.violations.is_empty() {
+        let broken: Vec<_> = report.violations.keys().copied().collect();
         return Conclusion::new(Verdict::Failed, broken.join(", "));
     }
     if !report.is_complete {
@@ -110,7 +110,7 @@ fn of_faithful(report: &Report, options: &Options) -> Conclusion {
          histories of {}{}{}",
         induction::consequences::IDS.len(),
         counted(*epochs, "epoch"),
-        counted(*entries, "transaction"),
+        counted(*max_history, "transaction"),
         match pending_saves {
             true => ", on slow disks",
             false => "",
@@ -131,7 +131,7 @@ fn counted(number: u8, thing: &str) -> String {
 }
 
 fn of_mutant(report: &Report) -> Conclusion {
-    match (report.against.is_empty(), report.is_complete) {
+    match (report.violations.is_empty(), report.is_complete) {
         (false, _) => Conclusion::new(Verdict::Passed, "it was caught, as it should be"),
         (true, true) => Conclusion::new(
             Verdict::Failed,

@@ -2,10 +2,10 @@
 //!
 //! Spec: `spec/13-liveness.md`. What it must never do: call a search complete that a limit has ended.
 
+use crate::liveness::fair_runs::{self, Report};
 use crate::mutants::cases;
 use crate::unbounded::Unbounded;
 use crate::unbounded::bounds;
-use crate::unbounded::live::{self, Report};
 use crate::zab::bounds as budgets;
 use clap::Args;
 use console::{errln, outln};
@@ -49,7 +49,8 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     }
     let (report, conclusion) = match &options.mutant {
         None => {
-            let report = live::check(&Unbounded::to_live(bounds, Variant::Faithful), limits);
+            let report =
+                fair_runs::check(&Unbounded::for_liveness(bounds, Variant::Faithful), limits);
             let conclusion = of_faithful(&report);
             (report, conclusion)
         }
@@ -58,7 +59,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
             let case = all.find(|(known, _)| known == name);
             let (name, case) =
                 case.ok_or_else(|| unknown("mutant", name, cases::all().map(|(name, _)| name)))?;
-            let mut model = Unbounded::to_live(bounds, case.variant);
+            let mut model = Unbounded::for_liveness(bounds, case.variant);
             model.environment.mutant = Some(name);
             let report = search_for(&model, limits);
             let conclusion = of_mutant(&report);
@@ -100,7 +101,7 @@ fn search_for(model: &Unbounded, limits: Limits) -> Report {
             max_states: next.or(limits.max_states),
             ..limits
         };
-        let report = live::check(model, limits);
+        let report = fair_runs::check(model, limits);
         let is_over = report.against.is_some() || report.is_complete;
         if is_over || next.is_none() || explore::run::interrupted() {
             return report;

@@ -171,9 +171,9 @@ fn runs_to_converge(
             known_models()
         )),
         (Some(name), Some(bounds)) => {
-            let (spec, is_eager) = (find(name)?, bounds.eager);
+            let (spec, uses_por) = (find(name)?, bounds.por);
             let bounds = spec.sensible(bounds)?;
-            match is_eager {
+            match uses_por {
                 true => Err("--por leaves states out, and check converge asks from every state how long it takes".to_owned()),
                 false => Ok(vec![(spec, bounds)]),
             }
@@ -228,7 +228,7 @@ fn unbounded_to_explore(
 ) -> Result<Box<dyn Exploration>, String> {
     let Some(name) = mutant else {
         let bounds = bounds.unwrap_or(unbounded::BOUNDS[0]);
-        return Ok(Box::new(unbounded::faithful(bounds)));
+        return Ok(Box::new(unbounded::unmodified(bounds)));
     };
     let all = crate::mutants::unbounded::cases;
     let mut case = all()
@@ -269,7 +269,7 @@ pub fn to_explore(
     let spec = find(model)?;
     let Some(name) = mutant else {
         let bounds = spec.sensible(bounds.unwrap_or(spec.bounds[0]))?;
-        return Ok(spec.faithful(bounds));
+        return Ok(spec.unmodified(bounds));
     };
     let of_model: Vec<_> = cases::all().filter(|(_, t)| t.model == model).collect();
     let (_, case) = of_model.iter().find(|(n, _)| *n == name).ok_or_else(|| {
@@ -331,13 +331,13 @@ fn runs_of_all() -> Vec<Box<dyn Exploration>> {
 
 fn runs_of(spec: &'static Spec, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
     let chosen = bounds.map_or_else(|| spec.bounds.to_vec(), |bounds| vec![bounds]);
-    let boxed = |bounds| Box::new(spec.faithful(bounds)) as Box<dyn Exploration>;
+    let boxed = |bounds| Box::new(spec.unmodified(bounds)) as Box<dyn Exploration>;
     chosen.into_iter().map(boxed).collect()
 }
 
 fn unbounded_runs(bounds: Option<unbounded::bounds::Bounds>) -> Vec<Box<dyn Exploration>> {
     let chosen = bounds.map_or_else(|| unbounded::BOUNDS.to_vec(), |bounds| vec![bounds]);
-    let boxed = |bounds| Box::new(unbounded::faithful(bounds)) as Box<dyn Exploration>;
+    let boxed = |bounds| Box::new(unbounded::unmodified(bounds)) as Box<dyn Exploration>;
     chosen.into_iter().map(boxed).collect()
 }
 

@@ -46,7 +46,7 @@ fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
     for spec in catalogue::ALL {
         for bounds in spec.bounds {
             let name = spec.setting.name;
-            let (mutant, again, _) = opened(name, &spec.faithful(*bounds).about().flags);
+            let (mutant, again, _) = opened(name, &spec.unmodified(*bounds).about().flags);
             assert_eq!((mutant, again), (None, Some(*bounds)), "{name} {bounds}");
         }
     }

@@ -5,7 +5,7 @@
 
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
-use crate::zab::faults::Left;
+use crate::zab::faults::CrashOutcome;
 use crate::zab::model::{Action, Environment, Setting};
 use crate::zab::state::World;
 use explore::checked::Exploration;
@@ -58,7 +58,7 @@ pub fn goes_on_without(down: u8) -> bool {
     for server in (1..=down).map(|place| ServerId(4 - place)) {
         let crash = Action::Crash {
             server,
-            left: Left::default(),
+            left: CrashOutcome::default(),
         };
         world = model.next_state(&world, crash).expect("it was up");
     }

@@ -3,10 +3,10 @@
 //! Spec: `spec/14-induction.md`, "What follows". The same predicates as there. What it must never do: ask them of less than everything.
 
 use crate::Writes;
-use crate::chronicle::SERVERS;
-use crate::counterexample::{Counterexample, Report, Thing};
+use crate::cache::{Number, StepCache};
+use crate::counterexample::{Counterexample, Report, Subject};
 use crate::facts::Facts;
-use crate::memory::{Memory, Number};
+use crate::ghost::SERVERS;
 use std::collections::BTreeMap;
 use types::ServerId;
 use types::quorum::ServerSet;
@@ -36,35 +36,38 @@ pub const IDS: &[&str] = &[
 ];
 
 /// Asks for the invariants wherever the lemmas are true.
-pub fn check(facts: &Facts, memory: &Memory, servers: &[Number], report: &mut Report) {
+pub fn check(facts: &Facts, cache: &StepCache, servers: &[Number], report: &mut Report) {
     let record = record(facts);
-    let faces = SERVERS.map(|id| faces(memory, servers, id));
-    for invariant in asked() {
+    let representatives = SERVERS.map(|id| representatives(cache, servers, id));
+    for invariant in context() {
         let mut ask = |of: &[Number]| {
-            let of = || of.iter().map(|number| memory.server(*number));
+            let of = || of.iter().map(|number| cache.server(*number));
             let seen = of().map(|server| Server {
                 id: server.id,
                 disk: &server.disk,
                 state: Some(&server.state),
             });
             let ensemble = Ensemble {
-                zab: &memory.zab,
+                zab: &cache.zab,
                 servers: &seen.collect::<Vec<_>>(),
                 record: &record,
             };
             if !(invariant.holds)(&ensemble) {
                 report.found(invariant.id, || Counterexample {
-                    broken: invariant.id,
-                    before: facts.chronicle,
+                    violated: invariant.id,
+                    before: facts.ghost,
                     step: None,
-                    of: of().map(Thing::from).collect(),
+                    of: of().map(Subject::from).collect(),
                 });
             }
         };
-        let [ones, twos, threes] = &faces;
+        let [ones, twos, threes] = &representatives;
         match invariant.scope {
             Scope::Record => ask(&[]),
-            Scope::Server => faces.iter().flatten().for_each(|one| ask(&[*one])),
+            Scope::Server => representatives
+                .iter()
+                .flatten()
+                .for_each(|one| ask(&[*one])),
             Scope::Pair => {
                 for (these, those) in [(ones, twos), (ones, threes), (twos, threes)] {
                     for one in these {
@@ -84,16 +87,16 @@ pub fn check(facts: &Facts, memory: &Memory, servers: &[Number], report: &mut Re
     }
 }
 
-fn asked() -> impl Iterator<Item = Invariant<Writes>> {
+fn context() -> impl Iterator<Item = Invariant<Writes>> {
     let all = invariants::all().into_iter();
     all.filter(|invariant| IDS.contains(&invariant.id))
 }
 
 /// One of all servers that are the same to the invariants: these look at disks, at what is committed, and at epochs that are led.
-fn faces(memory: &Memory, servers: &[Number], id: ServerId) -> Vec<Number> {
-    let mut faces = BTreeMap::new();
+fn representatives(cache: &StepCache, servers: &[Number], id: ServerId) -> Vec<Number> {
+    let mut representatives = BTreeMap::new();
     for number in servers {
-        let server = memory.server(*number);
+        let server = cache.server(*number);
         if server.id != id {
             continue;
         }
@@ -107,27 +110,30 @@ fn faces(memory: &Memory, servers: &[Number], id: ServerId) -> Vec<Number> {
         let newest = server.state.storage();
         let epochs = (newest.accepted_epoch, newest.current_epoch);
         let ends = (server.disk.history.last_zxid(), server.last());
-        let face = (ends, epochs, server.state.committed(), acked);
-        faces.entry(face).or_insert(*number);
+        let view = (ends, epochs, server.state.committed(), acked);
+        representatives.entry(view).or_insert(*number);
     }
-    faces.into_values().collect()
+    representatives.into_values().collect()
 }
 
 /// What an observer would have written down.
 fn record(facts: &Facts) -> Record<u8> {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let begun = known.begun();
     let led = begun
         .clone()
         .filter(|(epoch, _)| known.is_established(*epoch));
-    let mut lines: Vec<_> = facts.lines().iter().collect();
-    lines.sort_by_key(|line| line.end);
-    let proposed = lines
+    let mut known_histories: Vec<_> = facts.known_histories().iter().collect();
+    known_histories.sort_by_key(|known_history| known_history.end);
+    let proposed = known_histories
         .iter()
-        .filter_map(|line| line.history.entries().last().cloned());
-    let committed = lines.iter().filter(|line| line.is_committed);
-    let longest = committed.max_by_key(|line| line.history.entries().len());
-    let delivered = longest.map(|line| line.history.entries().iter().cloned().collect());
+        .filter_map(|known_history| known_history.history.entries().last().cloned());
+    let committed = known_histories
+        .iter()
+        .filter(|known_history| known_history.is_committed);
+    let longest = committed.max_by_key(|known_history| known_history.history.entries().len());
+    let delivered =
+        longest.map(|known_history| known_history.history.entries().iter().cloned().collect());
     Record {
         leaders: led
             .map(|(epoch, b)| (epoch, ServerSet::of(b.leader)))

@@ -3,8 +3,8 @@
 //! What it must never do: leave one out. (`induct.rs` looks for each one that is sent among these.)
 
 use crate::Writes;
-use crate::chronicle::{Beginning, SERVERS};
-use crate::facts::{Facts, Line};
+use crate::facts::{Facts, KnownHistory};
+use crate::ghost::{EpochStart, SERVERS};
 use crate::lemmas;
 use crate::step::Datagram;
 use types::{Epoch, EpochName, ServerId, Zxid};
@@ -19,28 +19,32 @@ pub fn datagrams(facts: &Facts) -> Vec<Datagram> {
             all.extend(sent.map(|message| Datagram { src, dst, message }));
         }
     }
-    all.retain(|datagram| lemmas::broken_by_datagram(facts, datagram).is_none());
+    all.retain(|datagram| lemmas::violated_by_datagram(facts, datagram).is_none());
     all
 }
 
 fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>> {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     // What a server follows with may be a promise that a crash has taken from it. Nothing rests on it.
-    let latest = known.servers.iter().map(|past| past.accepted.0).max();
+    let latest = known
+        .servers
+        .iter()
+        .map(|server_ghost| server_ghost.accepted.0)
+        .max();
     let latest = latest.max(Some(facts.universe.epochs)).unwrap_or_default();
-    let told = (0..=latest).map(Epoch);
-    let mut all: Vec<_> = told
+    let taken = (0..=latest).map(Epoch);
+    let mut all: Vec<_> = taken
         .map(|accepted_epoch| Message::FollowerInfo { accepted_epoch })
         .collect();
-    for epoch in (0..=known.past(src).accepted.0).map(Epoch) {
+    for epoch in (0..=known.server_ghost(src).accepted.0).map(Epoch) {
         for had in had(facts, src, epoch) {
-            let line = facts.line(had.last_zxid);
-            all.extend(line.map(|line| Message::NewEpoch {
+            let known_history = facts.known_history(had.last_zxid);
+            all.extend(known_history.map(|known_history| Message::NewEpoch {
                 epoch,
                 name: EpochName::NONE,
                 current_epoch: had.current_epoch,
                 last_zxid: had.last_zxid,
-                lineage: line.lineage.clone(),
+                lineage: known_history.lineage.clone(),
             }));
         }
         let reports = reports(facts, src, dst, epoch).into_iter();
@@ -54,11 +58,16 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
             draw: report.draw,
             newer: report.newer,
         }));
-        if known.past(src).held(epoch).is_some() {
-            all.extend(facts.lines().iter().map(|line| Message::Ack {
-                epoch,
-                zxid: line.end,
-            }));
+        if known.server_ghost(src).held(epoch).is_some() {
+            all.extend(
+                facts
+                    .known_histories()
+                    .iter()
+                    .map(|known_history| Message::Ack {
+                        epoch,
+                        zxid: known_history.end,
+                    }),
+            );
         }
         if known.beginning(epoch).is_some_and(|b| b.leader == src) {
             all.extend(of_leader(facts, epoch));
@@ -69,13 +78,13 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
 
 /// What the leader of an epoch may say.
 fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let mut all = Vec::new();
     let (Some(begun), Some(lineage)) = (known.beginning(epoch), facts.lineage_of(epoch)) else {
         return all;
     };
-    for line in facts.lines() {
-        let end = line.end;
+    for known_history in facts.known_histories() {
+        let end = known_history.end;
         let diff = Difference::Diff {
             after: end,
             entries: between(facts, end, begun.initial),
@@ -125,10 +134,10 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
 
 /// Each snapshot that the leader of an epoch may send, with what comes after it in the initial history.
 pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
-    let begun = facts.chronicle.beginning(epoch);
-    let with = |begun: Beginning| {
+    let begun = facts.ghost.beginning(epoch);
+    let with = |begun: EpochStart| {
         let forms = facts
-            .line(begun.end)
+            .known_history(begun.end)
             .into_iter()
             .flat_map(one_of_each_snapshot);
         let some = forms.filter(|form| form.snapshot().zxid > Zxid::ZERO);
@@ -145,60 +154,65 @@ pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
 
 /// The transactions up to `end` that come after `after`.
 pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
-    let line = facts.line(end);
-    let entries = line.map(|line| line.history.after(after).cloned().collect());
+    let known_history = facts.known_history(end);
+    let entries =
+        known_history.map(|known_history| known_history.history.after(after).cloned().collect());
     entries.unwrap_or_default()
 }
 
 /// A history without a snapshot, and one with each.
-pub fn one_of_each_snapshot(line: &Line) -> impl Iterator<Item = &History<Writes>> {
+pub fn one_of_each_snapshot(
+    known_history: &KnownHistory,
+) -> impl Iterator<Item = &History<Writes>> {
     let is_least = |form: &&History<Writes>| {
         let snapshot = form.snapshot().zxid;
         form.start() == snapshot || snapshot == Zxid::ZERO
     };
-    line.forms.iter().filter(is_least)
+    known_history.forms.iter().filter(is_least)
 }
 
 /// What a server may have had when it promised an epoch.
 pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<Recency> {
-    let current_epoch = facts.chronicle.past(id).before(epoch);
-    let had = facts.lines().iter().map(|line| Recency {
+    let current_epoch = facts.ghost.server_ghost(id).before(epoch);
+    let had = facts.known_histories().iter().map(|known_history| Recency {
         current_epoch,
-        last_zxid: line.end,
+        last_zxid: known_history.end,
     });
     had.collect()
 }
 
 /// What a server may have reported to one that proposes an epoch.
 pub fn reports(facts: &Facts, id: ServerId, leader: ServerId, epoch: Epoch) -> Vec<Report<Writes>> {
-    let known = &facts.chronicle;
-    let past = known.past(id);
-    let current_epoch = past.before(epoch);
+    let known = &facts.ghost;
+    let server_ghost = known.server_ghost(id);
+    let current_epoch = server_ghost.before(epoch);
     let mut all = Vec::new();
-    if past.accepted < epoch || !known.has_proposed(leader, epoch) {
+    if server_ghost.accepted < epoch || !known.has_proposed(leader, epoch) {
         return all;
     }
     let may_report = |end: Epoch| end < epoch || end == epoch && facts.universe.snapshots;
-    let lines = facts.lines().iter();
-    for line in lines.filter(|line| may_report(line.end.epoch())) {
+    let known_histories = facts.known_histories().iter();
+    for known_history in
+        known_histories.filter(|known_history| may_report(known_history.end.epoch()))
+    {
         let rests = facts
-            .lines()
+            .known_histories()
             .iter()
-            .filter(|of| known.has(line.end, of.end));
-        let diffs = rests.filter(|of| of.end < line.end).map(|of| {
+            .filter(|of| known.has(known_history.end, of.end));
+        let diffs = rests.filter(|of| of.end < known_history.end).map(|of| {
             Some(Box::new(Difference::Diff {
                 after: of.end,
-                entries: between(facts, of.end, line.end),
+                entries: between(facts, of.end, known_history.end),
             }))
         });
-        let whole = one_of_each_snapshot(line).map(|form| Some(Box::new(form.whole())));
+        let whole = one_of_each_snapshot(known_history).map(|form| Some(Box::new(form.whole())));
         for newer in diffs.chain([None]).chain(whole) {
             for promised in [false, true] {
                 all.push(Report {
                     promised,
                     current_epoch,
-                    last_zxid: line.end,
-                    lineage: line.lineage.clone(),
+                    last_zxid: known_history.end,
+                    lineage: known_history.lineage.clone(),
                     memory: Memory::Kept,
                     draw: 0,
                     newer: newer.clone(),

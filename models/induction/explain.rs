@@ -1,9 +1,9 @@
 //! A counterexample to the induction in words: what was true before, the step, and what is false now.
 
 use crate::Writes;
-use crate::chronicle::{Chronicle, SERVERS};
-use crate::counterexample::{Counterexample, Taken, Thing};
-use crate::step::{Datagram, Input, Left, Server};
+use crate::counterexample::{Counterexample, Subject, Taken};
+use crate::ghost::{Ghost, SERVERS};
+use crate::step::{CrashOutcome, Datagram, Input, Server};
 use std::fmt::{self, Display, Formatter};
 use types::{ServerId, Zxid};
 use zab::Timer;
@@ -21,7 +21,7 @@ impl Display for End {
     }
 }
 
-impl Display for Chronicle {
+impl Display for Ghost {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (epoch, beginning) in self.begun() {
             let (leader, initial) = (beginning.leader, End(beginning.initial));
@@ -35,20 +35,20 @@ impl Display for Chronicle {
             }
         }
         for id in SERVERS {
-            let past = self.past(id);
+            let server_ghost = self.server_ghost(id);
             write!(f, "  Server {id} has promised ")?;
-            match past.accepted.0 {
+            match server_ghost.accepted.0 {
                 0 => f.write_str("nothing")?,
                 epoch => write!(f, "epoch {epoch}")?,
             }
             for (epoch, _) in self.begun() {
-                if let Some(held) = past.held(epoch) {
+                if let Some(held) = server_ghost.held(epoch) {
                     write!(f, ", had {} in epoch {epoch}", End(held))?;
                 }
             }
-            if let Some(offer) = self.offer(id) {
-                write!(f, ", has proposed that with {}", End(offer.end))?;
-                offer
+            if let Some(proposal) = self.proposal(id) {
+                write!(f, ", has proposed that with {}", End(proposal.end))?;
+                proposal
                     .promised_by
                     .iter()
                     .try_for_each(|id| write!(f, " (promised by server {id})"))?;
@@ -105,15 +105,15 @@ impl Display for Event<'_> {
             Input::Write => write!(f, "a client writes to server {id}"),
             Input::Fires(Timer::Heartbeat) => write!(f, "server {id} repeats its status"),
             Input::Fires(timer) => write!(f, "server {id}: the timer {timer:?} fires"),
-            Input::Silence => write!(f, "server {id} hears from nobody for long"),
+            Input::AllTimeouts => write!(f, "server {id} hears from nobody for long"),
             Input::Snapshot(zxid, _) => {
                 write!(f, "the service of server {id} takes a snapshot at {zxid}")
             }
             Input::Saved => write!(f, "server {id}: the oldest save is durable"),
-            Input::Crash(Left { kept: 0, torn: 0 }) => {
+            Input::Crash(CrashOutcome { kept: 0, torn: 0 }) => {
                 write!(f, "server {id} crashes, and starts again")
             }
-            Input::Crash(Left { kept, torn }) => write!(
+            Input::Crash(CrashOutcome { kept, torn }) => write!(
                 f,
                 "server {id} crashes when {kept} of its saves are durable{}, and starts again",
                 if *torn > 0 {
@@ -129,14 +129,17 @@ impl Display for Event<'_> {
 impl Display for Counterexample {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self {
-            broken,
+            violated,
             before,
             step,
             of,
         } = self;
         match step {
-            Some(_) => writeln!(f, "{broken} is true before this step, and false after it.")?,
-            None => writeln!(f, "{broken} is false here, although every lemma is true.")?,
+            Some(_) => writeln!(
+                f,
+                "{violated} is true before this step, and false after it."
+            )?,
+            None => writeln!(f, "{violated} is false here, although every lemma is true.")?,
         }
         write!(f, "\nBefore:\n{before}")?;
         if let Some(Taken {
@@ -154,9 +157,9 @@ impl Display for Counterexample {
                 .try_for_each(|sent| writeln!(f, "  Sent {sent}"))?;
             writeln!(f, "\nAfter:\n{then}")?;
         }
-        of.iter().try_for_each(|thing| match thing {
-            Thing::Server(server) => writeln!(f, "It is false of {server}"),
-            Thing::Datagram(datagram) => {
+        of.iter().try_for_each(|subject| match subject {
+            Subject::Server(server) => writeln!(f, "It is false of {server}"),
+            Subject::Datagram(datagram) => {
                 writeln!(f, "It is false of what is on its way {datagram}")
             }
         })

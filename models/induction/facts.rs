@@ -1,7 +1,7 @@
 //! What follows from a chronicle, found once: histories with their lineages, and what is committed.
 
 use crate::Writes;
-use crate::chronicle::{Chronicle, SERVERS};
+use crate::ghost::{Ghost, SERVERS};
 use crate::universe::Universe;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
@@ -10,13 +10,13 @@ use zab::{Entry, History, Lineage, Snapshot, Term};
 
 pub struct Facts {
     pub universe: Universe,
-    pub chronicle: Chronicle,
+    pub ghost: Ghost,
     /// Every history that there can be.
-    histories: Vec<Line>,
+    histories: Vec<KnownHistory>,
 }
 
 /// A history as a leader has made it.
-pub struct Line {
+pub struct KnownHistory {
     pub end: Zxid,
     pub history: History<Writes>,
     /// The same as servers may have it: whole, or with a part of what is committed in a snapshot.
@@ -27,45 +27,47 @@ pub struct Line {
 }
 
 impl Facts {
-    pub fn of(universe: Universe, chronicle: Chronicle) -> Self {
-        let line = |end: Zxid| {
-            let mut zxids: Vec<_> = chronicle.back_from(end).collect();
+    pub fn of(universe: Universe, ghost: Ghost) -> Self {
+        let known_history = |end: Zxid| {
+            let mut zxids: Vec<_> = ghost.back_from(end).collect();
             zxids.reverse();
             let mut history = History::default();
             for zxid in zxids {
-                history.append(zxid, chronicle.txn(zxid));
+                history.append(zxid, ghost.txn(zxid));
             }
-            Line {
+            KnownHistory {
                 end,
-                lineage: lineage(&chronicle, end),
+                lineage: lineage(&ghost, end),
                 forms: match universe.snapshots {
-                    true => forms(&chronicle, &history),
+                    true => forms(&ghost, &history),
                     false => vec![history.clone()],
                 },
                 history,
-                is_committed: chronicle.is_committed(end, Epoch(u32::MAX)),
+                is_committed: ghost.is_committed(end, Epoch(u32::MAX)),
             }
         };
         Self {
-            histories: chronicle.ends().map(line).collect(),
-            chronicle,
+            histories: ghost.ends().map(known_history).collect(),
+            ghost,
             universe,
         }
     }
 
-    pub fn lines(&self) -> &[Line] {
+    pub fn known_histories(&self) -> &[KnownHistory] {
         &self.histories
     }
 
     /// The history that ends there, if there is one.
-    pub fn line(&self, end: Zxid) -> Option<&Line> {
-        self.histories.iter().find(|line| line.end == end)
+    pub fn known_history(&self, end: Zxid) -> Option<&KnownHistory> {
+        self.histories
+            .iter()
+            .find(|known_history| known_history.end == end)
     }
 
     /// The lineage of a server that has taken over an epoch.
     pub fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
-        let initial = self.chronicle.beginning(epoch)?.initial;
-        let known = &self.line(initial)?.lineage;
+        let initial = self.ghost.beginning(epoch)?.initial;
+        let known = &self.known_history(initial)?.lineage;
         let mut terms = known.terms().to_vec();
         terms.push(term(epoch, initial));
         Some(Lineage::of(terms))
@@ -73,19 +75,19 @@ impl Facts {
 
     /// The lineages of all epochs that go on from `end`.
     pub fn lineages_from(&self, end: Zxid) -> impl Iterator<Item = Lineage> + '_ {
-        let begun = self.chronicle.begun();
+        let begun = self.ghost.begun();
         let from = begun.filter(move |(_, begun)| begun.initial == end);
         from.filter_map(|(epoch, _)| self.lineage_of(epoch))
     }
 }
 
 /// A history with every snapshot that it may have, and everything that may be kept before that.
-fn forms(chronicle: &Chronicle, history: &History<Writes>) -> Vec<History<Writes>> {
+fn forms(ghost: &Ghost, history: &History<Writes>) -> Vec<History<Writes>> {
     let mut all = vec![history.clone()];
     let end = history.last_zxid();
-    let committed = |zxid: &Zxid| chronicle.is_committed(*zxid, Epoch(u32::MAX));
-    for zxid in chronicle.back_from(end).filter(committed) {
-        for kept_after in chronicle.back_from(zxid).chain([Zxid::ZERO]) {
+    let committed = |zxid: &Zxid| ghost.is_committed(*zxid, Epoch(u32::MAX));
+    for zxid in ghost.back_from(end).filter(committed) {
+        for kept_after in ghost.back_from(zxid).chain([Zxid::ZERO]) {
             let mut form = history.clone();
             form.compact(snapshot_at(history, zxid), 0, kept_after);
             all.push(form);
@@ -102,11 +104,11 @@ pub fn snapshot_at(history: &History<Writes>, zxid: Zxid) -> Snapshot<Vector<Ent
     Snapshot { zxid, state }
 }
 
-fn lineage(chronicle: &Chronicle, end: Zxid) -> Lineage {
-    let mut epochs: Vec<_> = chronicle.back_from(end).map(Zxid::epoch).collect();
+fn lineage(ghost: &Ghost, end: Zxid) -> Lineage {
+    let mut epochs: Vec<_> = ghost.back_from(end).map(Zxid::epoch).collect();
     epochs.dedup();
     let terms = epochs.into_iter().rev().filter_map(|epoch| {
-        let beginning = chronicle.beginning(epoch)?;
+        let beginning = ghost.beginning(epoch)?;
         Some(term(epoch, beginning.initial))
     });
     Lineage::of(terms.collect())

@@ -2,24 +2,24 @@
 //!
 //! Spec: `spec/14-induction.md`, "The induction". What it must never do: call it complete if a chronicle was left out.
 
-use crate::chronicle::{Chronicle, SERVERS};
-use crate::counterexample::{Counterexample, NOT_LISTED, Report, Thing};
+use crate::cache::StepCache;
+use crate::candidates::Candidates;
+use crate::counterexample::{Counterexample, NOT_LISTED, Report, Subject};
 use crate::facts::Facts;
+use crate::ghost::{Ghost, SERVERS};
 use crate::lemmas;
-use crate::memory::Memory;
-use crate::situation::Situation;
 use crate::step::{Outcome, actor, started};
-use crate::universe::{Universe, with_least_names};
+use crate::universe::{Universe, canonical};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use zab::{Storage, Variant};
 
 /// So many chronicles are shared out at once. After each such round a search for one counterexample may end.
-const ROUND: usize = 256;
+const BATCH_SIZE: usize = 256;
 
 /// What is asked of the induction.
 #[derive(Clone, Copy)]
-pub struct Question<'a> {
+pub struct Options<'a> {
     pub universe: Universe,
     pub variant: Variant,
     pub threads: usize,
@@ -31,7 +31,7 @@ pub struct Question<'a> {
     pub is_thorough: bool,
 }
 
-impl Question<'_> {
+impl Options<'_> {
     /// Everything about the protocol as it should be.
     pub fn of(universe: Universe) -> Self {
         Self {
@@ -46,39 +46,39 @@ impl Question<'_> {
 }
 
 /// The question with all chronicles that there are.
-pub struct Asked<'a> {
-    pub question: Question<'a>,
-    chronicles: HashSet<Chronicle, RandomState>,
+pub struct Context<'a> {
+    pub options: Options<'a>,
+    ghosts: HashSet<Ghost, RandomState>,
 }
 
-impl Asked<'_> {
+impl Context<'_> {
     /// Whether a chronicle was listed, or is out of this universe.
-    pub fn covers(&self, chronicle: &Chronicle) -> bool {
-        let has_room = self.question.universe.has_room_for(chronicle);
-        !has_room || self.chronicles.contains(&with_least_names(chronicle))
+    pub fn covers(&self, ghost: &Ghost) -> bool {
+        let is_within_universe = self.options.universe.contains(ghost);
+        !is_within_universe || self.ghosts.contains(&canonical(ghost))
     }
 }
 
 /// Takes one step from everything that satisfies the lemmas.
-pub fn check(question: Question<'_>) -> Report {
-    let Some(chronicles) = question.universe.chronicles(question.is_over) else {
+pub fn check(options: Options<'_>) -> Report {
+    let Some(ghosts) = options.universe.ghosts(options.is_over) else {
         return Report::default();
     };
-    let asked = Asked {
-        question,
-        chronicles: chronicles.iter().copied().collect(),
+    let context = Context {
+        options,
+        ghosts: ghosts.iter().copied().collect(),
     };
-    let threads = question.threads.max(1);
-    let new = || Memory::new(actor(question.variant), question.universe);
-    let mut memories: Vec<_> = (0..threads).map(|_| new()).collect();
-    let mut all = of_new_servers(&mut new(), &asked);
-    for round in chronicles.chunks(ROUND) {
+    let threads = options.threads.max(1);
+    let new = || StepCache::new(actor(options.variant), options.universe);
+    let mut caches: Vec<_> = (0..threads).map(|_| new()).collect();
+    let mut all = check_base_case(&mut new(), &context);
+    for round in ghosts.chunks(BATCH_SIZE) {
         let share = round.len().div_ceil(threads);
         std::thread::scope(|scope| {
-            let shares = round.chunks(share).zip(&mut memories);
-            let started = shares.map(|(share, memory)| {
-                let asked = &asked;
-                scope.spawn(move || of_share(share, memory, asked))
+            let shares = round.chunks(share).zip(&mut caches);
+            let started = shares.map(|(share, cache)| {
+                let context = &context;
+                scope.spawn(move || check_batch(share, cache, context))
             });
             let started: Vec<_> = started.collect();
             for thread in started {
@@ -88,7 +88,7 @@ pub fn check(question: Question<'_>) -> Report {
                 }
             }
         });
-        if (question.is_over)() || !question.finds_all && !all.against.is_empty() {
+        if (options.is_over)() || !options.finds_all && !all.violations.is_empty() {
             return all;
         }
     }
@@ -96,36 +96,36 @@ pub fn check(question: Question<'_>) -> Report {
     all
 }
 
-fn of_share(chronicles: &[Chronicle], memory: &mut Memory, asked: &Asked<'_>) -> Report {
+fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -> Report {
     let mut report = Report::default();
-    let is_over = asked.question.is_over;
-    for chronicle in chronicles.iter().take_while(|_| !is_over()) {
-        Situation::of(memory, *chronicle).check(memory, asked, &mut report);
+    let is_over = context.options.is_over;
+    for ghost in ghosts.iter().take_while(|_| !is_over()) {
+        Candidates::of(cache, *ghost).check(cache, context, &mut report);
     }
     report
 }
 
 /// The lemmas must be true at first, of servers that are new; and these must be among those from which the induction begins. Otherwise it
 /// would hold of nothing.
-fn of_new_servers(memory: &mut Memory, asked: &Asked<'_>) -> Report {
+fn check_base_case(cache: &mut StepCache, context: &Context<'_>) -> Report {
     let mut report = Report::default();
-    let past = Chronicle::default();
-    let all = Situation::of(memory, past);
-    let new = SERVERS.map(|id| started(&memory.zab, id, Storage::default()));
+    let server_ghost = Ghost::default();
+    let all = Candidates::of(cache, server_ghost);
+    let new = SERVERS.map(|id| started(&cache.zab, id, Storage::default()));
     for Outcome { server, sent } in new.into_iter().flatten() {
-        let facts = Facts::of(memory.universe, past);
-        let broken = lemmas::broken_by_server(&facts, &server);
-        let mut told = sent.iter();
-        let told = told.find_map(|sent| lemmas::broken_by_datagram(&facts, sent));
-        let thing = Thing::from(&server);
-        let is_listed = asked.covers(&past) && all.lists_server(memory.number_of(server));
+        let facts = Facts::of(cache.universe, server_ghost);
+        let violated = lemmas::violated_by_server(&facts, &server);
+        let mut taken = sent.iter();
+        let taken = taken.find_map(|sent| lemmas::violated_by_datagram(&facts, sent));
+        let subject = Subject::from(&server);
+        let is_listed = context.covers(&server_ghost) && all.lists_server(cache.number_of(server));
         let left_out = (!is_listed).then_some(NOT_LISTED);
-        if let Some(broken) = broken.or(told).or(left_out) {
-            report.found(broken, || Counterexample {
-                broken,
-                before: past,
+        if let Some(violated) = violated.or(taken).or(left_out) {
+            report.found(violated, || Counterexample {
+                violated,
+                before: server_ghost,
                 step: None,
-                of: vec![thing],
+                of: vec![subject],
             });
         }
     }

@@ -4,9 +4,9 @@
 //! it must never do: be false of a state that is reached.
 
 use crate::Writes;
-use crate::chronicle::{Beginning, Chronicle, Offer, SERVERS, is_quorum};
 use crate::datagrams::between;
 use crate::facts::Facts;
+use crate::ghost::{EpochProposal, EpochStart, Ghost, SERVERS, is_quorum};
 use crate::saves;
 use crate::step::{Datagram, Server};
 use types::{Epoch, ServerId, Zxid};
@@ -15,11 +15,11 @@ use zab::{
 };
 
 /// Of the past alone.
-pub type OfChronicle = fn(&Chronicle) -> bool;
+pub type GhostLemma = fn(&Ghost) -> bool;
 /// Of the past and a server.
-pub type OfServer = fn(&Facts, &Server) -> bool;
+pub type ServerLemma = fn(&Facts, &Server) -> bool;
 /// Of the past and a datagram.
-pub type OfDatagram = fn(&Facts, &Datagram) -> bool;
+pub type DatagramLemma = fn(&Facts, &Datagram) -> bool;
 
 macro_rules! named {
     ($of:ident: $($id:ident),* $(,)?) => {
@@ -27,7 +27,7 @@ macro_rules! named {
     };
 }
 
-pub const OF_CHRONICLE: &[(&str, OfChronicle)] = named![OfChronicle:
+pub const GHOST_LEMMAS: &[(&str, GhostLemma)] = named![GhostLemma:
     epoch_begins_once,
     epoch_has_one_history,
     epoch_is_promised_by_quorum,
@@ -36,7 +36,7 @@ pub const OF_CHRONICLE: &[(&str, OfChronicle)] = named![OfChronicle:
     committed_is_offered,
 ];
 
-pub const OF_SERVERS: &[(&str, OfServer)] = named![OfServer:
+pub const SERVER_LEMMAS: &[(&str, ServerLemma)] = named![ServerLemma:
     nothing_else_is_there,
     epochs_grow,
     history_is_a_leaders,
@@ -49,7 +49,7 @@ pub const OF_SERVERS: &[(&str, OfServer)] = named![OfServer:
     counts_what_is_held,
 ];
 
-pub const OF_DATAGRAMS: &[(&str, OfDatagram)] = named![OfDatagram:
+pub const DATAGRAM_LEMMAS: &[(&str, DatagramLemma)] = named![DatagramLemma:
     epochs_are_told,
     report_is_true,
     step_leads_on,
@@ -60,52 +60,54 @@ pub const OF_DATAGRAMS: &[(&str, OfDatagram)] = named![OfDatagram:
 ];
 
 /// The first lemma that is false of a chronicle.
-pub fn broken_by_chronicle(chronicle: &Chronicle) -> Option<&'static str> {
-    let broken = OF_CHRONICLE.iter().find(|(_, holds)| !holds(chronicle));
-    broken.map(|(id, _)| *id)
+pub fn violated_by_ghost(ghost: &Ghost) -> Option<&'static str> {
+    let violated = GHOST_LEMMAS.iter().find(|(_, holds)| !holds(ghost));
+    violated.map(|(id, _)| *id)
 }
 
 /// The first lemma that is false of a server.
-pub fn broken_by_server(facts: &Facts, server: &Server) -> Option<&'static str> {
-    let broken = OF_SERVERS.iter().find(|(_, holds)| !holds(facts, server));
-    broken.map(|(id, _)| *id)
+pub fn violated_by_server(facts: &Facts, server: &Server) -> Option<&'static str> {
+    let violated = SERVER_LEMMAS
+        .iter()
+        .find(|(_, holds)| !holds(facts, server));
+    violated.map(|(id, _)| *id)
 }
 
 /// The first lemma that is false of a datagram.
-pub fn broken_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'static str> {
+pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'static str> {
     if is_never_sent(&datagram.message) {
         return Some("nothing_else_is_there");
     }
-    let mut lemmas = OF_DATAGRAMS.iter();
-    let broken = lemmas.find(|(_, holds)| !holds(facts, datagram));
-    broken.map(|(id, _)| *id)
+    let mut lemmas = DATAGRAM_LEMMAS.iter();
+    let violated = lemmas.find(|(_, holds)| !holds(facts, datagram));
+    violated.map(|(id, _)| *id)
 }
 
 /// Those of the chronicle that say nothing of offers.
-pub fn of_beginnings(known: &Chronicle) -> bool {
+pub fn of_beginnings(known: &Ghost) -> bool {
     let is_promised = |(epoch, _)| is_promised(known, epoch);
     known.begun().all(is_promised) && epoch_has_one_history(known) && committed_goes_on(known)
 }
 
 /// Whether a quorum has promised an epoch or a later one.
-fn is_promised(known: &Chronicle, epoch: Epoch) -> bool {
-    is_quorum(|id| known.past(id).accepted >= epoch)
+fn is_promised(known: &Ghost, epoch: Epoch) -> bool {
+    is_quorum(|id| known.server_ghost(id).accepted >= epoch)
 }
 
-fn epoch_begins_once(known: &Chronicle) -> bool {
+fn epoch_begins_once(known: &Ghost) -> bool {
     !known.begun_twice
 }
 
-fn epoch_has_one_history(known: &Chronicle) -> bool {
-    let is_beginning = |(epoch, beginning): (Epoch, Beginning)| {
-        let Beginning {
+fn epoch_has_one_history(known: &Ghost) -> bool {
+    let is_beginning = |(epoch, beginning): (Epoch, EpochStart)| {
+        let EpochStart {
             leader,
             initial,
             end,
         } = beginning;
         // The leader writes once a quorum has what it has begun with.
         let is_written = end > initial;
-        known.past(leader).accepted >= epoch
+        known.server_ghost(leader).accepted >= epoch
             && initial.epoch() < epoch
             && known.is_known(initial)
             && known.has(end, initial)
@@ -113,55 +115,58 @@ fn epoch_has_one_history(known: &Chronicle) -> bool {
     };
     let is_part = |id: ServerId, epoch: Epoch, held: Zxid| {
         let (beginning, end) = (known.beginning(epoch), known.end(epoch));
-        known.past(id).accepted >= epoch
+        known.server_ghost(id).accepted >= epoch
             && beginning.is_some_and(|beginning| beginning.initial <= held)
             && end.is_some_and(|end| known.has(end, held))
     };
     known.begun().all(is_beginning)
         && SERVERS.into_iter().all(|id| {
-            let held = (1..).map(Epoch).zip(&known.past(id).held);
+            let held = (1..).map(Epoch).zip(&known.server_ghost(id).held);
             let mut held = held.filter_map(|(epoch, held)| Some((epoch, (*held)?)));
             held.all(|(epoch, held)| is_part(id, epoch, held))
         })
 }
 
 /// The offers that may still be taken: of whom, of which epoch.
-fn offers(known: &Chronicle) -> impl Iterator<Item = (ServerId, Epoch, Offer)> + Clone + '_ {
-    let offer = |id| Some((id, known.past(id).accepted, known.offer(id)?));
-    SERVERS.into_iter().filter_map(offer)
+fn proposals(known: &Ghost) -> impl Iterator<Item = (ServerId, Epoch, EpochProposal)> + Clone + '_ {
+    let proposal = |id| Some((id, known.server_ghost(id).accepted, known.proposal(id)?));
+    SERVERS.into_iter().filter_map(proposal)
 }
 
-fn epoch_is_promised_by_quorum(known: &Chronicle) -> bool {
-    let may_begin = |rival: ServerId, epoch: Epoch, offer: Offer| {
+fn epoch_is_promised_by_quorum(known: &Ghost) -> bool {
+    let may_begin = |rival: ServerId, epoch: Epoch, proposal: EpochProposal| {
         is_quorum(|id| {
-            id == rival || offer.promised_by.contains(id) || known.past(id).accepted < epoch
+            id == rival
+                || proposal.promised_by.contains(id)
+                || known.server_ghost(id).accepted < epoch
         })
     };
     known.begun().all(|(begun, _)| {
-        let mut rivals = offers(known).filter(|(_, epoch, _)| *epoch == begun);
-        is_promised(known, begun) && !rivals.any(|(id, epoch, offer)| may_begin(id, epoch, offer))
+        let mut rivals = proposals(known).filter(|(_, epoch, _)| *epoch == begun);
+        is_promised(known, begun)
+            && !rivals.any(|(id, epoch, proposal)| may_begin(id, epoch, proposal))
     })
 }
 
-fn epoch_is_promised_once(known: &Chronicle) -> bool {
-    offers(known).all(|(one, epoch, offer)| {
-        let mut promised_by = offer.promised_by.iter();
-        let mut rivals = offers(known).filter(|(id, theirs, _)| *id != one && *theirs == epoch);
-        promised_by.all(|id| known.past(id).accepted >= epoch)
+fn epoch_is_promised_once(known: &Ghost) -> bool {
+    proposals(known).all(|(one, epoch, proposal)| {
+        let mut promised_by = proposal.promised_by.iter();
+        let mut rivals = proposals(known).filter(|(id, theirs, _)| *id != one && *theirs == epoch);
+        promised_by.all(|id| known.server_ghost(id).accepted >= epoch)
             && rivals.all(|(rival, _, theirs)| {
-                let both = offer.promised_by.intersection(&theirs.promised_by);
-                both.is_empty() && !offer.promised_by.contains(rival)
+                let both = proposal.promised_by.intersection(&theirs.promised_by);
+                both.is_empty() && !proposal.promised_by.contains(rival)
             })
     })
 }
 
-fn committed_goes_on(known: &Chronicle) -> bool {
+fn committed_goes_on(known: &Ghost) -> bool {
     known.begun().all(|(epoch, _)| {
         let Some(possible) = known.possible(epoch) else {
             return true;
         };
         let mut later = known.begun().filter(|(later, _)| *later > epoch);
-        later.all(|(_, beginning)| known.goes_on(beginning.initial, possible, epoch))
+        later.all(|(_, beginning)| known.extends_from(beginning.initial, possible, epoch))
     })
 }
 
@@ -171,15 +176,16 @@ fn nothing_else_is_there(_: &Facts, server: &Server) -> bool {
 }
 
 fn epochs_grow(facts: &Facts, server: &Server) -> bool {
-    let past = facts.chronicle.past(server.id);
-    (server.disk.accepted_epoch, server.disk.current_epoch) == (past.accepted, past.current())
+    let server_ghost = facts.ghost.server_ghost(server.id);
+    (server.disk.accepted_epoch, server.disk.current_epoch)
+        == (server_ghost.accepted, server_ghost.current())
 }
 
 /// Whether a server may have this on its disk.
 pub fn is_disk(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
     is_a_leaders(facts, id, disk)
         && keeps_possible(
-            &facts.chronicle,
+            &facts.ghost,
             id,
             disk.current_epoch,
             disk.history.last_zxid(),
@@ -191,7 +197,7 @@ fn history_is_a_leaders(facts: &Facts, server: &Server) -> bool {
 }
 
 fn is_a_leaders(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
-    let Some(line) = facts.line(disk.history.last_zxid()) else {
+    let Some(known_history) = facts.known_history(disk.history.last_zxid()) else {
         return false;
     };
     let (accepted, current) = (disk.accepted_epoch, disk.current_epoch);
@@ -200,37 +206,39 @@ fn is_a_leaders(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
     let is_whole = || facts.lineage_of(current).as_ref() == Some(lineage);
     // It was told so in that epoch, or an earlier one.
     let snapshot = disk.history.snapshot().zxid;
-    let is_committed = facts.chronicle.is_committed(snapshot, accepted);
-    let has_all = Some(line.end) == facts.chronicle.past(id).held(current);
+    let is_committed = facts.ghost.is_committed(snapshot, accepted);
+    let has_all = Some(known_history.end) == facts.ghost.server_ghost(id).held(current);
     // A snapshot of the next epoch may be there before that is taken over.
-    let end = line.end.epoch();
-    let is_earlier = end < accepted || end == accepted && snapshot == line.end;
+    let end = known_history.end.epoch();
+    let is_earlier = end < accepted || end == accepted && snapshot == known_history.end;
     // While it is replaced, a crash may leave the names of an epoch without any of its transactions.
-    let mut named = facts.lineages_from(line.end);
-    let mut is_known = || line.lineage == *lineage || named.any(|named| named == *lineage);
+    let mut named = facts.lineages_from(known_history.end);
+    let mut is_known = || known_history.lineage == *lineage || named.any(|named| named == *lineage);
     let mut is_left = || is_earlier && is_known();
-    let is_new = accepted == Epoch(0) && line.end == Zxid::ZERO && line.lineage == *lineage;
-    line.forms.contains(&disk.history)
+    let is_new = accepted == Epoch(0)
+        && known_history.end == Zxid::ZERO
+        && known_history.lineage == *lineage;
+    known_history.forms.contains(&disk.history)
         && is_committed
         && (has_all && is_whole() || current < accepted && is_left() || is_new)
 }
 
 /// Whether a server has what may be committed, if its history ends at `last`, and `current` is the latest epoch that it was in:
 /// everything of earlier epochs, and of that one as much as it has had.
-fn keeps_possible(known: &Chronicle, id: ServerId, current: Epoch, last: Zxid) -> bool {
+fn keeps_possible(known: &Ghost, id: ServerId, current: Epoch, last: Zxid) -> bool {
     let earlier = known.begun().filter(|(epoch, _)| *epoch < current);
     let mut earlier = earlier.filter_map(|(epoch, _)| Some((epoch, known.possible(epoch)?)));
-    let held = known.past(id).held(current).unwrap_or_default();
+    let held = known.server_ghost(id).held(current).unwrap_or_default();
     let is_possible = |zxid: &Zxid| known.possible(current).is_some_and(|last| last >= *zxid);
     let mut own = known.written(current).filter(is_possible);
     let own = own.find(|zxid| *zxid <= held.max(last));
-    earlier.all(|(epoch, possible)| known.goes_on(last, possible, epoch))
-        && own.is_none_or(|possible| known.goes_on(last, possible, current))
+    earlier.all(|(epoch, possible)| known.extends_from(last, possible, epoch))
+        && own.is_none_or(|possible| known.extends_from(last, possible, current))
 }
 
-fn committed_is_offered(known: &Chronicle) -> bool {
-    offers(known).all(|(id, epoch, Offer { end, .. })| {
-        let current = known.past(id).current();
+fn committed_is_offered(known: &Ghost) -> bool {
+    proposals(known).all(|(id, epoch, EpochProposal { end, .. })| {
+        let current = known.server_ghost(id).current();
         let is_earlier = current < epoch && end.epoch() < epoch && known.is_known(end);
         is_earlier && keeps_possible(known, id, current, end)
     })
@@ -238,40 +246,40 @@ fn committed_is_offered(known: &Chronicle) -> bool {
 
 fn possible_is_kept(facts: &Facts, server: &Server) -> bool {
     let (current, last) = (server.disk.current_epoch, server.disk.history.last_zxid());
-    keeps_possible(&facts.chronicle, server.id, current, last)
+    keeps_possible(&facts.ghost, server.id, current, last)
 }
 
 fn saves_go_on(facts: &Facts, server: &Server) -> bool {
-    saves::go_on(facts, server)
+    saves::are_ordered(facts, server)
 }
 
 fn commits_what_is_committed(facts: &Facts, server: &Server) -> bool {
-    let (known, committed) = (&facts.chronicle, server.state.committed());
+    let (known, committed) = (&facts.ghost, server.state.committed());
     // It was told of it in an epoch, of whose history it was a part.
     let current = server.state.storage().current_epoch;
     let held = had(known, server, current).unwrap_or_default();
     // Or it has a snapshot, which holds only that.
     let snapshot = server.state.storage().history.snapshot().zxid;
-    let is_told = || {
+    let is_justified = || {
         known.is_committed(committed, current)
             && known.has(server.last(), committed)
             && known.has(held, committed)
     };
-    committed == snapshot || committed > snapshot && is_told()
+    committed == snapshot || committed > snapshot && is_justified()
 }
 
 /// How far a server had the history of an epoch, be it on its disk or in memory; `None` if it has not been in the epoch.
-fn had(known: &Chronicle, server: &Server, epoch: Epoch) -> Option<Zxid> {
+fn had(known: &Ghost, server: &Server, epoch: Epoch) -> Option<Zxid> {
     let saves = server.saves();
     let in_epoch = saves.filter(|save| (save.accepted_epoch, save.current_epoch) == (epoch, epoch));
     let last = in_epoch.map(|save| save.history.last_zxid()).max();
-    last.max(known.past(server.id).held(epoch))
+    last.max(known.server_ghost(server.id).held(epoch))
 }
 
 /// Whether a server may have had this when it promised an epoch, be it to itself.
 fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: Recency) -> bool {
-    let known = &facts.chronicle;
-    known.past(id).before(epoch) == had.current_epoch
+    let known = &facts.ghost;
+    known.server_ghost(id).before(epoch) == had.current_epoch
         && had.last_zxid.epoch() < epoch
         && known.is_known(had.last_zxid)
         && keeps_possible(known, id, had.current_epoch, had.last_zxid)
@@ -279,24 +287,23 @@ fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: Recency) -> bool
 
 /// Whether a server may have had this when it proposed an epoch.
 fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: Recency) -> bool {
-    let offer = facts.chronicle.offer(leader);
-    let is_offer = || offer.is_some_and(|offer| offer.end == had.last_zxid);
-    may_have_had(facts, leader, epoch, had)
-        && (facts.chronicle.is_over(leader, epoch) || is_offer())
+    let proposal = facts.ghost.proposal(leader);
+    let is_offer = || proposal.is_some_and(|proposal| proposal.end == had.last_zxid);
+    may_have_had(facts, leader, epoch, had) && (facts.ghost.is_over(leader, epoch) || is_offer())
 }
 
 fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
     let Role::Following(follower) = server.state.role() else {
         return true;
     };
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let leader = follower.leader;
     match follower.epoch {
         None => !follower.promised && follower.leader_has == Recency::default(),
         Some(epoch) => {
             let newest = server.state.storage();
             let is_in = newest.current_epoch == epoch;
-            let is_noted = || known.has_promised(server.id, leader, epoch);
+            let is_recorded = || known.has_promised(server.id, leader, epoch);
             epoch == newest.accepted_epoch
                 && epoch > Epoch(0)
                 && known.has_proposed(leader, epoch)
@@ -304,15 +311,15 @@ fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
                     || (may_have_offered(facts, leader, epoch, follower.leader_has)
                         // What its leader has sent to it, that leader has.
                         || known.has_begun(leader, epoch)
- && is_brought(facts, epoch, server.last())
+ && is_sync_target(facts, epoch, server.last())
                             && follower.leader_has == server.state.recency())
-                        && (!follower.promised || !server.has_saved_promise() || is_noted()))
+                        && (!follower.promised || !server.has_saved_promise() || is_recorded()))
         }
     }
 }
 
 fn serves_up_to_date(facts: &Facts, server: &Server) -> bool {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let Some(leader) = server.state.leader(server.id) else {
         return true;
     };
@@ -329,7 +336,7 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
     };
     let newest = server.state.storage();
     let accepted = newest.accepted_epoch;
-    let offer = facts.chronicle.offer(server.id);
+    let proposal = facts.ghost.proposal(server.id);
     let Leader {
         active,
         serving,
@@ -339,8 +346,8 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
     } = leader;
     let is_lineage = |of: &Lineage| {
         facts
-            .line(had.last_zxid)
-            .is_some_and(|line| line.lineage == *of)
+            .known_history(had.last_zxid)
+            .is_some_and(|known_history| known_history.lineage == *of)
     };
     match &leader.stage {
         Stage::Discovery { highest } => *highest == accepted && active.is_empty() && !serving,
@@ -349,7 +356,7 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
                 && newest.current_epoch < accepted
                 && !serving
                 && match server.has_saved_promise() {
-                    true => offer.is_some_and(|offer| offer.end == server.last()),
+                    true => proposal.is_some_and(|proposal| proposal.end == server.last()),
                     false => reports.is_empty(),
                 }
                 && *had == server.state.recency()
@@ -358,12 +365,12 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
                 && reports.values().all(|report| !report.promised)
         }
         Stage::Broadcast(ours) => {
-            let begun = facts.chronicle.beginning(ours.epoch);
-            let is_served = facts.chronicle.is_established(ours.epoch)
-                && ours.initial <= server.state.committed();
+            let begun = facts.ghost.beginning(ours.epoch);
+            let is_served =
+                facts.ghost.is_established(ours.epoch) && ours.initial <= server.state.committed();
             (ours.epoch, ours.epoch) == (accepted, newest.current_epoch)
                 && server.has_saved_promise()
-                && facts.chronicle.end(ours.epoch) == Some(server.last())
+                && facts.ghost.end(ours.epoch) == Some(server.last())
                 && *serving == ours.established
                 && may_have_had(facts, server.id, ours.epoch, *had)
                 && is_lineage(had_lineage)
@@ -381,7 +388,7 @@ fn counts_what_is_held(facts: &Facts, server: &Server) -> bool {
         Stage::Discovery { .. } => true,
         Stage::NewEpoch { epoch, reports } => reports
             .iter()
-            .all(|(peer, report)| is_true(facts, *peer, server.id, *epoch, report)),
+            .all(|(peer, report)| is_accurate(facts, *peer, server.id, *epoch, report)),
         Stage::Broadcast(Broadcast { epoch, acked, .. }) => acked
             .iter()
             .all(|(peer, zxid)| has_held(facts, *peer, *epoch, *zxid)),
@@ -390,23 +397,23 @@ fn counts_what_is_held(facts: &Facts, server: &Server) -> bool {
 
 /// Whether a server has had the history of an epoch up to there.
 fn has_held(facts: &Facts, id: ServerId, epoch: Epoch, zxid: Zxid) -> bool {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let initial = known.beginning(epoch).map(|b| b.initial);
-    let held = known.past(id).held(epoch);
+    let held = known.server_ghost(id).held(epoch);
     initial.is_some_and(|initial| initial <= zxid) && held.is_some_and(|held| known.has(held, zxid))
 }
 
 /// Whether a server may have reported this when an epoch was proposed to it.
-fn is_true(
+fn is_accurate(
     facts: &Facts,
     id: ServerId,
     leader: ServerId,
     epoch: Epoch,
     report: &Report<Writes>,
 ) -> bool {
-    let known = &facts.chronicle;
-    let past = known.past(id);
-    let Some(line) = facts.line(report.last_zxid) else {
+    let known = &facts.ghost;
+    let server_ghost = known.server_ghost(id);
+    let Some(known_history) = facts.known_history(report.last_zxid) else {
         return false;
     };
     let has = Recency {
@@ -414,42 +421,42 @@ fn is_true(
         last_zxid: report.last_zxid,
     };
     let brings = |end: Zxid| {
-        let (of_leader, step) = (facts.line(end), report.newer.as_deref());
+        let (of_leader, step) = (facts.known_history(end), report.newer.as_deref());
         let after = of_leader.and_then(|of| of.history.apply(step?, Zxid::ZERO));
-        after.is_some_and(|after| line.forms.contains(&after))
+        after.is_some_and(|after| known_history.forms.contains(&after))
     };
     let is_enough = known.is_over(leader, epoch)
-        || known.offer(leader).is_some_and(|offer| {
+        || known.proposal(leader).is_some_and(|proposal| {
             let had = Recency {
-                current_epoch: known.past(leader).current(),
-                last_zxid: offer.end,
+                current_epoch: known.server_ghost(leader).current(),
+                last_zxid: proposal.end,
             };
             match has > had {
-                true => brings(offer.end),
+                true => brings(proposal.end),
                 false => report.newer.is_none(),
             }
         });
     // It has been in the epoch of another leader, which has brought it to a snapshot.
     let has_snapshot = || {
         has.last_zxid.epoch() == epoch
-            && has.current_epoch == past.before(epoch)
-            && is_brought(facts, epoch, has.last_zxid)
+            && has.current_epoch == server_ghost.before(epoch)
+            && is_sync_target(facts, epoch, has.last_zxid)
     };
     let is_committed = match report.newer.as_deref() {
         Some(Difference::Snap { snapshot, .. }) => known.is_committed(snapshot.zxid, epoch),
         _ => true,
     };
-    past.accepted >= epoch
+    server_ghost.accepted >= epoch
         && is_committed
         && known.has_proposed(leader, epoch)
         && (!report.promised || known.has_promised(id, leader, epoch))
         && (may_have_had(facts, id, epoch, has) || has_snapshot())
-        && report.lineage == line.lineage
+        && report.lineage == known_history.lineage
         && is_enough
 }
 
 fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
-    let (known, src) = (&facts.chronicle, datagram.src);
+    let (known, src) = (&facts.ghost, datagram.src);
     match &datagram.message {
         Message::NewEpoch {
             epoch,
@@ -462,10 +469,10 @@ fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
                 current_epoch: *current_epoch,
                 last_zxid: *last_zxid,
             };
-            let line = facts.line(*last_zxid);
+            let known_history = facts.known_history(*last_zxid);
             known.has_proposed(src, *epoch)
                 && may_have_offered(facts, src, *epoch, had)
-                && line.is_some_and(|line| line.lineage == *lineage)
+                && known_history.is_some_and(|known_history| known_history.lineage == *lineage)
         }
         _ => true,
     }
@@ -495,12 +502,12 @@ fn report_is_true(facts: &Facts, datagram: &Datagram) -> bool {
         draw: *draw,
         newer: newer.clone(),
     };
-    is_true(facts, *src, *dst, *epoch, &report)
+    is_accurate(facts, *src, *dst, *epoch, &report)
 }
 
 /// Whether the leader of an epoch brings others to there: to the end of the initial history, or to a later snapshot.
-pub fn is_brought(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
-    let known = &facts.chronicle;
+pub fn is_sync_target(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
+    let known = &facts.ghost;
     known.beginning(epoch).is_some_and(|begun| {
         let is_written = begun.initial < end && known.has(begun.end, end);
         let has_snapshot = || facts.universe.snapshots && known.is_committed(end, epoch);
@@ -510,7 +517,7 @@ pub fn is_brought(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
 
 /// The end of the initial history of an epoch, if this server has begun it.
 fn begun_by(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
-    let beginning = facts.chronicle.beginning(epoch)?;
+    let beginning = facts.ghost.beginning(epoch)?;
     (beginning.leader == leader).then_some(beginning.initial)
 }
 
@@ -526,14 +533,17 @@ fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
     let Some(initial) = begun_by(facts, datagram.src, *epoch) else {
         return false;
     };
-    let known = &facts.chronicle;
-    let is_promised = known.past(datagram.dst).accepted >= *epoch;
+    let known = &facts.ghost;
+    let is_promised = known.server_ghost(datagram.dst).accepted >= *epoch;
     let leads_on = match step {
         Difference::Diff { after, .. } => {
-            let from = facts.line(*after);
-            let then = from.and_then(|line| line.history.apply(step, Zxid::ZERO));
+            let from = facts.known_history(*after);
+            let then = from.and_then(|known_history| known_history.history.apply(step, Zxid::ZERO));
             known.has(initial, *after)
-                && then.as_ref() == facts.line(initial).map(|line| &line.history)
+                && then.as_ref()
+                    == facts
+                        .known_history(initial)
+                        .map(|known_history| &known_history.history)
         }
         Difference::Trunc { from, to } => {
             let mut shared = known.back_from(initial);
@@ -543,8 +553,10 @@ fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
                 && *to == shared.find(|zxid| zxid < from).unwrap_or_default()
         }
         Difference::Snap { snapshot, entries } => {
-            let of_leader = known.end(*epoch).and_then(|end| facts.line(end));
-            let mut forms = of_leader.iter().flat_map(|line| &line.forms);
+            let of_leader = known.end(*epoch).and_then(|end| facts.known_history(end));
+            let mut forms = of_leader
+                .iter()
+                .flat_map(|known_history| &known_history.forms);
             snapshot.zxid > Zxid::ZERO
                 && known.is_committed(snapshot.zxid, *epoch)
                 && forms.any(|form| form.snapshot() == &**snapshot)
@@ -564,9 +576,9 @@ fn beginning_is_told(facts: &Facts, datagram: &Datagram) -> bool {
     else {
         return true;
     };
-    facts.chronicle.past(datagram.dst).accepted >= *epoch
-        && facts.chronicle.has_begun(datagram.src, *epoch)
-        && is_brought(facts, *epoch, *last_zxid)
+    facts.ghost.server_ghost(datagram.dst).accepted >= *epoch
+        && facts.ghost.has_begun(datagram.src, *epoch)
+        && is_sync_target(facts, *epoch, *last_zxid)
         && facts.lineage_of(*epoch).as_ref() == Some(lineage)
         && *counts
 }
@@ -580,7 +592,7 @@ fn transaction_is_told(facts: &Facts, datagram: &Datagram) -> bool {
     else {
         return true;
     };
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     begun_by(facts, datagram.src, *epoch).is_some()
         && entry.zxid.epoch() == *epoch
         && known.is_known(entry.zxid)
@@ -604,7 +616,7 @@ fn commit_is_true(facts: &Facts, datagram: &Datagram) -> bool {
     else {
         return true;
     };
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let initial = begun_by(facts, datagram.src, epoch);
     counts
         && initial.is_some_and(|initial| initial <= zxid)

@@ -2,28 +2,28 @@
 //!
 //! Spec: `spec/14-induction.md`. May use: nothing but the protocol.
 
-mod chronicle;
+mod cache;
+mod candidates;
 pub mod consequences;
 mod counterexample;
 mod datagrams;
 mod explain;
 mod facts;
+mod ghost;
 mod induct;
 pub mod lemmas;
-mod memory;
 mod observer;
 mod saves;
 mod servers;
-mod situation;
 mod step;
 #[cfg(test)]
 mod tests;
 mod universe;
 
 pub use counterexample::{Counterexample, Report};
-pub use induct::{Question, check};
+pub use induct::{Options, check};
 pub use observer::Observer;
-pub use step::{Datagram, Left, Server};
+pub use step::{CrashOutcome, Datagram, Server};
 pub use universe::Universe;
 
 use types::persistent::Vector;

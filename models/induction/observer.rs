@@ -4,11 +4,11 @@
 //! take note of anything that the induction would not.
 
 use crate::Writes;
-use crate::chronicle::Chronicle;
-use crate::memory::Memory;
-use crate::situation::Situation;
+use crate::cache::StepCache;
+use crate::candidates::Candidates;
+use crate::ghost::Ghost;
 use crate::step::{Datagram, Server, actor, plain};
-use crate::universe::{Universe, with_least_names};
+use crate::universe::{Universe, canonical};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
@@ -17,70 +17,70 @@ use zab::{Storage, Variant};
 /// An observer of three servers that begin as new ones.
 pub struct Observer {
     universe: Universe,
-    chronicles: HashSet<Chronicle, RandomState>,
-    memory: Memory,
-    now: Situation,
+    ghosts: HashSet<Ghost, RandomState>,
+    cache: StepCache,
+    now: Candidates,
 }
 
 impl Observer {
     pub fn new(universe: Universe) -> Self {
-        let mut memory = Memory::new(actor(Variant::Faithful), universe);
-        let all = universe.chronicles(&|| false);
+        let mut cache = StepCache::new(actor(Variant::Faithful), universe);
+        let all = universe.ghosts(&|| false);
         Self {
             universe,
-            chronicles: all.into_iter().flatten().collect(),
-            now: Situation::of(&mut memory, Chronicle::default()),
-            memory,
+            ghosts: all.into_iter().flatten().collect(),
+            now: Candidates::of(&mut cache, Ghost::default()),
+            cache,
         }
     }
 
     /// Goes on to another run.
-    pub fn begin_anew(&mut self) {
-        self.now = Situation::of(&mut self.memory, Chronicle::default());
+    pub fn reset(&mut self) {
+        self.now = Candidates::of(&mut self.cache, Ghost::default());
     }
 
     /// Notes what a step has made of a server.
-    pub fn note(&mut self, server: &Server) {
-        self.go_on(self.now.chronicle().observed(server));
+    pub fn observe(&mut self, server: &Server) {
+        self.advance(self.now.ghost().observed(server));
     }
 
     /// Notes that this was on the disk of a server for a moment.
-    pub fn note_disk(&mut self, id: ServerId, disk: &Storage<Writes>) {
-        self.go_on(self.now.chronicle().with_disk(id, disk));
+    pub fn observe_disk(&mut self, id: ServerId, disk: &Storage<Writes>) {
+        self.advance(self.now.ghost().with_disk(id, disk));
     }
 
-    fn go_on(&mut self, next: Chronicle) {
-        if next != *self.now.chronicle() {
-            self.now = Situation::of(&mut self.memory, next);
+    fn advance(&mut self, next: Ghost) {
+        if next != *self.now.ghost() {
+            self.now = Candidates::of(&mut self.cache, next);
         }
     }
 
     /// Whether the run is still within the universe.
-    pub fn has_room(&self) -> bool {
-        self.universe.has_room_for(self.now.chronicle())
+    pub fn is_within_universe(&self) -> bool {
+        self.universe.contains(self.now.ghost())
     }
 
     /// Whether the induction begins from this past, among others.
-    pub fn lists_past(&self) -> bool {
-        let known = with_least_names(self.now.chronicle());
-        self.chronicles.contains(&known)
+    pub fn lists_ghost(&self) -> bool {
+        let known = canonical(self.now.ghost());
+        self.ghosts.contains(&known)
     }
 
     /// Whether it begins from this server.
     pub fn lists_server(&mut self, server: Server) -> bool {
         let state = plain(server.id, server.state);
-        let number = self.memory.number_of(Server { state, ..server });
+        let number = self.cache.number_of(Server { state, ..server });
         self.now.lists_server(number)
     }
 
     /// Whether this datagram is among those that arrive.
     pub fn lists_datagram(&mut self, datagram: Datagram) -> bool {
-        let number = self.memory.number_of_datagram(datagram);
+        let number = self.cache.number_of_datagram(datagram);
         self.now.lists_datagram(number)
     }
 
     /// The transaction with this zxid: it says who has proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
-        self.now.chronicle().txn(zxid)
+        self.now.ghost().txn(zxid)
     }
 }

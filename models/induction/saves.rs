@@ -5,7 +5,7 @@
 use crate::Writes;
 use crate::datagrams::{between, one_of_each_snapshot, snapshots_of};
 use crate::facts::Facts;
-use crate::lemmas::{self, is_brought};
+use crate::lemmas::{self, is_sync_target};
 use crate::step::Server;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, History, Storage};
@@ -32,34 +32,34 @@ pub fn all(facts: &Facts, id: ServerId) -> Vec<Vec<Storage<Writes>>> {
 }
 
 /// Whether each save of a server goes on from the one before it.
-pub fn go_on(facts: &Facts, server: &Server) -> bool {
+pub fn are_ordered(facts: &Facts, server: &Server) -> bool {
     let saves: Vec<_> = server.saves().cloned().collect();
-    let mut places = 1..saves.len();
-    places.all(|place| {
-        let (before, save) = (&saves[..place], &saves[place]);
-        is_promise(&saves[place - 1], save) || steps(facts, server.id, before).contains(save)
+    let mut indexes = 1..saves.len();
+    indexes.all(|index| {
+        let (before, save) = (&saves[..index], &saves[index]);
+        is_promise(&saves[index - 1], save) || steps(facts, server.id, before).contains(save)
     })
 }
 
 fn disks(facts: &Facts, id: ServerId) -> Vec<Storage<Writes>> {
-    let past = facts.chronicle.past(id);
-    let whole = facts.lineage_of(past.current());
+    let server_ghost = facts.ghost.server_ghost(id);
+    let whole = facts.lineage_of(server_ghost.current());
     let mut all = Vec::new();
-    for line in facts.lines() {
-        let mut lineages = vec![line.lineage.clone()];
+    for known_history in facts.known_histories() {
+        let mut lineages = vec![known_history.lineage.clone()];
         for other in whole
             .clone()
             .into_iter()
-            .chain(facts.lineages_from(line.end))
+            .chain(facts.lineages_from(known_history.end))
         {
             if !lineages.contains(&other) {
                 lineages.push(other);
             }
         }
-        for (history, lineage) in each_with_each(&line.forms, &lineages) {
+        for (history, lineage) in each_with_each(&known_history.forms, &lineages) {
             all.push(Storage {
-                accepted_epoch: past.accepted,
-                current_epoch: past.current(),
+                accepted_epoch: server_ghost.accepted,
+                current_epoch: server_ghost.current(),
                 history: history.clone(),
                 lineage: lineage.clone(),
                 ..Storage::default()
@@ -102,7 +102,7 @@ fn is_promise(before: &Storage<Writes>, save: &Storage<Writes>) -> bool {
 
 /// What a server can save next but a promise. An epoch begins for it once its promise is durable.
 fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<Writes>> {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let (Some(disk), Some(before)) = (saves.first(), saves.last()) else {
         return Vec::new();
     };
@@ -122,7 +122,7 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
         return all;
     };
     let is_in = before.current_epoch == epoch;
-    if !is_in && is_brought(facts, epoch, last) {
+    if !is_in && is_sync_target(facts, epoch, last) {
         all.push(Storage {
             current_epoch: epoch,
             lineage: whole.clone(),
@@ -133,7 +133,7 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
         (true, _) => in_epoch(facts, epoch, last),
         // The leader takes over a history once, be it the same.
         (false, true) if saves.len() > 1 && saves[saves.len() - 2] == *before => Vec::new(),
-        (false, true) => taken_over(facts, last, begun.initial),
+        (false, true) => adopted(facts, last, begun.initial),
         (false, false) => led(facts, epoch, last),
     };
     for step in next {
@@ -142,10 +142,14 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
         let Some(history) = before.history.apply(&step, kept) else {
             continue;
         };
-        let Some(line) = facts.line(history.last_zxid()) else {
+        let Some(known_history) = facts.known_history(history.last_zxid()) else {
             continue;
         };
-        let lineage = if is_in { &whole } else { &line.lineage };
+        let lineage = if is_in {
+            &whole
+        } else {
+            &known_history.lineage
+        };
         let save = Storage {
             lineage: lineage.clone(),
             ..with_history(history)
@@ -163,22 +167,22 @@ fn compacted<'a>(
     history: &History<Writes>,
 ) -> impl Iterator<Item = History<Writes>> + 'a {
     let (start, snapshot) = (history.start(), history.snapshot().zxid);
-    let line = facts.line(history.last_zxid()).into_iter();
-    let forms = line.flat_map(|line| &line.forms);
+    let known_history = facts.known_history(history.last_zxid()).into_iter();
+    let forms = known_history.flat_map(|known_history| &known_history.forms);
     let later = forms.filter(move |form| form.snapshot().zxid > snapshot && form.start() >= start);
     later.cloned()
 }
 
 /// In an epoch: the next transaction, or a snapshot of later ones.
 fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
-    let known = &facts.chronicle;
+    let known = &facts.ghost;
     let mut written = known.written(epoch);
     let next = written.find(|end| *end > last && known.before(*end) == last);
     let next = next.map(|next| Difference::Diff {
         after: last,
         entries: between(facts, last, next),
     });
-    let whole = known.end(epoch).and_then(|end| facts.line(end));
+    let whole = known.end(epoch).and_then(|end| facts.known_history(end));
     let forms = whole.into_iter().flat_map(one_of_each_snapshot);
     let later = forms.filter(|form| form.snapshot().zxid > last);
     let later = later.map(History::up_to_snapshot);
@@ -186,24 +190,27 @@ fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> 
 }
 
 /// A leader: to the history with which its epoch begins.
-fn taken_over(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> {
+fn adopted(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> {
     let rest = Difference::Diff {
         after: last,
         entries: between(facts, last, initial),
     };
-    let rest = facts.chronicle.has(initial, last).then_some(rest);
-    let line = facts.line(initial).into_iter();
-    let whole = line.flat_map(one_of_each_snapshot).map(History::whole);
+    let rest = facts.ghost.has(initial, last).then_some(rest);
+    let known_history = facts.known_history(initial).into_iter();
+    let whole = known_history
+        .flat_map(one_of_each_snapshot)
+        .map(History::whole);
     rest.into_iter().chain(whole).collect()
 }
 
 /// A follower: one step towards that history.
 fn led(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
-    let Some(begun) = facts.chronicle.beginning(epoch) else {
+    let Some(begun) = facts.ghost.beginning(epoch) else {
         return Vec::new();
     };
-    let initial = facts.line(begun.initial);
-    let step = initial.and_then(|line| line.history.difference(last, begun.initial));
+    let initial = facts.known_history(begun.initial);
+    let step =
+        initial.and_then(|known_history| known_history.history.difference(last, begun.initial));
     let snapshots = snapshots_of(facts, epoch).into_iter();
     let is_new = |step: &Difference<Writes>| match step {
         Difference::Snap { snapshot, .. } => snapshot.zxid.max(begun.initial) != last,

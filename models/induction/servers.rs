@@ -3,9 +3,9 @@
 //! What it must never do: leave one out. (`induct.rs` looks for each state that a step leads to among these.)
 
 use crate::Writes;
-use crate::chronicle::SERVERS;
 use crate::datagrams::{had, reports};
 use crate::facts::Facts;
+use crate::ghost::SERVERS;
 use crate::lemmas;
 use crate::saves;
 use crate::step::{Server, plain, started};
@@ -28,7 +28,11 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
         roles.extend(following(facts, id, newest));
         roles.extend(leading(facts, id, newest));
         let disk = saves.remove(0);
-        for committed in facts.lines().iter().filter(|line| line.is_committed) {
+        for committed in facts
+            .known_histories()
+            .iter()
+            .filter(|known_history| known_history.is_committed)
+        {
             for role in &roles {
                 let state = State::imagined(&disk, &saves, committed.end, role.clone());
                 all.push(Server {
@@ -40,7 +44,7 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
             }
         }
     }
-    all.retain(|server| lemmas::broken_by_server(facts, server).is_none());
+    all.retain(|server| lemmas::violated_by_server(facts, server).is_none());
     all
 }
 
@@ -104,13 +108,13 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
     all.push(plain(Stage::Discovery { highest: epoch }));
     let last_zxid = disk.history.last_zxid();
     // It has proposed the epoch once its own promise is durable.
-    let is_saved = epoch == facts.chronicle.past(id).accepted;
-    let offer = facts.chronicle.offer(id);
-    if !is_saved || offer.is_some_and(|offer| offer.end == last_zxid) {
+    let is_saved = epoch == facts.ghost.server_ghost(id).accepted;
+    let proposal = facts.ghost.proposal(id);
+    if !is_saved || proposal.is_some_and(|proposal| proposal.end == last_zxid) {
         let one = others(id).flat_map(|peer| {
             let reports = reports(facts, peer, id, epoch).into_iter();
-            let refusals = reports.filter(|report| !report.promised);
-            refusals.map(move |report| BTreeMap::from([(peer, report)]))
+            let without_promise = reports.filter(|report| !report.promised);
+            without_promise.map(move |report| BTreeMap::from([(peer, report)]))
         });
         for reports in one.chain([BTreeMap::new()]) {
             for active in subsets(id) {
@@ -127,18 +131,18 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
             }
         }
     }
-    let begun = facts.chronicle.beginning(epoch);
+    let begun = facts.ghost.beginning(epoch);
     if let Some(begun) = begun.filter(|begun| begun.leader == id) {
         for acked in acknowledged(facts, id, epoch, begun.initial) {
             let had = had(facts, id, epoch);
             for (had, established) in had.iter().flat_map(|had| [(*had, false), (*had, true)]) {
-                let Some(line) = facts.line(had.last_zxid) else {
+                let Some(known_history) = facts.known_history(had.last_zxid) else {
                     continue;
                 };
                 all.push(Leader {
                     serving: established,
                     had,
-                    had_lineage: line.lineage.clone(),
+                    had_lineage: known_history.lineage.clone(),
                     ..plain(Stage::Broadcast(Broadcast {
                         epoch,
                         initial: begun.initial,
@@ -173,10 +177,10 @@ fn acknowledged(
 ) -> Vec<BTreeMap<ServerId, Zxid>> {
     let mut all = vec![BTreeMap::new()];
     for other in others(id) {
-        let Some(held) = facts.chronicle.past(other).held(epoch) else {
+        let Some(held) = facts.ghost.server_ghost(other).held(epoch) else {
             continue;
         };
-        let mut zxids: Vec<_> = facts.chronicle.back_from(held).collect();
+        let mut zxids: Vec<_> = facts.ghost.back_from(held).collect();
         zxids.push(Zxid::ZERO);
         zxids.retain(|zxid| *zxid >= initial);
         let with = |known: &BTreeMap<_, _>| {

@@ -3,8 +3,8 @@
 //! What it must never do: anything that the actor has not asked for.
 
 use crate::Writes;
-use crate::chronicle::{SERVERS, membership};
 use crate::facts::snapshot_at;
+use crate::ghost::{SERVERS, membership};
 use crate::servers::subsets;
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
@@ -59,18 +59,18 @@ pub enum Input<D> {
     Write,
     Fires(Timer),
     /// It has heard from nobody for long: every timer fires.
-    Silence,
+    AllTimeouts,
     /// The service takes a snapshot of everything up to there, while a leader hears from these.
     Snapshot(Zxid, ServerSet),
     /// The oldest save is durable.
     Saved,
     /// It crashes, and starts again from its disk.
-    Crash(Left),
+    Crash(CrashOutcome),
 }
 
 /// What a crash leaves of the saves that are on their way to the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Left {
+pub struct CrashOutcome {
     /// So many of the oldest turn out to be durable.
     pub kept: u8,
     /// How the next one is found: 0 if not at all, or one of the states of the disk on the way to it.
@@ -85,8 +85,8 @@ impl<D> Input<D> {
             Self::Elected(leader) => Input::Elected(leader),
             Self::Write => Input::Write,
             Self::Fires(timer) => Input::Fires(timer),
-            Self::Silence => Input::Silence,
-            Self::Snapshot(zxid, heard) => Input::Snapshot(zxid, heard),
+            Self::AllTimeouts => Input::AllTimeouts,
+            Self::Snapshot(zxid, active) => Input::Snapshot(zxid, active),
             Self::Saved => Input::Saved,
             Self::Crash(left) => Input::Crash(left),
         }
@@ -102,9 +102,9 @@ pub struct Outcome {
 impl Outcome {
     /// Epochs have no names here. So a server that has a snapshot of an epoch takes what the leader had before that for another
     /// history, if it hears of it again. It refuses to follow then, which is to nobody more than silence is.
-    pub fn forget_refusals(&mut self) {
-        let is_refusal = |sent: &Datagram| matches!(sent.message, Message::Refuse { .. });
-        self.sent.retain(|sent| !is_refusal(sent));
+    pub fn drop_refuse_messages(&mut self) {
+        let is_refuse_message = |sent: &Datagram| matches!(sent.message, Message::Refuse { .. });
+        self.sent.retain(|sent| !is_refuse_message(sent));
         let Server {
             id,
             disk,
@@ -133,20 +133,24 @@ pub fn snapshots(server: &Server) -> Vec<Input<u32>> {
     let history = &server.state.storage().history;
     let entries = history.after(history.snapshot().zxid);
     let committed = entries.take_while(|entry| entry.zxid <= server.state.committed());
-    let heard = match server.state.broadcast() {
+    let active = match server.state.broadcast() {
         Some(_) => subsets(server.id),
         None => vec![ServerSet::EMPTY],
     };
-    let at = |zxid| heard.iter().map(move |heard| Input::Snapshot(zxid, *heard));
+    let at = |zxid| {
+        active
+            .iter()
+            .map(move |active| Input::Snapshot(zxid, *active))
+    };
     committed.flat_map(|entry| at(entry.zxid)).collect()
 }
 
 /// Every crash of a server that leaves something else.
-pub fn crashes(variant: Variant, server: &Server) -> Vec<Left> {
+pub fn crashes(variant: Variant, server: &Server) -> Vec<CrashOutcome> {
     let of = |(kept, before): (usize, &Storage<Writes>)| {
         let next = server.unsaved.get(kept);
         let torn = next.map_or(0, |next| torn::between(variant, before, next).len());
-        (0..=torn).map(move |torn| Left {
+        (0..=torn).map(move |torn| CrashOutcome {
             kept: kept as u8,
             torn: torn as u8,
         })
@@ -155,7 +159,7 @@ pub fn crashes(variant: Variant, server: &Server) -> Vec<Left> {
 }
 
 /// What a server finds on its disk after a crash.
-fn found(variant: Variant, server: &Server, left: Left) -> Option<Storage<Writes>> {
+fn found(variant: Variant, server: &Server, left: CrashOutcome) -> Option<Storage<Writes>> {
     let mut saves = server.saves().skip(left.kept.into());
     let before = saves.next()?;
     match left.torn {
@@ -214,17 +218,17 @@ pub fn taken(
         Input::Elected(leader) => own(Msg::Elected(leader), &mut state, &mut out),
         Input::Write => own(Msg::Propose(server.id.0), &mut state, &mut out),
         Input::Fires(timer) => zab.on_timeout(id, &mut state, &timer, &mut out),
-        Input::Silence => {
+        Input::AllTimeouts => {
             let peers = SERVERS.into_iter().filter(|peer| *peer != server.id);
             for timer in peers.map(Timer::Peer).chain([Timer::Establish]) {
                 zab.on_timeout(id, &mut state, &timer, &mut out);
             }
         }
-        Input::Snapshot(zxid, heard) => {
+        Input::Snapshot(zxid, active) => {
             if server.state.broadcast().is_some()
                 && let Role::Leading(leader) = state.to_mut().role_mut()
             {
-                leader.active = heard; // Otherwise it keeps what the others have not acknowledged yet.
+                leader.active = active; // Otherwise it keeps what the others have not acknowledged yet.
             }
             let snapshot = snapshot_at(&server.state.storage().history, zxid);
             own(Msg::Snapshot(snapshot), &mut state, &mut out);
@@ -236,9 +240,9 @@ pub fn taken(
         }
         Input::Crash(left) => return started(zab, server.id, found(variant, server, left)?),
     }
-    let says =
+    let has_effect =
         |command: &Command<_, _, _, _>| matches!(command, Command::Send(..) | Command::Save(_));
-    if matches!(state, Cow::Borrowed(_)) && !out.iter().any(says) {
+    if matches!(state, Cow::Borrowed(_)) && !out.iter().any(has_effect) {
         return None;
     }
     let server = Server {

@@ -1,15 +1,15 @@
 //! Does the induction hold, of everything that there is, and of no broken protocol?
 
 use crate::counterexample::Report;
-use crate::induct::{Question, check};
-use crate::lemmas::{OF_CHRONICLE, OF_DATAGRAMS, OF_SERVERS};
+use crate::induct::{Options, check};
+use crate::lemmas::{DATAGRAM_LEMMAS, GHOST_LEMMAS, SERVER_LEMMAS};
 use crate::universe::Universe;
 use std::collections::BTreeSet;
 use zab::Variant;
 
 const SMALL: Universe = Universe {
     epochs: 2,
-    entries: 1,
+    max_history: 1,
     pending_saves: false,
     snapshots: false,
 };
@@ -17,7 +17,7 @@ const SMALL: Universe = Universe {
 /// Enough for most of what can go wrong between a save and the disk.
 const SLOW: Universe = Universe {
     epochs: 1,
-    entries: 1,
+    max_history: 1,
     pending_saves: true,
     snapshots: false,
 };
@@ -37,31 +37,31 @@ const BUGS: [(&str, Variant); 5] = [
     ("zk3911", Variant::SaveAtUpToDate),
 ];
 
-fn asked(question: Question<'_>) -> Report {
+fn context(options: Options<'_>) -> Report {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    check(Question {
-        threads,
-        ..question
-    })
+    check(Options { threads, ..options })
 }
 
 fn assert_holds(report: &Report) {
-    let broken = report.against.values().map(|(_, first)| first.to_string());
-    assert_eq!(broken.collect::<Vec<_>>(), Vec::<String>::new());
+    let violated = report
+        .violations
+        .values()
+        .map(|(_, first)| first.to_string());
+    assert_eq!(violated.collect::<Vec<_>>(), Vec::<String>::new());
     assert!(report.is_complete && report.steps > 10_000, "{report:?}");
 }
 
 #[test]
 fn every_lemma_is_true_after_every_step() {
-    assert_holds(&asked(Question::of(SMALL)));
+    assert_holds(&context(Options::of(SMALL)));
 }
 
 #[test]
 fn every_lemma_is_true_with_slow_disks_too() {
-    for (epochs, entries) in [(1, 2), (2, 0)] {
-        assert_holds(&asked(Question::of(Universe {
+    for (epochs, max_history) in [(1, 2), (2, 0)] {
+        assert_holds(&context(Options::of(Universe {
             epochs,
-            entries,
+            max_history,
             ..SLOW
         })));
     }
@@ -69,7 +69,7 @@ fn every_lemma_is_true_with_slow_disks_too() {
 
 #[test]
 fn every_lemma_is_true_with_snapshots_too() {
-    assert_holds(&asked(Question::of(WITH_SNAPSHOTS)));
+    assert_holds(&context(Options::of(WITH_SNAPSHOTS)));
 }
 
 /// The induction rests on this: what satisfies the lemmas is looked at.
@@ -77,7 +77,7 @@ fn every_lemma_is_true_with_snapshots_too() {
 fn no_state_is_left_out_that_a_step_leads_to() {
     let of_two = Universe {
         epochs: 1,
-        entries: 2,
+        max_history: 2,
         ..SMALL
     };
     let of_snapshots = Universe {
@@ -85,9 +85,9 @@ fn no_state_is_left_out_that_a_step_leads_to() {
         ..of_two
     };
     for universe in [of_two, SMALL, SLOW, of_snapshots] {
-        assert_holds(&asked(Question {
+        assert_holds(&context(Options {
             is_thorough: true,
-            ..Question::of(universe)
+            ..Options::of(universe)
         }));
     }
 }
@@ -95,11 +95,11 @@ fn no_state_is_left_out_that_a_step_leads_to() {
 /// There may be more to begin from than there is time to list.
 #[test]
 fn it_ends_early_if_that_is_asked_for() {
-    let report = asked(Question {
+    let report = context(Options {
         is_over: &|| true,
-        ..Question::of(Universe {
+        ..Options::of(Universe {
             epochs: 3,
-            entries: 4,
+            max_history: 4,
             pending_saves: false,
             snapshots: false,
         })
@@ -108,13 +108,13 @@ fn it_ends_early_if_that_is_asked_for() {
 }
 
 /// The lemmas that fall first with a variant.
-fn broken_by(variant: Variant, universe: Universe) -> BTreeSet<&'static str> {
-    let report = asked(Question {
+fn violated_by(variant: Variant, universe: Universe) -> BTreeSet<&'static str> {
+    let report = context(Options {
         variant,
         finds_all: false,
-        ..Question::of(universe)
+        ..Options::of(universe)
     });
-    report.against.into_keys().collect()
+    report.violations.into_keys().collect()
 }
 
 /// The variant with this name.
@@ -134,24 +134,27 @@ fn variant(name: &str) -> Variant {
 #[test]
 fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
     let chapter = include_str!("../../spec/14-induction.md");
-    let rows = chapter.lines().filter_map(|line| {
-        let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+    let rows = chapter.lines().filter_map(|known_history| {
+        let (id, rest) = known_history.strip_prefix("| `")?.split_once("` | ")?;
         let (_, mutant) = rest.strip_suffix("` |")?.rsplit_once(" | `")?;
         Some((id, mutant))
     });
     let rows: Vec<_> = rows.collect();
-    let told: Vec<_> = rows.iter().map(|(id, _)| *id).collect();
-    let of_chronicle = OF_CHRONICLE.iter().map(|(id, _)| *id);
-    let of_servers = OF_SERVERS.iter().map(|(id, _)| *id);
-    let of_datagrams = OF_DATAGRAMS.iter().map(|(id, _)| *id);
+    let taken: Vec<_> = rows.iter().map(|(id, _)| *id).collect();
+    let of_chronicle = GHOST_LEMMAS.iter().map(|(id, _)| *id);
+    let of_servers = SERVER_LEMMAS.iter().map(|(id, _)| *id);
+    let of_datagrams = DATAGRAM_LEMMAS.iter().map(|(id, _)| *id);
     let known: Vec<_> = of_chronicle.chain(of_servers).chain(of_datagrams).collect();
-    assert_eq!(told, known);
+    assert_eq!(taken, known);
     let mutants: BTreeSet<_> = rows.iter().map(|(_, mutant)| *mutant).collect();
     for mutant in mutants {
-        let mut broken = broken_by(variant(mutant), SMALL);
-        broken.extend(broken_by(variant(mutant), SLOW));
+        let mut violated = violated_by(variant(mutant), SMALL);
+        violated.extend(violated_by(variant(mutant), SLOW));
         for (id, _) in rows.iter().filter(|(_, by)| *by == mutant) {
-            assert!(broken.contains(id), "{mutant} breaks {broken:?}, not {id}");
+            assert!(
+                violated.contains(id),
+                "{mutant} breaks {violated:?}, not {id}"
+            );
         }
     }
 }
@@ -160,7 +163,7 @@ fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
 fn other_mutants_break_the_induction_too() {
     let of_two = Universe {
         epochs: 1,
-        entries: 2,
+        max_history: 2,
         pending_saves: false,
         snapshots: false,
     };
@@ -173,6 +176,6 @@ fn other_mutants_break_the_induction_too() {
         ("directory_not_flushed", SLOW),
         ("zk1319", WITH_SNAPSHOTS),
     ] {
-        assert!(!broken_by(variant(name), universe).is_empty(), "{name}");
+        assert!(!violated_by(variant(name), universe).is_empty(), "{name}");
     }
 }

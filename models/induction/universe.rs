@@ -2,7 +2,7 @@
 //!
 //! What it must never do: leave one out that satisfies the lemmas.
 
-use crate::chronicle::{Beginning, Chronicle, Offer, SERVERS};
+use crate::ghost::{EpochProposal, EpochStart, Ghost, SERVERS};
 use crate::lemmas;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -12,7 +12,7 @@ use types::{Epoch, ServerId, Zxid};
 pub struct Universe {
     pub epochs: u32,
     /// Transactions of a history, after what all have.
-    pub entries: usize,
+    pub max_history: usize,
     /// Whether a save takes time, and a crash may come before.
     pub pending_saves: bool,
     /// Whether services take snapshots, and older transactions are dropped.
@@ -34,55 +34,58 @@ const RENAMINGS: [[ServerId; 3]; 6] = {
 impl Universe {
     /// Every chronicle that satisfies the lemmas, up to the names of the servers. `None` if it was over before all were found: with long
     /// histories there are very many.
-    pub fn chronicles(self, is_over: &dyn Fn() -> bool) -> Option<Vec<Chronicle>> {
-        let mut all = vec![Chronicle::default()];
+    pub fn ghosts(self, is_over: &dyn Fn() -> bool) -> Option<Vec<Ghost>> {
+        let mut all = vec![Ghost::default()];
         for epoch in (1..=self.epochs).map(Epoch) {
             all = each(&all, is_over, |known| self.with_epoch(known, epoch))?;
         }
         for id in SERVERS {
-            all = each(&all, is_over, |known| self.with_past(known, id))?;
+            all = each(&all, is_over, |known| self.with_server_ghost(known, id))?;
         }
         // Offers come last in the order of chronicles. So what has a lesser name without them has one with them, too.
-        let is_right = |known: &&Chronicle| lemmas::of_beginnings(known) && has_least_names(known);
+        let is_right = |known: &&Ghost| lemmas::of_beginnings(known) && is_canonical(known);
         all = each(&all, is_over, |known| Some(known).filter(is_right).copied())?;
         for id in SERVERS {
-            all = each(&all, is_over, |known| with_offer(known, id))?;
+            all = each(&all, is_over, |known| with_proposal(known, id))?;
         }
-        let is_right = |known: &&Chronicle| {
-            lemmas::broken_by_chronicle(known).is_none() && has_least_names(known)
-        };
+        let is_right =
+            |known: &&Ghost| lemmas::violated_by_ghost(known).is_none() && is_canonical(known);
         each(&all, is_over, |known| Some(known).filter(is_right).copied())
     }
 
     /// Whether a chronicle has no more epochs and no longer histories.
-    pub fn has_room_for(self, known: &Chronicle) -> bool {
-        let latest = known.servers.iter().map(|past| past.accepted.0).max();
+    pub fn contains(self, known: &Ghost) -> bool {
+        let latest = known
+            .servers
+            .iter()
+            .map(|server_ghost| server_ghost.accepted.0)
+            .max();
         latest <= Some(self.epochs)
             && known
                 .ends()
-                .all(|end| known.back_from(end).count() <= self.entries)
+                .all(|end| known.back_from(end).count() <= self.max_history)
     }
 
     /// With all ways in which an epoch may have begun, and gone on at its leader.
-    fn with_epoch(self, known: &Chronicle, epoch: Epoch) -> Vec<Chronicle> {
+    fn with_epoch(self, known: &Ghost, epoch: Epoch) -> Vec<Ghost> {
         let mut all = vec![*known];
-        let place = epoch.0 as usize - 1;
+        let index = epoch.0 as usize - 1;
         for initial in known.ends() {
             let length = known.back_from(initial).count();
             for leader in SERVERS {
-                for counter in 0..=(self.entries - length) as u32 {
+                for counter in 0..=(self.max_history - length) as u32 {
                     let end = match counter {
                         0 => initial,
                         _ => Zxid::new(epoch, counter),
                     };
                     let mut next = *known;
-                    next.epochs[place] = Some(Beginning {
+                    next.epochs[index] = Some(EpochStart {
                         leader,
                         initial,
                         end,
                     });
                     if !self.pending_saves {
-                        next.past_mut(leader).held[place] = Some(end);
+                        next.server_ghost_mut(leader).held[index] = Some(end);
                     }
                     all.push(next);
                 }
@@ -92,28 +95,28 @@ impl Universe {
     }
 
     /// With all that a server may have promised and held.
-    fn with_past(self, known: &Chronicle, id: ServerId) -> Vec<Chronicle> {
+    fn with_server_ghost(self, known: &Ghost, id: ServerId) -> Vec<Ghost> {
         let mut all = Vec::new();
-        for accepted in (known.past(id).current().0..=self.epochs).map(Epoch) {
+        for accepted in (known.server_ghost(id).current().0..=self.epochs).map(Epoch) {
             let mut next = *known;
-            next.past_mut(id).accepted = accepted;
+            next.server_ghost_mut(id).accepted = accepted;
             all.push(next);
         }
         // What a leader writes is on its disk at once, unless that is slow.
-        let is_open = |beginning: &Beginning| self.pending_saves || beginning.leader != id;
+        let is_open = |beginning: &EpochStart| self.pending_saves || beginning.leader != id;
         for (epoch, beginning) in known.begun().filter(|(_, beginning)| is_open(beginning)) {
             let mut held: Vec<_> = known.back_from(beginning.end).collect();
             held.push(Zxid::ZERO);
             held.retain(|zxid| *zxid >= beginning.initial);
-            let place = epoch.0 as usize - 1;
-            let with = |next: &Chronicle| {
+            let index = epoch.0 as usize - 1;
+            let with = |next: &Ghost| {
                 let next = *next;
-                let can = next.past(id).accepted >= epoch;
+                let can = next.server_ghost(id).accepted >= epoch;
                 let some = held.iter().copied().filter(move |_| can).map(Some);
                 let options: Vec<_> = some.chain([None]).collect();
                 options.into_iter().map(move |held| {
                     let mut next = next;
-                    next.past_mut(id).held[place] = held;
+                    next.server_ghost_mut(id).held[index] = held;
                     next
                 })
             };
@@ -124,11 +127,11 @@ impl Universe {
 }
 
 /// What becomes of each chronicle; `None` if it is over before that.
-fn each<Next: IntoIterator<Item = Chronicle>>(
-    all: &[Chronicle],
+fn each<Next: IntoIterator<Item = Ghost>>(
+    all: &[Ghost],
     is_over: &dyn Fn() -> bool,
-    next: impl Fn(&Chronicle) -> Next,
-) -> Option<Vec<Chronicle>> {
+    next: impl Fn(&Ghost) -> Next,
+) -> Option<Vec<Ghost>> {
     let mut found = Vec::new();
     for known in all {
         if is_over() {
@@ -140,25 +143,25 @@ fn each<Next: IntoIterator<Item = Chronicle>>(
 }
 
 /// The same with those names of the servers that make it least.
-pub fn with_least_names(known: &Chronicle) -> Chronicle {
+pub fn canonical(known: &Ghost) -> Ghost {
     let renamed = RENAMINGS.iter().map(|names| known.renamed(names));
-    renamed.fold(*known, Chronicle::min)
+    renamed.fold(*known, Ghost::min)
 }
 
-fn has_least_names(known: &Chronicle) -> bool {
+fn is_canonical(known: &Ghost) -> bool {
     RENAMINGS.iter().all(|names| known.renamed(names) >= *known)
 }
 
 /// With all that a server may have proposed, and who may have promised it.
-fn with_offer(known: &Chronicle, id: ServerId) -> Vec<Chronicle> {
+fn with_proposal(known: &Ghost, id: ServerId) -> Vec<Ghost> {
     let mut all = vec![*known];
-    let past = known.past(id);
-    if known.is_over(id, past.accepted) {
+    let server_ghost = known.server_ghost(id);
+    if known.is_over(id, server_ghost.accepted) {
         return all;
     }
     let others = SERVERS.into_iter().filter(|other| *other != id);
     let able: Vec<_> = others
-        .filter(|other| known.past(*other).accepted >= past.accepted)
+        .filter(|other| known.server_ghost(*other).accepted >= server_ghost.accepted)
         .collect();
     let mut sets = vec![ServerSet::EMPTY];
     for other in able {
@@ -166,10 +169,13 @@ fn with_offer(known: &Chronicle, id: ServerId) -> Vec<Chronicle> {
         let with: Vec<_> = with.collect();
         sets.extend(with);
     }
-    for end in known.ends().filter(|end| end.epoch() < past.accepted) {
+    for end in known
+        .ends()
+        .filter(|end| end.epoch() < server_ghost.accepted)
+    {
         for promised_by in &sets {
             let mut next = *known;
-            next.offers[usize::from(id.0) - 1] = Some(Offer {
+            next.proposals[usize::from(id.0) - 1] = Some(EpochProposal {
                 end,
                 promised_by: *promised_by,
             });

@@ -2,12 +2,14 @@
 //!
 //! Spec: `spec/7-convergence.md`, "What is reported".
 
-use super::convergence::{CONVERGES, Converging, Found, LED, LIMIT, SCHEDULES, UNDISTURBED};
-use super::fair_schedule::{Calm, FaultFree, Old, Schedule};
+use super::convergence::{
+    CONVERGES, ConvergenceModel, LED, MAX_ROUNDS, Measurements, SCHEDULES, UNDISTURBED,
+};
+use super::scheduler::{OldMessages, RoundState, Schedule, Scheduler};
 use crate::zab::bounds::{Bounds, Reconfiguration};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::explain;
-use crate::zab::graph::Graph;
+use crate::zab::graph::LinkGraph;
 use crate::zab::model::{Environment, Setting};
 use crate::zab::state::World;
 use console::outln;
@@ -52,7 +54,7 @@ pub const DEFAULT: &[(&str, Bounds)] = &[
     (
         "ensemble",
         Bounds {
-            strays: 1,
+            malformed_votes: 1,
             ..Bounds::new(3, 0, 0, 0)
         },
     ),
@@ -67,7 +69,7 @@ pub const DEFAULT: &[(&str, Bounds)] = &[
     (
         "links",
         Bounds {
-            cuts: 1,
+            link_failures: 1,
             ..Bounds::new(3, 0, 0, 0)
         },
     ),
@@ -75,13 +77,13 @@ pub const DEFAULT: &[(&str, Bounds)] = &[
 
 /// One model within one set of bounds, explored.
 struct Explored {
-    asked: Converging,
+    checked: ConvergenceModel,
     outcome: Outcome,
-    found: Vec<Found>,
+    found: Vec<Measurements>,
 }
 
 /// The model, asked for convergence alone.
-pub fn model(spec: &Spec, bounds: Bounds, variant: Variant) -> Converging {
+pub fn model(spec: &Spec, bounds: Bounds, variant: Variant) -> ConvergenceModel {
     let ids: &[&str] = match spec.setting {
         Setting {
             election_alone: true,
@@ -91,7 +93,7 @@ pub fn model(spec: &Spec, bounds: Bounds, variant: Variant) -> Converging {
         _ => &[CONVERGES, UNDISTURBED],
     };
     let model = Environment::new(spec.setting, bounds, variant, &[], false);
-    Converging::new(model, ids)
+    ConvergenceModel::new(model, ids)
 }
 
 /// The default models and bounds, or only those of one model.
@@ -114,17 +116,17 @@ pub fn run_all(
 ) -> Conclusion {
     let mut done = Vec::new();
     let table = lengths();
-    outln!("\n{SCHEDULED}\n{}", table.header());
+    outln!("\n{TABLE_INTRO}\n{}", table.header());
     for (spec, bounds) in runs {
-        let asked = model(spec, *bounds, Variant::Faithful);
+        let checked = model(spec, *bounds, Variant::Faithful);
         let title = format!("convergence of {} {bounds}", spec.setting.name);
-        let look = |world: &World, depth| asked.fault_free().measure(world, depth);
-        let outcome = run::explore(&title, &asked.model, limits, &look);
-        let found = asked.take_found();
+        let look = |world: &World, depth| checked.scheduler().measure(world, depth);
+        let outcome = run::explore(&title, &checked.model, limits, &look);
+        let found = checked.take_measurements();
         let end = outcome.end;
-        tally.merge(&asked.model.tally);
+        tally.merge(&checked.model.tally);
         let explored = Explored {
-            asked,
+            checked,
             outcome,
             found,
         };
@@ -146,12 +148,14 @@ pub fn run_all(
 }
 
 fn conclude(done: &[Explored], planned: usize) -> Conclusion {
-    let stuck = done.iter().find_map(|e| e.asked.model.stuck.get());
+    let missing_timer = done
+        .iter()
+        .find_map(|e| e.checked.model.missing_timer.get());
     let most = done.iter().flat_map(|e| &e.found).map(|f| f.worst).max();
     let most = most.unwrap_or_default();
     let violated = done.iter().find(|e| e.outcome.end == End::Violation);
-    if let Some(stuck) = stuck {
-        Conclusion::new(Verdict::Failed, stuck.to_string())
+    if let Some(missing_timer) = missing_timer {
+        Conclusion::new(Verdict::Failed, missing_timer.to_string())
     } else if let Some(explored) = violated {
         let reason = format!("{} does not converge once faults end", explored.name());
         Conclusion::new(Verdict::Failed, reason)
@@ -168,7 +172,7 @@ fn conclude(done: &[Explored], planned: usize) -> Conclusion {
 
 impl Explored {
     fn name(&self) -> String {
-        let environment = &self.asked.model;
+        let environment = &self.checked.model;
         format!("{} {}", environment.setting.name, environment.bounds)
     }
 
@@ -181,8 +185,8 @@ impl Explored {
         {
             let first = |text: String| if i == 0 { text } else { String::new() };
             let row = table.row([
-                first(self.asked.model.setting.name.to_owned()),
-                first(self.asked.model.bounds.to_string()),
+                first(self.checked.model.setting.name.to_owned()),
+                first(self.checked.model.bounds.to_string()),
                 grouped(found.histogram.iter().sum()),
                 found.schedule.name().to_owned(),
                 found.worst.rounds.to_string(),
@@ -198,29 +202,31 @@ impl Explored {
         let Some(discovery) = self.outcome.discoveries.first() else {
             return;
         };
-        let told = run::tell(&self.asked.model, &self.outcome, discovery);
-        console::write_stdout(format_args!("{}", told.text(Paint::of_stdout())));
+        let counterexample = run::tell(&self.checked.model, &self.outcome, discovery);
+        console::write_stdout(format_args!("{}", counterexample.text(Paint::of_stdout())));
     }
 
     fn print_worst(&self) {
         let Some(found) = self.found.first() else {
             return;
         };
-        let path = self.outcome.path_to(&self.asked.model, found.fingerprint);
+        let path = self.outcome.path_to(&self.checked.model, found.fingerprint);
         let title = format!("the worst state of {}", self.name());
-        let trace = Trace::of(&self.asked.model, &path, None);
+        let trace = Trace::of(&self.checked.model, &path, None);
         console::write_stdout(format_args!("{}", trace.text(&title, Paint::of_stdout())));
         let last = path.steps.last().map_or(&path.init, |step| &step.state);
         let rounds = usize::from(found.worst.rounds);
         console::write_stdout(format_args!(
             "{}",
-            self.asked.fault_free().story(last, found.schedule, rounds)
+            self.checked
+                .scheduler()
+                .describe_rounds(last, found.schedule, rounds)
         ));
     }
 }
 
 /// What stands above the first table.
-const SCHEDULED: &str = "\
+const TABLE_INTRO: &str = "\
 Convergence: in every state faults end, and from there messages and timers come in a fair
 order. After how many rounds do all servers serve? In a round saves become durable, the
 messages of the last round arrive, and due timers fire. The schedules:
@@ -249,16 +255,16 @@ fn lengths() -> Rows {
 }
 
 /// The upper ends of the classes of the distribution, in rounds.
-const CLASSES: [usize; 8] = [0, 5, 10, 15, 20, 25, 30, LIMIT];
+const BUCKET_ENDS: [usize; 8] = [0, 5, 10, 15, 20, 25, 30, MAX_ROUNDS];
 
 /// How many of a hundred states take how long.
 fn distribution(done: &[Explored]) -> String {
     let mut header = vec!["rounds".to_owned()];
     let mut from = 0;
-    for to in CLASSES {
+    for to in BUCKET_ENDS {
         header.push(match (from, to) {
             (from, to) if from == to => to.to_string(),
-            (from, LIMIT) => format!("{from}-"),
+            (from, MAX_ROUNDS) => format!("{from}-"),
             (from, to) => format!("{from}-{to}"),
         });
         from = to + 1;
@@ -272,7 +278,7 @@ fn distribution(done: &[Explored]) -> String {
         let all: usize = found.histogram.iter().sum();
         let mut row = vec![explored.name()];
         let mut from = 0;
-        for to in CLASSES {
+        for to in BUCKET_ENDS {
             let class = found.histogram.iter().skip(from).take(to + 1 - from);
             let share = 100.0 * class.sum::<usize>() as f64 / all.max(1) as f64;
             row.push(if share == 0.0 {
@@ -284,22 +290,22 @@ fn distribution(done: &[Explored]) -> String {
         }
         table.add_row(row);
     }
-    align_right(&mut table, 1..CLASSES.len() + 1);
+    align_right(&mut table, 1..BUCKET_ENDS.len() + 1);
     format!("{}\n", table.trim_fmt())
 }
 
 impl Schedule {
     /// As the table above has it.
     fn name(self) -> &'static str {
-        if self.graph != Graph::COMPLETE {
+        if self.graph != LinkGraph::COMPLETE {
             return "any links";
         }
         match (self.restart, self.descending, self.old) {
-            (_, _, Old::Afterwards) => "very late",
-            (_, _, Old::InRound(_)) => "delayed",
+            (_, _, OldMessages::Afterwards) => "very late",
+            (_, _, OldMessages::InRound(_)) => "delayed",
             (false, ..) => "down",
-            (true, true, Old::Lost) => "reversed",
-            (true, false, Old::Lost) => "restart",
+            (true, true, OldMessages::Lost) => "reversed",
+            (true, false, OldMessages::Lost) => "restart",
         }
     }
 }
@@ -314,32 +320,38 @@ impl std::fmt::Display for Schedule {
         if self.descending {
             f.write_str(", messages in descending order")?;
         }
-        if self.graph != Graph::COMPLETE {
+        if self.graph != LinkGraph::COMPLETE {
             write!(f, ", {}", self.graph)?;
         }
         match self.old {
-            Old::Lost => Ok(()),
-            Old::InRound(round) => write!(f, ", old messages in round {round}"),
-            Old::Afterwards => f.write_str(", old messages afterwards"),
+            OldMessages::Lost => Ok(()),
+            OldMessages::InRound(round) => write!(f, ", old messages in round {round}"),
+            OldMessages::Afterwards => f.write_str(", old messages afterwards"),
         }
     }
 }
 
 /// How many rounds of a walk without end are told.
-const TOLD: usize = 16;
+const PRINTED_ROUNDS: usize = 16;
 
-impl FaultFree<'_> {
+impl Scheduler<'_> {
     /// The run of a schedule from a state in which a property of convergence falls, in words.
     pub fn aftermath(&self, world: &World, property: &str) -> String {
-        let schedule = self.falls_under(property, world).unwrap_or(SCHEDULES[0]);
-        let rounds = if property == UNDISTURBED { TOLD } else { LIMIT };
-        self.story(world, schedule, rounds)
+        let schedule = self
+            .violating_schedule(property, world)
+            .unwrap_or(SCHEDULES[0]);
+        let rounds = if property == UNDISTURBED {
+            PRINTED_ROUNDS
+        } else {
+            MAX_ROUNDS
+        };
+        self.describe_rounds(world, schedule, rounds)
     }
 
     /// Why a property of convergence falls in a state; `None` if it holds.
     pub fn explain(&self, property: &str, world: &World) -> Option<String> {
-        let schedule = self.falls_under(property, world)?;
-        if let Some(leader) = self.leads_in_peace(&self.calm(world))
+        let schedule = self.violating_schedule(property, world)?;
+        if let Some(leader) = self.stable_leader(&self.start_from(world))
             && property == UNDISTURBED
         {
             return Some(format!(
@@ -347,42 +359,42 @@ impl FaultFree<'_> {
                  not stay the only leader until the ensemble has converged"
             ));
         }
-        let story = self.aftermath(world, property);
-        let end = story.lines().next_back().unwrap_or_default();
+        let describe_rounds = self.aftermath(world, property);
+        let end = describe_rounds.lines().next_back().unwrap_or_default();
         Some(format!(
             "without faults from here ({schedule}), the ensemble does not converge: {end}"
         ))
     }
 
     /// The rounds of a schedule from a state, at most so many.
-    fn story(&self, world: &World, schedule: Schedule, rounds: usize) -> String {
+    fn describe_rounds(&self, world: &World, schedule: Schedule, rounds: usize) -> String {
         let mut text = format!("\nWithout faults from here ({schedule}):\n");
-        let mut calm = self.calm(world);
-        if schedule.old == Old::Afterwards
-            && let Some((length, works)) = self.walk(schedule, calm.clone())
+        let mut ensemble = self.start_from(world);
+        if schedule.old == OldMessages::Afterwards
+            && let Some((length, works)) = self.walk(schedule, ensemble.clone())
         {
             let _ = writeln!(
                 text,
                 "converged after {} rounds; then the old messages arrive",
                 length.rounds
             );
-            calm = self.with_old(works, world, schedule);
+            ensemble = self.with_old(works, world, schedule);
         }
-        let mut seen = vec![calm.key(schedule)];
+        let mut seen = vec![ensemble.key(schedule)];
         for round in 1..=rounds {
-            if schedule.old == Old::InRound(round as u8) {
-                calm = self.with_old(&calm, world, schedule);
+            if schedule.old == OldMessages::InRound(round as u8) {
+                ensemble = self.with_old(&ensemble, world, schedule);
             }
-            let (next, _) = self.round(schedule, &calm);
-            if round <= TOLD || rounds < LIMIT {
+            let (next, _) = self.round(schedule, &ensemble);
+            if round <= PRINTED_ROUNDS || rounds < MAX_ROUNDS {
                 let _ = writeln!(text, "round {round}");
-                for words in self.narrate(schedule, &calm) {
+                for words in self.describe_round(schedule, &ensemble) {
                     let _ = writeln!(text, "    {words}");
                 }
-                text.push_str(&changes(&calm, &next));
+                text.push_str(&changes(&ensemble, &next));
             }
-            calm = next;
-            let key = calm.key(schedule);
+            ensemble = next;
+            let key = ensemble.key(schedule);
             if let Some(first) = seen.iter().position(|known| *known == key) {
                 let _ = writeln!(
                     text,
@@ -392,15 +404,15 @@ impl FaultFree<'_> {
             }
             seen.push(key);
         }
-        if rounds == LIMIT {
-            let _ = writeln!(text, "and so on: not converged after {LIMIT} rounds");
+        if rounds == MAX_ROUNDS {
+            let _ = writeln!(text, "and so on: not converged after {MAX_ROUNDS} rounds");
         }
         text
     }
 }
 
 /// The servers that a round has changed, a line each.
-fn changes(before: &Calm, after: &Calm) -> String {
+fn changes(before: &RoundState, after: &RoundState) -> String {
     let mut text = String::new();
     for ((id, process), old) in after.servers().zip(&before.members) {
         if process != &old.process.process {

@@ -1,14 +1,16 @@
 //! Whether an ensemble that is left in peace gets to work again, from every state of a model.
 //!
-//! Spec: `spec/7-convergence.md`, "What is checked". The fair schedule of `models/liveness/fair_schedule.rs` is a function from
+//! Spec: `spec/7-convergence.md`, "What is checked". The fair schedule of `models/liveness/scheduler.rs` is a function from
 //! the ensemble at one round to the ensemble at the next, so what becomes of a state is found by walking; where
 //! two walks meet, the rest is known. What it must never do: take an ensemble for one that works because nothing
 //! moves any more.
 
-use super::fair_schedule::{Calm, FaultFree, Inbox, Old, Schedule, Turn, has_write};
+use super::scheduler::{
+    Inbox, OldMessages, RoundState, Schedule, Scheduler, ServerRound, has_write,
+};
 use crate::zab::bounds::Bounds;
-use crate::zab::graph::Graph;
-use crate::zab::model::{Environment, Prospects, Setting};
+use crate::zab::graph::LinkGraph;
+use crate::zab::model::{Environment, LivenessCheck, Setting};
 use crate::zab::state::{World, Writes};
 use search::intern::Interner;
 use search::memo::Memo;
@@ -21,7 +23,7 @@ use zab::invariants::delivered;
 use zab::{History, Role, State, Variant};
 
 /// A walk of so many rounds that has not come to work never will.
-pub const LIMIT: usize = 250;
+pub const MAX_ROUNDS: usize = 250;
 
 /// The ids of what is checked here.
 pub const CONVERGES: &str = "converges";
@@ -37,10 +39,10 @@ pub struct Length {
 }
 
 /// What becomes of an ensemble: `None` if it never comes to work.
-pub type Fate = Option<Length>;
+pub type Convergence = Option<Length>;
 
 /// A fate, with the ensemble at work at its end.
-pub type Walk = Option<(Length, &'static Calm)>;
+pub type Walk = Option<(Length, &'static RoundState)>;
 
 impl std::ops::Add for Length {
     type Output = Self;
@@ -54,18 +56,18 @@ impl std::ops::Add for Length {
 
 /// What convergence needs to know, and what it has found.
 #[derive(Default)]
-pub struct Tables {
+pub struct ConvergenceCache {
     pub inboxes: Interner<Inbox>,
-    pub turns: Memo<&'static Turn>,
-    fates: Memo<Walk>,
+    pub server_rounds: Memo<&'static ServerRound>,
+    results: Memo<Walk>,
     undisturbed: Memo<bool>,
     /// How long it takes in the worst graph of links, and in which.
-    graphs: Memo<(Graph, Fate)>,
-    found: Mutex<Vec<Found>>,
+    graphs: Memo<(LinkGraph, Convergence)>,
+    found: Mutex<Vec<Measurements>>,
 }
 
 /// What the walks from the visited states have shown.
-pub struct Found {
+pub struct Measurements {
     pub schedule: Schedule,
     /// How many states take so many rounds.
     pub histogram: Vec<usize>,
@@ -76,38 +78,38 @@ pub struct Found {
 }
 
 /// A model that is asked for convergence.
-pub struct Converging {
+pub struct ConvergenceModel {
     pub model: Environment,
-    tables: Arc<Tables>,
+    cache: Arc<ConvergenceCache>,
 }
 
-impl Converging {
+impl ConvergenceModel {
     /// The model, asked for those of the [`IDS`] that are among these.
     pub fn new(model: Environment, ids: &[&str]) -> Self {
         fn holds(model: &Environment, property: &str, world: &World) -> bool {
-            let prospects = model.prospects.as_ref();
-            prospects.is_none_or(|prospects| prospects.holds(model, property, world))
+            let liveness = model.liveness.as_ref();
+            liveness.is_none_or(|liveness| liveness.holds(model, property, world))
         }
         let all = [
             Property::always(CONVERGES, |model, world| holds(model, CONVERGES, world)),
             Property::always(UNDISTURBED, |model, world| holds(model, UNDISTURBED, world)),
             Property::always(LED, |model, world| holds(model, LED, world)),
         ];
-        let asked = all.into_iter().filter(|p| ids.contains(&p.name));
-        let tables = Arc::new(Tables::default());
-        let model = model.with_prospects(Arc::clone(&tables) as _, asked.collect());
-        Self { model, tables }
+        let checked = all.into_iter().filter(|p| ids.contains(&p.name));
+        let cache = Arc::new(ConvergenceCache::default());
+        let model = model.with_liveness(Arc::clone(&cache) as _, checked.collect());
+        Self { model, cache }
     }
 
     /// What was found, once.
-    pub fn take_found(&self) -> Vec<Found> {
-        let found = self.tables.found.lock();
+    pub fn take_measurements(&self) -> Vec<Measurements> {
+        let found = self.cache.found.lock();
         std::mem::take(&mut found.expect("no thread panics with this lock"))
     }
 
     /// The model without faults, from any of its states.
-    pub fn fault_free(&self) -> FaultFree<'_> {
-        self.tables.fault_free(&self.model)
+    pub fn scheduler(&self) -> Scheduler<'_> {
+        self.cache.scheduler(&self.model)
     }
 }
 
@@ -124,37 +126,37 @@ pub fn environment(
     let model = Environment::new(setting, bounds, variant, &invariants, witnesses);
     match here.is_empty() {
         true => model,
-        false => Converging::new(model, &here).model,
+        false => ConvergenceModel::new(model, &here).model,
     }
 }
 
-impl Tables {
-    fn fault_free<'a>(&'a self, model: &'a Environment) -> FaultFree<'a> {
-        let tables = self;
-        FaultFree { model, tables }
+impl ConvergenceCache {
+    fn scheduler<'a>(&'a self, model: &'a Environment) -> Scheduler<'a> {
+        let cache = self;
+        Scheduler { model, cache }
     }
 }
 
-impl Prospects for Tables {
+impl LivenessCheck for ConvergenceCache {
     fn holds(&self, model: &Environment, property: &str, world: &World) -> bool {
-        let fault_free = self.fault_free(model);
+        let scheduler = self.scheduler(model);
         match property {
-            CONVERGES => fault_free.converges(world),
-            LED => fault_free.worst_graph(world).1.is_some(),
-            _ => fault_free.is_leader_undisturbed(world),
+            CONVERGES => scheduler.converges(world),
+            LED => scheduler.worst_graph(world).1.is_some(),
+            _ => scheduler.is_leader_undisturbed(world),
         }
     }
 
     fn explain(&self, model: &Environment, property: &str, world: &World) -> Option<String> {
         match IDS.contains(&property) {
-            true => self.fault_free(model).explain(property, world),
+            true => self.scheduler(model).explain(property, world),
             false => None,
         }
     }
 
     fn aftermath(&self, model: &Environment, property: &str, world: &World) -> String {
         match IDS.contains(&property) {
-            true => self.fault_free(model).aftermath(world, property),
+            true => self.scheduler(model).aftermath(world, property),
             false => String::new(),
         }
     }
@@ -162,24 +164,24 @@ impl Prospects for Tables {
 
 /// The schedules that are tried: whoever is down starts or stays down, and both orders of arrival.
 pub const SCHEDULES: [Schedule; 5] = [
-    schedule(true, false, Old::Lost),
-    schedule(true, true, Old::Lost),
-    schedule(false, false, Old::Lost),
-    schedule(true, false, Old::InRound(3)),
-    schedule(true, false, Old::Afterwards),
+    schedule(true, false, OldMessages::Lost),
+    schedule(true, true, OldMessages::Lost),
+    schedule(false, false, OldMessages::Lost),
+    schedule(true, false, OldMessages::InRound(3)),
+    schedule(true, false, OldMessages::Afterwards),
 ];
 
-const fn schedule(restart: bool, descending: bool, old: Old) -> Schedule {
+const fn schedule(restart: bool, descending: bool, old: OldMessages) -> Schedule {
     Schedule {
         restart,
         descending,
         old,
-        graph: Graph::COMPLETE,
+        graph: LinkGraph::COMPLETE,
     }
 }
 
 /// The schedule under a graph of links.
-pub const fn within(graph: Graph) -> Schedule {
+pub const fn within(graph: LinkGraph) -> Schedule {
     Schedule {
         graph,
         ..SCHEDULES[0]
@@ -187,34 +189,38 @@ pub const fn within(graph: Graph) -> Schedule {
 }
 
 /// The fate of a state under each schedule that asks something of it.
-type Fates = [Option<Fate>; SCHEDULES.len()];
+type Results = [Option<Convergence>; SCHEDULES.len()];
 
 thread_local! {
     /// The model, the state and the fates that this thread asked for last: see `LAST_VERDICT` in `models/zab/properties.rs`.
-    static LAST_FATES: Cell<Option<(u64, u64, Fates)>> = const { Cell::new(None) };
+    static LAST_RESULTS: Cell<Option<(u64, u64, Results)>> = const { Cell::new(None) };
 }
 
-impl FaultFree<'_> {
+impl Scheduler<'_> {
     pub fn converges(&self, world: &World) -> bool {
-        self.fates(world).iter().all(|fate| *fate != Some(None))
+        self.results(world)
+            .iter()
+            .all(|result| *result != Some(None))
     }
 
     /// What becomes of a state under each schedule. A world is asked for twice in a row: for the property
     /// and to be measured.
-    fn fates(&self, world: &World) -> Fates {
-        LAST_FATES.with(|last| match last.get() {
-            Some((id, hash, fates)) if (id, hash) == (self.model.id, world.fingerprint) => fates,
+    fn results(&self, world: &World) -> Results {
+        LAST_RESULTS.with(|last| match last.get() {
+            Some((id, hash, results)) if (id, hash) == (self.model.id, world.fingerprint) => {
+                results
+            }
             _ => {
-                let fates = SCHEDULES.map(|schedule| self.fate(schedule, world));
-                last.set(Some((self.model.id, world.fingerprint, fates)));
-                fates
+                let results = SCHEDULES.map(|schedule| self.result(schedule, world));
+                last.set(Some((self.model.id, world.fingerprint, results)));
+                results
             }
         })
     }
 
     /// What becomes of a state under a schedule. `None` if the schedule asks nothing of it: those that
     /// are up are no quorum and nobody starts.
-    pub fn fate(&self, schedule: Schedule, world: &World) -> Option<Fate> {
+    pub fn result(&self, schedule: Schedule, world: &World) -> Option<Convergence> {
         let up = world.ids().filter(|id| world.server(*id).state.is_some());
         let up: ServerSet = up.collect();
         let suffices = |history: &History<Writes>| {
@@ -232,40 +238,40 @@ impl FaultFree<'_> {
         if !schedule.restart && (up.len() == world.nodes.len() || !is_quorum()) {
             return None; // The same as with restarts, or nothing to hope for.
         }
-        let calm = self.calm(world);
+        let ensemble = self.start_from(world);
         let mut before = Length::default();
         let rest = match schedule.old {
-            Old::Lost => self.walk(schedule, calm),
-            Old::InRound(round) => {
-                let mut calm = calm;
+            OldMessages::Lost => self.walk(schedule, ensemble),
+            OldMessages::InRound(round) => {
+                let mut ensemble = ensemble;
                 for _ in 1..round {
-                    let (next, steps) = self.round(schedule, &calm);
+                    let (next, steps) = self.round(schedule, &ensemble);
                     before = before + Length { rounds: 1, steps };
-                    calm = next;
+                    ensemble = next;
                 }
-                self.walk(schedule, self.with_old(&calm, world, schedule))
+                self.walk(schedule, self.with_old(&ensemble, world, schedule))
             }
-            Old::Afterwards => self
-                .walk(schedule, calm)
-                .and_then(|(_, calm)| self.walk(schedule, self.with_old(calm, world, schedule))),
+            OldMessages::Afterwards => self.walk(schedule, ensemble).and_then(|(_, ensemble)| {
+                self.walk(schedule, self.with_old(ensemble, world, schedule))
+            }),
         };
         Some(rest.map(|(length, _)| before + length))
     }
 
     /// The graph of links in which it takes longest until there is a leader, or until it is clear that there can be none; the first
     /// in which that never comes.
-    fn worst_graph(&self, world: &World) -> (Graph, Fate) {
-        let calm = self.calm(world);
-        self.tables.graphs.get(calm.key(SCHEDULES[0]), || {
-            let mut worst = (Graph::COMPLETE, Some(Length::default()));
-            for graph in Graph::all(self.model.size()) {
-                let walk = self.walk(within(graph), calm.clone());
-                let fate = walk.map(|(length, _)| length);
-                if fate.is_none() {
+    fn worst_graph(&self, world: &World) -> (LinkGraph, Convergence) {
+        let ensemble = self.start_from(world);
+        self.cache.graphs.get(ensemble.key(SCHEDULES[0]), || {
+            let mut worst = (LinkGraph::COMPLETE, Some(Length::default()));
+            for graph in LinkGraph::all(self.model.size()) {
+                let walk = self.walk(within(graph), ensemble.clone());
+                let result = walk.map(|(length, _)| length);
+                if result.is_none() {
                     return (graph, None);
                 }
-                if fate > worst.1 {
-                    worst = (graph, fate);
+                if result > worst.1 {
+                    worst = (graph, result);
                 }
             }
             worst
@@ -273,43 +279,43 @@ impl FaultFree<'_> {
     }
 
     /// Goes on round by round, to a state whose fate is known, to one that was met before, or to the limit.
-    pub fn walk(&self, schedule: Schedule, start: Calm) -> Walk {
+    pub fn walk(&self, schedule: Schedule, start: RoundState) -> Walk {
         let mut path: Vec<(search::memo::Key, bool, u16)> = Vec::new();
-        let mut calm = start;
-        let mut fate = loop {
-            let key = calm.key(schedule);
-            if let Some(fate) = self.tables.fates.find(key) {
-                break fate;
+        let mut ensemble = start;
+        let mut result = loop {
+            let key = ensemble.key(schedule);
+            if let Some(result) = self.cache.results.find(key) {
+                break result;
             }
             if let Some(first) = path.iter().position(|(known, ..)| *known == key) {
                 let works = path[first..].iter().all(|(_, works, _)| *works);
-                break works.then(|| (Length::default(), &*Box::leak(Box::new(calm))));
+                break works.then(|| (Length::default(), &*Box::leak(Box::new(ensemble))));
             }
-            let is_whole = !(schedule.restart && calm.is_refused());
-            let works = is_whole && self.is_at_work(schedule.graph, &calm);
+            let is_whole = !(schedule.restart && ensemble.has_unusable_disk());
+            let works = is_whole && self.is_converged(schedule.graph, &ensemble);
             if works && self.model.setting.election_alone {
                 // There is nothing after the election, so it does not last.
-                let end = &*Box::leak(Box::new(calm));
-                self.tables
-                    .fates
+                let end = &*Box::leak(Box::new(ensemble));
+                self.cache
+                    .results
                     .insert(key, Some((Length::default(), end)));
                 break Some((Length::default(), end));
             }
-            if path.len() == LIMIT {
+            if path.len() == MAX_ROUNDS {
                 break None;
             }
-            let (next, steps) = self.round(schedule, &calm);
+            let (next, steps) = self.round(schedule, &ensemble);
             path.push((key, works, steps));
-            calm = next;
+            ensemble = next;
         };
         for (key, works, steps) in path.into_iter().rev() {
-            fate = fate.map(|(rest, end)| match (rest.rounds, works) {
+            result = result.map(|(rest, end)| match (rest.rounds, works) {
                 (0, true) => (rest, end),
                 _ => (rest + Length { rounds: 1, steps }, end),
             });
-            self.tables.fates.insert(key, fate);
+            self.cache.results.insert(key, result);
         }
-        fate
+        result
     }
 
     /// Whether everybody who is up serves, follows one established leader in its epoch, and has delivered
@@ -318,21 +324,21 @@ impl FaultFree<'_> {
     ///
     /// Where not everybody hears everybody: whether those who can speak with the leader do so; or, if no server and a quorum hear
     /// each other, whether nobody leads.
-    pub fn is_at_work(&self, graph: Graph, calm: &Calm) -> bool {
-        let up: ServerSet = calm.up().map(|(id, _)| id).collect();
+    pub fn is_converged(&self, graph: LinkGraph, ensemble: &RoundState) -> bool {
+        let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
         let circle = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
-            graph == Graph::COMPLETE || self.model.zab.electorate(state).is_quorum(&circle(id))
+            graph == LinkGraph::COMPLETE || self.model.zab.electorate(state).is_quorum(&circle(id))
         };
-        let mut leaders = calm.up().filter(|(_, state)| state.is_leading());
+        let mut leaders = ensemble.up().filter(|(_, state)| state.is_leading());
         let Some((leader, leads)) = leaders.next() else {
-            return !calm.up().any(|(id, state)| can_lead(id, state));
+            return !ensemble.up().any(|(id, state)| can_lead(id, state));
         };
         if leaders.next().is_some() || !can_lead(leader, leads) {
             return false;
         }
         let with_it = circle(leader);
-        let followers = || calm.up().filter(|(id, _)| with_it.contains(*id));
+        let followers = || ensemble.up().filter(|(id, _)| with_it.contains(*id));
         if self.model.setting.election_alone {
             return followers().all(|(id, s)| is_with(s, id, leader));
         }
@@ -354,50 +360,59 @@ impl FaultFree<'_> {
     /// Whether a server that starts while the others are at work leaves them at work, and does not lead
     /// itself. A server that has promised a later epoch is no such joiner: only a new epoch can win it.
     fn is_leader_undisturbed(&self, world: &World) -> bool {
-        let calm = self.calm(world);
-        let Some(leader) = self.leads_in_peace(&calm) else {
+        let ensemble = self.start_from(world);
+        let Some(leader) = self.stable_leader(&ensemble) else {
             return true;
         };
-        let mut joins = SCHEDULES.iter().filter(|s| s.restart && s.old == Old::Lost);
+        let mut joins = SCHEDULES
+            .iter()
+            .filter(|s| s.restart && s.old == OldMessages::Lost);
         joins.all(|schedule| {
-            let known = &self.tables.undisturbed;
-            known.get(calm.key(*schedule), || {
-                self.leads_on(leader, *schedule, calm.clone())
+            let known = &self.cache.undisturbed;
+            known.get(ensemble.key(*schedule), || {
+                self.keeps_leading(leader, *schedule, ensemble.clone())
             })
         })
     }
 
     /// The first schedule under which a property of convergence falls in this state.
-    pub fn falls_under(&self, property: &str, world: &World) -> Option<Schedule> {
+    pub fn violating_schedule(&self, property: &str, world: &World) -> Option<Schedule> {
         if property == LED {
-            let (graph, fate) = self.worst_graph(world);
-            return fate.is_none().then(|| within(graph));
+            let (graph, result) = self.worst_graph(world);
+            return result.is_none().then(|| within(graph));
         }
-        let calm = self.calm(world);
-        let falls = |schedule: &Schedule| match property {
-            CONVERGES => self.fate(*schedule, world) == Some(None),
+        let ensemble = self.start_from(world);
+        let violates = |schedule: &Schedule| match property {
+            CONVERGES => self.result(*schedule, world) == Some(None),
             _ => self
-                .leads_in_peace(&calm)
-                .is_some_and(|leader| !self.leads_on(leader, *schedule, calm.clone())),
+                .stable_leader(&ensemble)
+                .is_some_and(|leader| !self.keeps_leading(leader, *schedule, ensemble.clone())),
         };
-        SCHEDULES.into_iter().find(falls)
+        SCHEDULES.into_iter().find(violates)
     }
 
     /// Whether `leader` and nobody else leads until everybody is at work.
-    fn leads_on(&self, leader: ServerId, schedule: Schedule, mut calm: Calm) -> bool {
-        let fate = self.walk(schedule, calm.clone());
-        let rounds = fate.map_or(LIMIT, |(length, _)| length.rounds.into());
+    fn keeps_leading(
+        &self,
+        leader: ServerId,
+        schedule: Schedule,
+        mut ensemble: RoundState,
+    ) -> bool {
+        let result = self.walk(schedule, ensemble.clone());
+        let rounds = result.map_or(MAX_ROUNDS, |(length, _)| length.rounds.into());
         (0..rounds).all(|_| {
-            calm = self.round(schedule, &calm).0;
-            let alone = calm.up().all(|(id, s)| s.is_leading() == (id == leader));
-            alone && calm.up().any(|(id, s)| id == leader && s.serving())
+            ensemble = self.round(schedule, &ensemble).0;
+            let alone = ensemble
+                .up()
+                .all(|(id, s)| s.is_leading() == (id == leader));
+            alone && ensemble.up().any(|(id, s)| id == leader && s.serving())
         })
     }
 
     /// The leader, if a quorum serves in its epoch, somebody is still to join, and nobody has promised a
     /// later epoch. Who joins is down, or LOOKING and has not heard from anybody yet.
-    pub fn leads_in_peace(&self, calm: &Calm) -> Option<ServerId> {
-        let (leader, leads) = calm.up().find(|(_, state)| state.is_leading())?;
+    pub fn stable_leader(&self, ensemble: &RoundState) -> Option<ServerId> {
+        let (leader, leads) = ensemble.up().find(|(_, state)| state.is_leading())?;
         let epoch = leads.epoch()?;
         let serves = |id: ServerId, state: &State<Writes>| {
             state.serving() && is_with(state, id, leader) && state.epoch() == Some(epoch)
@@ -406,40 +421,46 @@ impl FaultFree<'_> {
             Role::Looking(election) => election.supporters == ServerSet::of(id),
             Role::Following(_) | Role::Leading(_) => false,
         };
-        let serving: ServerSet = calm
+        let serving: ServerSet = ensemble
             .up()
             .filter(|(id, s)| serves(*id, s))
             .map(|(id, _)| id)
             .collect();
-        let peace = self.model.zab.electorate(leads).is_quorum(&serving)
-            && serving.len() < calm.members.len()
+        let is_stable = self.model.zab.electorate(leads).is_quorum(&serving)
+            && serving.len() < ensemble.members.len()
             && matches!(leads.role(), Role::Leading(leader) if leader.established())
-            && calm
+            && ensemble
                 .up()
                 .all(|(id, state)| serves(id, state) || joins(id, state))
-            && calm.servers().all(|(_, p)| p.disk.accepted_epoch <= epoch);
-        peace.then_some(leader)
+            && ensemble
+                .servers()
+                .all(|(_, p)| p.disk.accepted_epoch <= epoch);
+        is_stable.then_some(leader)
     }
 
     /// Notes how long a visited state takes under each schedule.
     pub fn measure(&self, world: &World, depth: usize) {
-        let fates = SCHEDULES.into_iter().zip(self.fates(world));
+        let results = SCHEDULES.into_iter().zip(self.results(world));
         let graphs = self.model.setting.links.then(|| {
-            let (graph, fate) = self.worst_graph(world);
-            (within(graph), Some(fate))
+            let (graph, result) = self.worst_graph(world);
+            (within(graph), Some(result))
         });
-        let fates: Vec<_> = fates.chain(graphs).collect();
+        let results: Vec<_> = results.chain(graphs).collect();
         let hash = search::engine::fingerprint(world);
         let mut found = self
-            .tables
+            .cache
             .found
             .lock()
             .expect("no thread panics with this lock");
         if found.is_empty() {
-            found.extend(fates.iter().map(|(schedule, _)| Found::none(*schedule)));
+            found.extend(
+                results
+                    .iter()
+                    .map(|(schedule, _)| Measurements::none(*schedule)),
+            );
         }
-        for (found, (schedule, fate)) in found.iter_mut().zip(fates) {
-            let Some(Some(length)) = fate else { continue };
+        for (found, (schedule, result)) in found.iter_mut().zip(results) {
+            let Some(Some(length)) = result else { continue };
             let rounds = usize::from(length.rounds);
             if found.histogram.len() <= rounds {
                 found.histogram.resize(rounds + 1, 0);
@@ -458,7 +479,7 @@ impl FaultFree<'_> {
     }
 }
 
-impl Found {
+impl Measurements {
     fn none(schedule: Schedule) -> Self {
         Self {
             schedule,

@@ -4,6 +4,7 @@
 
 pub mod converge;
 pub mod convergence;
-pub mod fair_schedule;
+pub mod fair_runs;
+pub mod scheduler;
 #[cfg(test)]
 mod tests;

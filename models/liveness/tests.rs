@@ -1,11 +1,11 @@
 //! The fair schedule and what it shows of the protocol, in small bounds.
 
 use super::converge;
-use super::convergence::{Converging, Length, SCHEDULES, within};
-use super::fair_schedule::{Calm, FaultFree};
+use super::convergence::{ConvergenceModel, Length, SCHEDULES, within};
+use super::scheduler::{RoundState, Scheduler};
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
-use crate::zab::graph::Graph;
+use crate::zab::graph::LinkGraph;
 use crate::zab::state::{Process, World, Writes};
 use crate::zab::timers::Timers;
 use search::engine::{self, End, Limits, Progress};
@@ -17,7 +17,7 @@ use zab::{History, Msg, Snapshot, Storage, Term, Variant, torn};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-fn asked(model: &str, bounds: Bounds, variant: Variant) -> Converging {
+fn checked(model: &str, bounds: Bounds, variant: Variant) -> ConvergenceModel {
     let spec = catalogue::find(model).expect("a model of the catalogue");
     converge::model(spec, bounds, variant)
 }
@@ -33,13 +33,13 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
         ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 27),
     ];
     for (model, bounds, most) in recorded {
-        let asked = asked(model, bounds, Variant::Faithful);
-        let look = |world: &World, depth| asked.fault_free().measure(world, depth);
+        let checked = checked(model, bounds, Variant::Faithful);
+        let look = |world: &World, depth| checked.scheduler().measure(world, depth);
         let progress = Progress::default();
-        let outcome = engine::search_and_look(&asked.model, LIMITS, &progress, &look);
+        let outcome = engine::search_and_look(&checked.model, LIMITS, &progress, &look);
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
-        assert_eq!(asked.model.stuck.get(), None);
-        let found = asked.take_found();
+        assert_eq!(checked.model.missing_timer.get(), None);
+        let found = checked.take_measurements();
         let rounds = found.iter().map(|found| found.worst.rounds).max();
         assert_eq!(rounds, Some(most), "{model} {bounds}");
         let all: usize = found[0].histogram.iter().sum();
@@ -53,35 +53,41 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
 
 #[test]
 fn one_round_later_a_walk_is_one_round_shorter() {
-    let asked = asked("ensemble", Bounds::new(3, 0, 0, 0), Variant::Faithful);
+    let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Variant::Faithful);
     let schedule = SCHEDULES[0];
-    let world = stateright::Model::init_states(&asked.model).remove(0);
-    let mut calm = asked.fault_free().calm(&world);
-    let whole = asked
-        .fault_free()
-        .walk(schedule, calm.clone())
+    let world = stateright::Model::init_states(&checked.model).remove(0);
+    let mut ensemble = checked.scheduler().start_from(&world);
+    let whole = checked
+        .scheduler()
+        .walk(schedule, ensemble.clone())
         .expect("it converges")
         .0;
     for gone in 0..whole.rounds {
-        let is_at_work = asked.fault_free().is_at_work(Graph::COMPLETE, &calm);
-        assert!(!is_at_work, "after {gone} rounds");
-        let left = asked
-            .fault_free()
-            .walk(schedule, calm.clone())
+        let is_converged = checked
+            .scheduler()
+            .is_converged(LinkGraph::COMPLETE, &ensemble);
+        assert!(!is_converged, "after {gone} rounds");
+        let left = checked
+            .scheduler()
+            .walk(schedule, ensemble.clone())
             .expect("it converges")
             .0;
         assert_eq!(left.rounds, whole.rounds - gone);
-        calm = asked.fault_free().round(schedule, &calm).0;
+        ensemble = checked.scheduler().round(schedule, &ensemble).0;
     }
-    assert!(asked.fault_free().is_at_work(Graph::COMPLETE, &calm));
+    assert!(
+        checked
+            .scheduler()
+            .is_converged(LinkGraph::COMPLETE, &ensemble)
+    );
 }
 
 #[test]
 fn votes_cycle_only_where_the_epochs_differ() {
-    let asked = asked("election", Bounds::new(3, 0, 0, 0), Variant::VotesCycle);
+    let checked = checked("election", Bounds::new(3, 0, 0, 0), Variant::VotesCycle);
     let stuck = Mutex::new(Vec::new());
     let look = |world: &World, _| {
-        if !asked.fault_free().converges(world) {
+        if !checked.scheduler().converges(world) {
             stuck
                 .lock()
                 .expect("nobody panics with it")
@@ -92,7 +98,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
         stop_at_first: false,
         ..Limits::none_in_tests(1)
     };
-    engine::search_and_look(&asked.model, limits, &Progress::default(), &look);
+    engine::search_and_look(&checked.model, limits, &Progress::default(), &look);
     let stuck = stuck.into_inner().expect("nobody panics with it");
     assert!(!stuck.is_empty());
     for world in &stuck {
@@ -105,10 +111,14 @@ fn votes_cycle_only_where_the_epochs_differ() {
 }
 
 /// An ensemble that works, as its leader has it when it alone has a write more than the others.
-fn with_a_write_at(fault_free: FaultFree<'_>, calm: &Calm, leader: ServerId) -> Calm {
-    let mut calm = calm.clone();
-    let member = &mut calm.members[usize::from(leader.0) - 1];
-    let model = fault_free.model;
+fn with_a_write_at(
+    scheduler: Scheduler<'_>,
+    ensemble: &RoundState,
+    leader: ServerId,
+) -> RoundState {
+    let mut ensemble = ensemble.clone();
+    let member = &mut ensemble.members[usize::from(leader.0) - 1];
+    let model = scheduler.model;
     let process = &member.process.get().process;
     let written = model.handle(leader, process, |zab, id, state, out| {
         zab.on_msg(id, state, id, Msg::Propose(1), out);
@@ -116,14 +126,14 @@ fn with_a_write_at(fault_free: FaultFree<'_>, calm: &Calm, leader: ServerId) -> 
     let (step, has_effect) = written.expect("the leader is up");
     assert!(has_effect, "it is established");
     member.process = model.intern_process(step.process);
-    calm
+    ensemble
 }
 
 /// Each graph of five servers, in which all links go both ways.
-fn graphs_of_five() -> impl Iterator<Item = Graph> {
+fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
     (0..1 << 10).map(|number| {
         let mut pair = 0;
-        Graph::mutual(5, |_, _| {
+        LinkGraph::mutual(5, |_, _| {
             pair += 1;
             number >> (pair - 1) & 1 == 1
         })
@@ -133,19 +143,19 @@ fn graphs_of_five() -> impl Iterator<Item = Graph> {
 /// What becomes of five servers in each graph, whoever has led before, and though it alone has the newest history: the longest walk,
 /// and in how many graphs there is a leader at the end. An error names a graph in which it is otherwise.
 fn lead_five(variant: Variant) -> Result<(u16, usize), String> {
-    let asked = asked("links", Bounds::new(5, 0, 0, 0), variant);
-    let fault_free = asked.fault_free();
-    let world = stateright::Model::init_states(&asked.model).remove(0);
+    let checked = checked("links", Bounds::new(5, 0, 0, 0), variant);
+    let scheduler = checked.scheduler();
+    let world = stateright::Model::init_states(&checked.model).remove(0);
     let all: ServerSet = world.ids().collect();
     let (mut worst, mut led) = (Length::default(), 0);
     for hub in world.ids() {
-        let star = Graph::mutual(5, |one, other| one == hub || other == hub);
-        let walk = fault_free.walk(within(star), fault_free.calm(&world));
-        let (_, calm) = walk.ok_or_else(|| format!("nobody leads where {star}"))?;
-        let calm = with_a_write_at(fault_free, calm, hub);
+        let star = LinkGraph::mutual(5, |one, other| one == hub || other == hub);
+        let walk = scheduler.walk(within(star), scheduler.start_from(&world));
+        let (_, ensemble) = walk.ok_or_else(|| format!("nobody leads where {star}"))?;
+        let ensemble = with_a_write_at(scheduler, ensemble, hub);
         for graph in graphs_of_five() {
             let what = || format!("after server {hub} has led, where {graph}");
-            let walk = fault_free.walk(within(graph), calm.clone());
+            let walk = scheduler.walk(within(graph), ensemble.clone());
             let (length, end) = walk.ok_or_else(what)?;
             let has_leader = end.up().any(|(_, state)| state.is_leading());
             let can_lead = |id| graph.links(id, all).len() >= 2;
@@ -170,7 +180,7 @@ const LED: usize = 1024 - 26;
 #[test]
 fn if_whoever_is_out_of_touch_stands_for_election_nobody_leads_a_star() {
     let found = lead_five(Variant::StandsOutOfTouch);
-    assert!(found.is_err_and(|place| place.contains("server 2 hears 1,")));
+    assert!(found.is_err_and(|index| index.contains("server 2 hears 1,")));
 }
 
 /// That nobody votes for a server that it cannot speak with saves time, and no more, where all links go both ways.
@@ -204,31 +214,31 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 
 /// Whether three servers converge when the power comes back, whatever the cut has left of the save `after` on the disk of the
 /// first.
-fn converges_after_cut(
+fn converges_after_power_loss(
     variant: Variant,
     before: &Storage<Writes>,
     after: &Storage<Writes>,
 ) -> bool {
-    let asked = asked("zab", Bounds::new(3, 0, 0, 0), Variant::Faithful);
-    let fault_free = asked.fault_free();
-    let world = stateright::Model::init_states(&asked.model).remove(0);
+    let checked = checked("zab", Bounds::new(3, 0, 0, 0), Variant::Faithful);
+    let scheduler = checked.scheduler();
+    let world = stateright::Model::init_states(&checked.model).remove(0);
     let torn = torn::between(variant, before, after);
     assert!(!torn.is_empty());
     torn.into_iter().all(|left| {
-        let mut calm = fault_free.calm(&world);
-        for (member, disk) in calm
+        let mut ensemble = scheduler.start_from(&world);
+        for (member, disk) in ensemble
             .members
             .iter_mut()
             .zip([left, disk(&[1, 3]), disk(&[1, 3])])
         {
             member.timers = Timers::default();
-            member.process = asked.model.intern_process(Process {
+            member.process = checked.model.intern_process(Process {
                 disk,
                 unsaved: Vec::new(),
                 state: None,
             });
         }
-        fault_free.walk(SCHEDULES[0], calm).is_some()
+        scheduler.walk(SCHEDULES[0], ensemble).is_some()
     })
 }
 
@@ -244,9 +254,13 @@ fn a_power_cut_while_a_history_is_cut_keeps_no_server_from_starting() {
         lineage: disk(&[1]).lineage,
         ..before.clone()
     };
-    assert!(converges_after_cut(Variant::Faithful, &before, &after));
+    assert!(converges_after_power_loss(
+        Variant::Faithful,
+        &before,
+        &after
+    ));
     let broken = Variant::LineageAfterHistory;
-    assert!(!converges_after_cut(broken, &before, &after));
+    assert!(!converges_after_power_loss(broken, &before, &after));
 }
 
 /// With the names of the old history the new one would be taken for another than that of the leader.
@@ -267,7 +281,11 @@ fn a_power_cut_while_a_history_is_replaced_keeps_no_server_out() {
         ..leader
     };
     after.history.append(Zxid::new(Epoch(3), 2), 9);
-    assert!(converges_after_cut(Variant::Faithful, &before, &after));
+    assert!(converges_after_power_loss(
+        Variant::Faithful,
+        &before,
+        &after
+    ));
     let broken = Variant::LineageAfterHistory;
-    assert!(!converges_after_cut(broken, &before, &after));
+    assert!(!converges_after_power_loss(broken, &before, &after));
 }

@@ -61,7 +61,7 @@ impl Case {
         if convergence::IDS.contains(&self.invariant) {
             return converge::model(spec, self.bounds, Variant::Faithful).model;
         }
-        spec.faithful(self.bounds)
+        spec.unmodified(self.bounds)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Where what is broken is caught without budgets.
 //!
-//! Spec: `spec/12-without-budgets.md`, "How far to trust it". Each case has the ensemble and the invariant that it has with budgets.
+//! Spec: `spec/12-unbounded-model.md`, "How far to trust it". Each case has the ensemble and the invariant that it has with budgets.
 
 use super::cases;
 use crate::liveness::convergence;

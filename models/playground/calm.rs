@@ -5,10 +5,10 @@
 
 use super::run::{Fate, Run, Stage};
 use super::step::Step;
-use crate::liveness::convergence::Tables;
-use crate::liveness::fair_schedule::FaultFree;
+use crate::liveness::convergence::ConvergenceCache;
+use crate::liveness::scheduler::Scheduler;
 use crate::zab::model::Action;
-use crate::zab::properties::Verdicts;
+use crate::zab::properties::EvaluationCache;
 use crate::zab::state::Writes;
 use stateright::Model as _;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ pub fn steps(run: &mut Run) -> Vec<Step> {
         let stage = run.last();
         let next = next(run, stage).or_else(|| {
             // Somebody tries again. Once everything was tried, nothing new comes of it.
-            let is_new = seen.insert(Verdicts::key(&stage.world));
+            let is_new = seen.insert(EvaluationCache::key(&stage.world));
             retry(run, stage).filter(|_| is_new)
         });
         let next = next.and_then(|step| run.after(run.last(), step).ok());
@@ -71,7 +71,7 @@ fn silence(stage: &Stage) -> Option<Step> {
         }
         Role::Leading(leader) => {
             let silent = leader.active.iter().find(|peer| !hears(server, *peer));
-            silent.map(|peer| Action::Silence { server, peer })
+            silent.map(|peer| Action::PeerTimeout { server, peer })
         }
     });
     act.map(Step::Act)
@@ -82,12 +82,12 @@ fn elected(run: &Run, stage: &Stage) -> Option<Step> {
     if run.model.zab.config.elections == Elections::Held {
         return None;
     }
-    let tables = Tables::default();
-    let fault_free = FaultFree {
+    let cache = ConvergenceCache::default();
+    let scheduler = Scheduler {
         model: &run.model,
-        tables: &tables,
+        cache: &cache,
     };
-    let leader = fault_free.elect(&fault_free.calm(&stage.world))?;
+    let leader = scheduler.elect(&scheduler.start_from(&stage.world))?;
     let mut looking = up(stage).filter(|(_, state)| matches!(state.role(), Role::Looking(_)));
     let server = looking.find_map(|(id, _)| (!stage.is_cut(id, leader)).then_some(id))?;
     Some(Step::Act(Action::Elect { server, leader }))

@@ -49,7 +49,7 @@ fn weight(action: &Action) -> u64 {
         Action::Flush(_) | Action::Finalize(_) | Action::Restart(_) => 40,
         Action::Elect { .. } | Action::Write(_) => 20,
         Action::Snapshot(_) => 10,
-        Action::Crash { .. } | Action::Timeout(_) | Action::Silence { .. } => 3,
+        Action::Crash { .. } | Action::Timeout(_) | Action::PeerTimeout { .. } => 3,
         Action::DiskError { .. }
         | Action::Wipe(_)
         | Action::Alone(_)

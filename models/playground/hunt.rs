@@ -7,8 +7,8 @@ use super::run::Run;
 use super::step::Step;
 use crate::zab::bounds::Bounds;
 use crate::zab::model::{Action, Environment};
-use crate::zab::state::{Budget, Sums, World};
-use crate::zab::successors::Memory;
+use crate::zab::state::{Budget, HashSums, World};
+use crate::zab::successors::SuccessorCache;
 use explore::properties::{self, Numbered};
 use search::engine::{self, End, Expand, Limits, Progress, Successor};
 use stateright::{Model, Property};
@@ -98,7 +98,7 @@ impl Onward {
             budget: Budget::of(&smallest),
             fingerprint: 0,
         };
-        start.fingerprint = Sums::of(&start).seal(start.budget);
+        start.fingerprint = HashSums::of(&start).seal(start.budget);
         Self { environment, start }
     }
 }
@@ -139,17 +139,22 @@ impl Numbered for Onward {
 }
 
 impl Expand for Onward {
-    type Memory = Memory;
+    type Memory = SuccessorCache;
 
     fn collisions(&self) -> f64 {
         self.environment.collisions()
     }
 
-    fn make_room(memory: &mut Memory) {
+    fn make_room(memory: &mut SuccessorCache) {
         Environment::make_room(memory);
     }
 
-    fn successors(&self, memory: &Memory, worlds: &[World], found: &mut Vec<Successor<World>>) {
+    fn successors(
+        &self,
+        memory: &SuccessorCache,
+        worlds: &[World],
+        found: &mut Vec<Successor<World>>,
+    ) {
         self.environment.successors(memory, worlds, found);
     }
 
@@ -159,7 +164,7 @@ impl Expand for Onward {
 
     fn discovered(
         &self,
-        memory: &Memory,
+        memory: &SuccessorCache,
         _: &[Property<Self>],
         open: u64,
         worlds: &[World],

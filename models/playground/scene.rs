@@ -109,7 +109,11 @@ impl Scene {
             writes: WRITES,
             timeouts: PLENTY,
             crashes: PLENTY,
-            cuts: if links { smallest.cuts } else { PLENTY },
+            link_failures: if links {
+                smallest.link_failures
+            } else {
+                PLENTY
+            },
             ..smallest
         })
     }

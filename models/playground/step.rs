@@ -3,7 +3,7 @@
 //! `w1.d12.c3` is: a client writes at server 1, message 12 is delivered, server 3 crashes. Messages are numbered in the order in which
 //! they were sent for the first time. What this must never do: give a letter another meaning. Addresses are shared, and kept.
 
-use crate::zab::faults::Left;
+use crate::zab::faults::CrashOutcome;
 use crate::zab::graph::Links;
 use crate::zab::model::Action;
 use std::fmt;
@@ -53,11 +53,11 @@ impl fmt::Display for Step {
                 Action::Finalize(server) => write!(f, "f{server}"),
                 Action::Write(server) => write!(f, "w{server}"),
                 Action::Timeout(server) => write!(f, "t{server}"),
-                Action::Silence { server, peer } => write!(f, "q{server}-{peer}"),
+                Action::PeerTimeout { server, peer } => write!(f, "q{server}-{peer}"),
                 Action::Links { server, links } => write!(f, "l{server}-{}", links.0),
                 Action::Crash { server, left } => match left {
-                    Left { kept: 0, torn: 0 } => write!(f, "c{server}"),
-                    Left { kept, torn } => write!(f, "c{server}-{kept}-{torn}"),
+                    CrashOutcome { kept: 0, torn: 0 } => write!(f, "c{server}"),
+                    CrashOutcome { kept, torn } => write!(f, "c{server}-{kept}-{torn}"),
                 },
                 Action::DiskError { server, torn } => write!(f, "b{server}-{torn}"),
                 Action::Wipe(server) => write!(f, "n{server}"),
@@ -101,7 +101,7 @@ impl FromStr for Step {
             'f' => act(Action::Finalize(server)),
             'w' => act(Action::Write(server)),
             't' => act(Action::Timeout(server)),
-            'q' => act(Action::Silence {
+            'q' => act(Action::PeerTimeout {
                 server,
                 peer: ServerId(other?),
             }),
@@ -111,7 +111,7 @@ impl FromStr for Step {
             }),
             'c' => act(Action::Crash {
                 server,
-                left: Left {
+                left: CrashOutcome {
                     kept: other?,
                     torn: number(2)?,
                 },

@@ -54,7 +54,7 @@ pub fn of(run: &Run, at: usize, invariants: &toml::Table) -> Value {
 fn server(run: &Run, stage: &Stage, before: Option<&Stage>, id: ServerId) -> Value {
     let known = stage.world.server(id);
     let process = &known.get().process;
-    let Stand { kind, words } = diagram::stand(process.state.as_ref().map(State::role));
+    let Stand { kind, words } = diagram::role_label(process.state.as_ref().map(State::role));
     let kind = match kind {
         Kind::Down => "down",
         Kind::Idle => "looking",

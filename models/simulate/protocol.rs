@@ -72,7 +72,7 @@ impl Swarm for Protocol {
             () if is(&[Name::Refuse, Name::Alone]) => disks == Disks::UsedAlone,
             () if is(&[Name::Links]) => self.spec.setting.links,
             () if is(&[Name::Silence]) => !self.spec.setting.links && !alone,
-            () if is(&[Name::Inform]) => disks == Disks::Kept && !alone,
+            () if is(&[Name::Inform]) => disks == Disks::Intact && !alone,
             () if is(&[Name::Wipe]) => disks != Disks::UsedAlone && !alone,
             () if is(&of_elections) => held,
             () if is(&[Name::Elect]) => !held,
@@ -95,7 +95,7 @@ impl Protocol {
     /// These bounds, where disks do not stay with their servers: those of voters, of whom nobody joins or leaves.
     fn with_its_disks(&self, bounds: Bounds, rng: &mut Rng) -> Bounds {
         let wipes = match self.spec.setting.disks {
-            Disks::Kept => return bounds,
+            Disks::Intact => return bounds,
             Disks::Replaced => 1 + rng.few(3),
             Disks::UsedAlone => 1,
         };
@@ -103,7 +103,7 @@ impl Protocol {
             servers: bounds.servers.max(3),
             observers: 0,
             wipes,
-            strays: 0,
+            malformed_votes: 0,
             reconfigure: None,
             ..bounds
         }
@@ -124,7 +124,7 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
         None => rng.few(most * length),
     };
     let (crashes, outages, disk_errors) = (fault(0, 12), fault(1, 4), fault(2, 6));
-    let (wipes, cuts) = (fault(3, 4), fault(4, 8));
+    let (wipes, link_failures) = (fault(3, 4), fault(4, 8));
     // Without timeouts the first wrong election is the last: rarely.
     let timeouts = match rng.one_in(8) {
         true => 0,
@@ -140,16 +140,16 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
         outages,
         disk_errors,
         wipes,
-        cuts,
+        link_failures,
         snapshots: if rng.one_in(2) {
             0
         } else {
             rng.few(6 * length)
         },
         pending_saves,
-        strays: u8::from(rng.one_in(8)),
+        malformed_votes: u8::from(rng.one_in(8)),
         unreduced: rng.one_in(2), // A reduction must not assume what it is to check.
-        eager: false,
+        por: false,
         weights: Weights::EQUAL,
         reconfigure: None,
         max_counter: *rng.pick(&[1, 3, u32::MAX, u32::MAX, u32::MAX, u32::MAX]),
@@ -196,7 +196,7 @@ impl Walked for Environment {
             Action::Finalize(_) => Name::Finalize,
             Action::Write(_) => Name::Write,
             Action::Timeout(_) => Name::Timeout,
-            Action::Silence { .. } => Name::Silence,
+            Action::PeerTimeout { .. } => Name::Silence,
             Action::Links { .. } => Name::Links,
             Action::Crash { .. } => Name::Crash,
             Action::Outage(_) => Name::Outage,
@@ -214,7 +214,7 @@ impl Walked for Environment {
         let (server, other) = match action {
             Action::Deliver(envelope) => (envelope.dst, Some(envelope.src)),
             Action::Elect { server, leader } => (*server, Some(*leader)),
-            Action::Silence { server, peer } => (*server, Some(*peer)),
+            Action::PeerTimeout { server, peer } => (*server, Some(*peer)),
             Action::Flush(server)
             | Action::Finalize(server)
             | Action::Write(server)
@@ -240,7 +240,7 @@ impl Walked for Environment {
             | Action::Finalize(_)
             | Action::Write(_)
             | Action::Timeout(_)
-            | Action::Silence { .. }
+            | Action::PeerTimeout { .. }
             | Action::Links { .. }
             | Action::Crash { .. }
             | Action::Outage(_)
@@ -255,13 +255,13 @@ impl Walked for Environment {
 
     fn offers(&self, world: &World, rng: &mut Rng, actions: &mut Vec<Action>) {
         self.actions_of_servers(world, actions);
-        let outage = faults::an_outage(self, world, |count| rng.below(count as u64) as usize);
+        let outage = faults::random_outage(self, world, |count| rng.below(count as u64) as usize);
         actions.extend(outage.map(Action::Outage));
     }
 
     fn is_possible(&self, world: &World, action: &Action) -> bool {
         if let Action::Outage(remains) = action {
-            return faults::may_leave(self, world, *remains);
+            return faults::is_possible_outage(self, world, *remains);
         }
         let mut all = Vec::new();
         self.actions_of_servers(world, &mut all);

@@ -34,7 +34,7 @@ fn get(port: u16, path: &str) -> String {
 #[test]
 fn the_page_names_the_model_numbers_steps_as_check_does_and_tells_states_apart() {
     let zab = catalogue::find("zab").expect("a model of the catalogue");
-    let model = zab.faithful(Bounds::new(3, 1, 0, 0));
+    let model = zab.unmodified(Bounds::new(3, 1, 0, 0));
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let port = free.local_addr().expect("a port").port();
     drop(free);
@@ -67,7 +67,7 @@ fn small_models_have_as_many_states_by_hash_as_whole() {
     for spec in catalogue::ALL {
         let small = [Bounds::new(3, 1, 0, 0), Bounds::new(2, 1, 1, 0)];
         for bounds in small {
-            let compared = exact::compare(spec.faithful(bounds), LIMITS);
+            let compared = exact::compare(spec.unmodified(bounds), LIMITS);
             assert!(compared.agree(), "{}", compared.line());
         }
     }
@@ -83,7 +83,7 @@ fn small_models_have_as_many_states_by_hash_as_whole() {
 
 /// The sizes of the levels of a model.
 fn level_sizes(model: &str, bounds: Bounds) -> Vec<usize> {
-    let environment = catalogue::find(model).expect("a model").faithful(bounds);
+    let environment = catalogue::find(model).expect("a model").unmodified(bounds);
     let sizes = Mutex::new(Vec::new());
     let look = |_: &_, depth: usize| {
         let mut sizes = sizes.lock().expect("nobody panics with it");
@@ -120,8 +120,8 @@ fn what_is_left_is_estimated_once_the_levels_shrink_and_within_a_factor_of_four(
                 "{model} {bounds}, depth {depth}: it grows"
             );
             let factor = estimate / left;
-            let place = format!("{model} {bounds}, depth {depth}: {estimate} for {left}");
-            assert!(factor < 4.0 && factor > 0.25, "{place}");
+            let index = format!("{model} {bounds}, depth {depth}: {estimate} for {left}");
+            assert!(factor < 4.0 && factor > 0.25, "{index}");
         }
         assert!(estimates >= 2, "{model} {bounds} says nothing");
     }

@@ -71,7 +71,7 @@ fn stage(server: &Server) -> (&'static str, bool) {
 fn the_induction_begins_from_everything_that_the_model_reaches() {
     let universe = Universe {
         epochs: 2,
-        entries: 2,
+        max_history: 2,
         pending_saves: false,
         snapshots: false,
     };
@@ -90,7 +90,7 @@ fn the_induction_begins_from_everything_that_the_model_reaches() {
         },
     );
     let universe = Universe {
-        entries: 1,
+        max_history: 1,
         pending_saves: true,
         ..universe
     };
@@ -99,31 +99,31 @@ fn the_induction_begins_from_everything_that_the_model_reaches() {
 
 fn begins_from_everything(universe: Universe, bounds: Bounds) {
     let mut observer = Observer::new(universe);
-    let environment = zab().faithful(bounds);
+    let environment = zab().unmodified(bounds);
     let (mut servers, mut datagrams) = (HashSet::new(), HashSet::new());
     let mut stages = HashSet::new();
     for seed in 0..400 {
         let mut rng = Rng::of(seed);
-        observer.begin_anew();
+        observer.reset();
         let mut world = environment.init_states().remove(0);
         for step in 0..60 {
             for id in world.ids() {
                 // Only one server has taken a step. The others are noted again, which changes nothing.
                 if let Some(server) = server(&observer, &world, id) {
-                    observer.note(&server);
+                    observer.observe(&server);
                 }
             }
-            if !observer.has_room() {
+            if !observer.is_within_universe() {
                 break;
             }
             let at = format!("step {step} of run {seed}");
-            assert!(observer.lists_past(), "{at}: the past is not listed");
+            assert!(observer.lists_ghost(), "{at}: the past is not listed");
             for id in world.ids() {
                 if let Some(server) = server(&observer, &world, id) {
                     stages.insert(stage(&server));
                     servers.insert(server.clone());
-                    let told = format!("{at}: {server:?} is not listed");
-                    assert!(observer.lists_server(server), "{told}");
+                    let message = format!("{at}: {server:?} is not listed");
+                    assert!(observer.lists_server(server), "{message}");
                 }
             }
             for envelope in world.network() {
@@ -133,8 +133,8 @@ fn begins_from_everything(universe: Universe, bounds: Bounds) {
                     message: translated(&observer, &envelope.message),
                 };
                 datagrams.insert(datagram.clone());
-                let told = format!("{at}: {datagram:?} is not listed");
-                assert!(observer.lists_datagram(datagram), "{told}");
+                let message = format!("{at}: {datagram:?} is not listed");
+                assert!(observer.lists_datagram(datagram), "{message}");
             }
             let mut actions = Vec::new();
             environment.actions(&world, &mut actions);
@@ -150,7 +150,7 @@ fn begins_from_everything(universe: Universe, bounds: Bounds) {
                 let unsaved = &world.server(server).get().unsaved;
                 for disk in &unsaved[..left.kept.into()] {
                     let disk = translated(&observer, disk);
-                    observer.note_disk(server, &disk);
+                    observer.observe_disk(server, &disk);
                 }
             }
             world = after;

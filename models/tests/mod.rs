@@ -50,9 +50,9 @@ fn the_engine_counts_what_stateright_counts() {
             servers: 2,
             ..Bounds::new(2, 1, 1, 1)
         };
-        let ours = explore(&spec.faithful(bounds), 2);
+        let ours = explore(&spec.unmodified(bounds), 2);
         let theirs = spec
-            .faithful(bounds)
+            .unmodified(bounds)
             .checker()
             .finish_when(HasDiscoveries::AnyFailures)
             .spawn_bfs()
@@ -80,7 +80,7 @@ fn a_search_ends_when_it_has_used_its_memory() {
         max_memory: Some(1),
         ..limits(1)
     };
-    let environment = zab().faithful(Bounds::new(3, 1, 1, 0));
+    let environment = zab().unmodified(Bounds::new(3, 1, 1, 0));
     let outcome = engine::search(&environment, limits, &Progress::default());
     assert_eq!(outcome.end, End::OutOfMemory);
     assert!(outcome.distinct > 0 && outcome.queue > 0);
@@ -105,7 +105,7 @@ fn a_counterexample_does_not_depend_on_the_number_of_threads() {
 
 #[test]
 fn the_counts_do_not_depend_on_the_number_of_threads() {
-    let environment = || zab().faithful(Bounds::new(3, 1, 1, 0));
+    let environment = || zab().unmodified(Bounds::new(3, 1, 1, 0));
     let (one, four) = (explore(&environment(), 1), explore(&environment(), 4));
     assert_eq!(
         (one.distinct, one.generated, one.depth),
@@ -139,7 +139,7 @@ fn the_numbers_of_states_are_as_recorded() {
         ),
         (
             Bounds {
-                cuts: 1,
+                link_failures: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
             1_525,
@@ -172,7 +172,7 @@ fn the_numbers_of_states_are_as_recorded() {
         ),
     ];
     for (bounds, distinct, depth) in recorded {
-        let outcome = explore(&zab().faithful(bounds), 2);
+        let outcome = explore(&zab().unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{bounds}");
         assert_eq!(
             (outcome.distinct, outcome.depth),
@@ -197,7 +197,7 @@ fn the_protocol_holds_whatever_the_votes_count() {
             ..Bounds::new(3, 1, 1, 0)
         };
         let spec = catalogue::find(model).expect("it is in the catalogue");
-        let outcome = explore(&spec.faithful(bounds), 2);
+        let outcome = explore(&spec.unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
@@ -303,7 +303,7 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
     ];
     for (model, bounds, witnesses) in recorded {
         let spec = catalogue::find(model).expect("it is in the catalogue");
-        let outcome = explore(&spec.faithful(bounds), 2);
+        let outcome = explore(&spec.unmodified(bounds), 2);
         let found = outcome.discoveries.iter();
         let found: Vec<_> = found
             .map(|d| format!("{} {}", d.property, d.depth))
@@ -390,7 +390,7 @@ fn reach(
 /// ZOOKEEPER-1653, which cannot happen: such a server starts, and serves in the end.
 #[test]
 fn a_history_ahead_of_the_current_epoch_is_started_from() {
-    let environment = zab().faithful(Bounds {
+    let environment = zab().unmodified(Bounds {
         max_counter: 1,
         ..Bounds::new(3, 1, 0, 1).with_pending_saves()
     });
@@ -419,7 +419,7 @@ fn a_history_ahead_of_the_current_epoch_is_started_from() {
 
 #[test]
 fn a_search_ends_at_its_limit_and_says_so() {
-    let environment = zab().faithful(Bounds::new(3, 2, 1, 0));
+    let environment = zab().unmodified(Bounds::new(3, 2, 1, 0));
     let limits = Limits {
         max_states: Some(1000),
         ..limits(1)
@@ -470,7 +470,7 @@ const MANY: usize = 100_000;
 fn assert_recorded(wanted: impl Fn(usize) -> bool) {
     for (spec, bounds, distinct, depth) in record() {
         if wanted(distinct) {
-            let outcome = explore(&spec.faithful(bounds), 2);
+            let outcome = explore(&spec.unmodified(bounds), 2);
             let found = (outcome.end, outcome.distinct, outcome.depth);
             let recorded = (End::Complete, distinct, depth);
             assert_eq!(found, recorded, "{} {bounds}", spec.setting.name);

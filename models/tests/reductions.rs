@@ -13,7 +13,7 @@ use crate::zab::bounds::{Bounds, Reconfiguration};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::state::World;
-use crate::zab::successors::Memory;
+use crate::zab::successors::SuccessorCache;
 use search::engine::{self, End, Expand as _, Limits, Progress};
 use search::intern::fingerprint;
 use stateright::Model as _;
@@ -135,7 +135,7 @@ fn of_each_kind() -> [(&'static str, Bounds); 10] {
     [
         ("zab", with(one, |b| (b.observers, b.wipes) = (1, 1))),
         ("zab", with(two, |b| b.snapshots = 1)),
-        ("zab", with(two, |b| b.cuts = 1)),
+        ("zab", with(two, |b| b.link_failures = 1)),
         ("zab", with(two, |b| b.max_counter = 1)),
         ("zab", with(pending, |b| b.outages = 1)),
         ("zab", with(pending, |b| b.disk_errors = 1)),
@@ -145,7 +145,7 @@ fn of_each_kind() -> [(&'static str, Bounds); 10] {
             reconfigure(with(one, |b| (b.writes, b.snapshots) = (2, 1))),
         ),
         ("replaced", with(Bounds::new(3, 1, 0, 0), |b| b.wipes = 1)),
-        ("links", with(one, |b| b.cuts = 1)),
+        ("links", with(one, |b| b.link_failures = 1)),
     ]
 }
 
@@ -220,8 +220,8 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
             stop_at_first: false,
         };
         let all = found(&question(bounds), spec).expect("they are few");
-        let eager = found(&question(bounds.with_eager_steps()), spec).expect("there are fewer");
-        assert_eq!(eager, all, "{bounds}");
+        let por = found(&question(bounds.with_por()), spec).expect("there are fewer");
+        assert_eq!(por, all, "{bounds}");
     }
 }
 
@@ -229,7 +229,7 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
 fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let environment = environment(spec.setting, bounds, Variant::Faithful, &[], false);
-    let mut memory = Memory::default();
+    let mut memory = SuccessorCache::default();
     Environment::make_room(&mut memory);
     let mut next = environment.init_states();
     let mut known: HashSet<u64> = next.iter().map(|world| world.fingerprint).collect();
@@ -247,8 +247,8 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
         };
         for world in &next {
             note(world);
-            if bounds.eager {
-                environment.each_stride(&memory, world, |way| way.iter().for_each(&mut note));
+            if bounds.por {
+                environment.each_macro_step(&memory, world, |way| way.iter().for_each(&mut note));
             }
         }
         let mut found = Vec::new();
@@ -275,10 +275,10 @@ fn eager_steps_keep_nothing_from_being_written() {
         Bounds::new(2, 2, 2, 1),
         Bounds::new(2, 1, 1, 1).with_pending_saves(),
     ] {
-        let (all, eager) = (writings(bounds), writings(bounds.with_eager_steps()));
+        let (all, por) = (writings(bounds), writings(bounds.with_por()));
         assert!(all.len() > 10, "{bounds}");
-        println!("{bounds}: {} of {}", eager.len(), all.len());
-        assert_eq!(eager, all, "{bounds}");
+        println!("{bounds}: {} of {}", por.len(), all.len());
+        assert_eq!(por, all, "{bounds}");
     }
 }
 
@@ -293,7 +293,7 @@ fn eager_steps_hide_no_mutant_and_no_bug() {
         ids.push(case.invariant);
         ids.sort_unstable();
         ids.dedup();
-        let Ok(bounds) = spec.sensible(case.bounds.with_eager_steps()) else {
+        let Ok(bounds) = spec.sensible(case.bounds.with_por()) else {
             continue; // They have kinds of events that eager steps are not for.
         };
         let model = environment(spec.setting, bounds, case.variant, &ids, false);

@@ -359,7 +359,7 @@ fn short() -> Limits {
 #[test]
 fn no_line_of_a_report_is_wider_than_a_terminal() {
     let of_protocol = catalogue::ALL.iter().flat_map(|spec| {
-        let run = |bounds: &_| spec.faithful(*bounds).run(short());
+        let run = |bounds: &_| spec.unmodified(*bounds).run(short());
         spec.bounds.iter().map(run)
     });
     let of_service = service::BOUNDS.iter();
@@ -417,7 +417,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 #[test]
 fn bounds_that_somebody_chose_may_leave_an_invariant_vacuous_and_default_bounds_may_not() {
     let spec = catalogue::find("zab").expect("it is there");
-    let runs = vec![spec.faithful(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
+    let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
     let vacuous = summary::judged(&runs).into_iter().filter(|judged| {
         let vacuous = matches!(judged.verdict, summary::Verdict::Vacuous);
         assert_eq!(vacuous, judged.found_in.is_empty(), "{}", judged.id);
@@ -445,7 +445,7 @@ fn bounds_that_somebody_chose_may_leave_an_invariant_vacuous_and_default_bounds_
 fn the_json_of_a_run_has_everything_that_the_tables_have() {
     let spec = catalogue::find("election").expect("it is there");
     let bounds = Bounds::new(3, 0, 0, 0);
-    let runs = vec![spec.faithful(bounds).run(LIMITS)];
+    let runs = vec![spec.unmodified(bounds).run(LIMITS)];
     let report = parsed(&json::runs(
         &runs,
         1,
@@ -567,9 +567,9 @@ fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
         for state in &states {
             let mut actions = Vec::new();
             model.actions(state, &mut actions);
-            for (place, action) in actions.into_iter().enumerate() {
+            for (index, action) in actions.into_iter().enumerate() {
                 match model.next_state(state, action) {
-                    None => return (state.clone(), place),
+                    None => return (state.clone(), index),
                     Some(after) => next.push(after),
                 }
             }
@@ -581,12 +581,12 @@ fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
 
 fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
     let model = AnyModel::of(model);
-    let (state, place) = idle_step(&model);
+    let (state, index) = idle_step(&model);
     let model = model.keep_idle_steps();
     let action = || {
         let mut actions = Vec::new();
         model.actions(&state, &mut actions);
-        actions.swap_remove(place)
+        actions.swap_remove(index)
     };
     assert!(model.next_state(&state, action()) == Some(state.clone()));
     let shown = model.format_step(&state, action()).expect("it is shown");
@@ -599,14 +599,14 @@ fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
 #[test]
 fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
     let zab = catalogue::find("zab").expect("it is there");
-    assert_shows_idle_steps(zab.faithful(zab.bounds[0]));
+    assert_shows_idle_steps(zab.unmodified(zab.bounds[0]));
     assert_shows_idle_steps(service::faithful(service::BOUNDS[0]));
 }
 
 #[test]
 fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
     let zab = catalogue::find("zab").expect("it is there");
-    let model = AnyModel::of(zab.faithful(zab.bounds[0]));
+    let model = AnyModel::of(zab.unmodified(zab.bounds[0]));
     let start = model.init_states().remove(0);
     let mut actions = Vec::new();
     model.actions(&start, &mut actions);

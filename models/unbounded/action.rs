@@ -1,12 +1,12 @@
 //! What can happen in a settled state.
 //!
-//! Spec: `spec/12-without-budgets.md`, "Fewer steps". What it must never do: leave out a step of the model with budgets.
+//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". What it must never do: leave out a step of the model with budgets.
 
-use super::model::{Memory, Unbounded, role};
+use super::model::{SearchCache, Unbounded, role};
 use super::quotient;
 use super::steps::discovers;
 use crate::zab::model;
-use crate::zab::state::{Envelope, Known, World};
+use crate::zab::state::{CachedProcess, Envelope, World};
 use search::intern::Interned;
 use smallvec::SmallVec;
 use std::fmt;
@@ -14,8 +14,8 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{Message, Role, State};
 
 /// How a server loses its role; `None` if it has none.
-pub type Loss = Option<model::Action>;
-pub type Losses = SmallVec<[Loss; 3]>;
+pub type RoleLoss = Option<model::Action>;
+pub type RoleLosses = SmallVec<[RoleLoss; 3]>;
 
 /// One thing that can happen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,15 +23,18 @@ pub enum Action {
     /// As with budgets.
     Step(model::Action),
     /// A server joins the leader that has proposed this epoch to it.
-    Join { lost: Loss, by: Interned<Envelope> },
+    Join {
+        lost: RoleLoss,
+        by: Interned<Envelope>,
+    },
     /// A server with pending saves crashes, and starts again.
     Restart(model::Action),
-    /// Two servers lose their roles, or one that is a quorum by itself, named twice. [`Self::Begin`] follows, and nothing else. It is a step of its own because
+    /// Two servers lose their roles, or one that is a quorum by itself, named twice. [`Self::BeginEpoch`] follows, and nothing else. It is a step of its own because
     /// very many states are the same after it: so the ways to begin an epoch are tried once for all of them.
-    Lose([(ServerId, Loss); 2]),
+    StepDown([(ServerId, RoleLoss); 2]),
     /// A server begins the epoch after `accepted`. Which epoch that is among those that others know of is open: it may be one of them, or lie `apart`, before
     /// the next one.
-    Begin {
+    BeginEpoch {
         server: ServerId,
         accepted: Epoch,
         apart: bool,
@@ -39,7 +42,7 @@ pub enum Action {
         first: Option<ServerId>,
     },
     /// A leader proposes other members.
-    Replace(ServerId),
+    Reconfigure(ServerId),
     /// A leader takes a snapshot, and keeps what this learner has not acknowledged: it has given up those that are further behind.
     Compact {
         server: ServerId,
@@ -48,14 +51,14 @@ pub enum Action {
 }
 
 /// Whether an epoch is about to begin. Nobody loses a role before that, so the mark of such a state is that no timeout is left.
-pub fn is_between(world: &World) -> bool {
+pub fn is_between_epochs(world: &World) -> bool {
     world.budget.timeouts == 0
 }
 
 impl Unbounded {
-    pub fn all_actions(&self, memory: &Memory, world: &World, actions: &mut Vec<Action>) {
-        if is_between(world) {
-            return self.beginnings(memory, world, actions);
+    pub fn all_actions(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
+        if is_between_epochs(world) {
+            return self.epoch_starts(memory, world, actions);
         }
         let mut steps = Vec::new();
         self.environment.actions_of_servers(world, &mut steps);
@@ -67,9 +70,13 @@ impl Unbounded {
             };
             return actions.extend(steps.into_iter().filter(changes).map(Action::Step));
         }
-        let terms = self.terms(world);
+        let active_epochs = self.active_epochs(world);
         // An epoch that does not begin comes to nothing. So nothing else happens until it has its promises.
-        let waits = |id: &ServerId| terms.of(*id).is_some_and(|term| !term.has_begun);
+        let waits = |id: &ServerId| {
+            active_epochs
+                .of(*id)
+                .is_some_and(|led_epoch| !led_epoch.has_begun)
+        };
         let waiting = world
             .ids()
             .find(waits)
@@ -77,7 +84,7 @@ impl Unbounded {
         self.other_roles(world, &steps, waiting, actions);
         for step in steps.into_iter().filter(|_| waiting.is_none()) {
             let is_over =
-                matches!(step, model::Action::Write(server) if terms.of(server).is_none());
+                matches!(step, model::Action::Write(server) if active_epochs.of(server).is_none());
             if !is_over {
                 self.as_actions(world, step, actions);
             }
@@ -97,9 +104,9 @@ impl Unbounded {
         let is_saving = |id| self.bounds.is_in_order() && !world.server(id).unsaved.is_empty();
         let may_end = waiting.is_none() && !world.ids().any(is_saving);
         let is_crash = |lost: &model::Action| matches!(lost, model::Action::Crash { .. });
-        let mut before: SmallVec<[(ServerId, Loss); 8]> = SmallVec::new();
+        let mut before: SmallVec<[(ServerId, RoleLoss); 8]> = SmallVec::new();
         for server in world.ids() {
-            let mut ways = self.losses(world, steps, server);
+            let mut ways = self.role_losses(world, steps, server);
             if is_saving(server) {
                 let crashes = ways.iter().flatten().filter(|lost| is_crash(lost));
                 actions.extend(crashes.map(|crash| Action::Restart(*crash)));
@@ -117,7 +124,7 @@ impl Unbounded {
                 let alone = self.is_quorum_alone(world, server, lost);
                 let others = before.iter().copied().filter(|(other, _)| *other != server);
                 let others = others.chain(alone.then_some((server, lost)));
-                actions.extend(others.map(|other| Action::Lose([other, (server, lost)])));
+                actions.extend(others.map(|other| Action::StepDown([other, (server, lost)])));
                 before.push((server, lost));
             }
         }
@@ -129,10 +136,10 @@ impl Unbounded {
             model::Action::Elect { .. }
             | model::Action::Timeout(_)
             | model::Action::Crash { .. } => {}
-            model::Action::Write(server) if !self.has_room(world, server) => {}
+            model::Action::Write(server) if !self.can_write(world, server) => {}
             model::Action::Write(server) => {
                 actions.push(Action::Step(step));
-                actions.extend(self.bounds.members.map(|_| Action::Replace(server)));
+                actions.extend(self.bounds.members.map(|_| Action::Reconfigure(server)));
             }
             model::Action::Snapshot(server) => {
                 let state = world.server(server).get().state.as_ref();
@@ -149,8 +156,8 @@ impl Unbounded {
     }
 
     /// Every way in which servers without a role can begin an epoch.
-    fn beginnings(&self, memory: &Memory, world: &World, actions: &mut Vec<Action>) {
-        let latest = quotient::epochs(&memory.parts, world, self.kept()).ilog2();
+    fn epoch_starts(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
+        let latest = quotient::epochs(&memory.parts, world, self.retain()).ilog2();
         // In order it is the next one, or the latest once more.
         let in_order = self.bounds.is_in_order();
         let earliest = if in_order {
@@ -170,7 +177,7 @@ impl Unbounded {
                 for first in looking().filter(can_promise).map(Some).chain([None]) {
                     let apart = [false, true].into_iter();
                     let apart = apart.filter(|apart| !apart || (epoch < latest && !in_order));
-                    actions.extend(apart.map(|apart| Action::Begin {
+                    actions.extend(apart.map(|apart| Action::BeginEpoch {
                         server,
                         accepted: Epoch(epoch),
                         apart,
@@ -187,13 +194,13 @@ impl Unbounded {
     }
 
     /// Whether a server needs nobody to begin an epoch, once it has lost its role in this way.
-    pub fn is_quorum_alone(&self, world: &World, server: ServerId, lost: Loss) -> bool {
+    pub fn is_quorum_alone(&self, world: &World, server: ServerId, lost: RoleLoss) -> bool {
         let leader = server;
         let then = [
             model::Action::Restart(server),
             model::Action::Elect { server, leader },
         ];
-        let after = |process: Interned<Known>, action| match action {
+        let after = |process: Interned<CachedProcess>, action| match action {
             model::Action::Restart(_) if process.state.is_some() => Some(process),
             _ => Some(self.environment.step_at(process, action)?.after),
         };
@@ -203,13 +210,18 @@ impl Unbounded {
     }
 
     /// How a server can lose its role: `None` if it has none.
-    pub fn losses(&self, world: &World, steps: &[model::Action], server: ServerId) -> Losses {
+    pub fn role_losses(
+        &self,
+        world: &World,
+        steps: &[model::Action],
+        server: ServerId,
+    ) -> RoleLosses {
         let process = world.server(server);
-        let looks = |process: Interned<Known>| {
+        let looks = |process: Interned<CachedProcess>| {
             let role = process.get().state.as_ref().map(State::role);
             matches!(role, Some(Role::Looking(_)))
         };
-        let gives_up = || {
+        let steps_down = || {
             let timeout = model::Action::Timeout(server);
             let step = self.environment.step_at(process, timeout);
             step.is_some_and(|step| looks(step.after))
@@ -218,15 +230,15 @@ impl Unbounded {
         let committed = process.state.as_ref().map(State::committed);
         let loses = !process.unsaved.is_empty()
             || committed > Some(Zxid::ZERO)
-            || !(looks(process) || gives_up())
+            || !(looks(process) || steps_down())
             || self.environment.zab.config.variant != zab::Variant::Faithful;
-        let losses = steps.iter().copied().filter(|step| match step {
+        let role_losses = steps.iter().copied().filter(|step| match step {
             model::Action::Timeout(of) => *of == server,
             model::Action::Crash { server: of, .. } => *of == server && loses,
             _ => false,
         });
         let none = looks(process).then_some(None);
-        none.into_iter().chain(losses.map(Some)).collect()
+        none.into_iter().chain(role_losses.map(Some)).collect()
     }
 }
 
@@ -236,14 +248,14 @@ impl Action {
         match self {
             Self::Step(step) | Self::Restart(step) => step,
             Self::Join { by, .. } => model::Action::Deliver(by),
-            Self::Lose([(_, first), (server, second)]) => {
+            Self::StepDown([(_, first), (server, second)]) => {
                 second.or(first).unwrap_or(model::Action::Heartbeat(server))
             }
-            Self::Begin { server, .. } => model::Action::Elect {
+            Self::BeginEpoch { server, .. } => model::Action::Elect {
                 server,
                 leader: server,
             },
-            Self::Replace(server) => model::Action::Write(server),
+            Self::Reconfigure(server) => model::Action::Write(server),
             Self::Compact { server, .. } => model::Action::Snapshot(server),
         }
     }
@@ -259,17 +271,17 @@ impl fmt::Debug for Action {
                 lost.iter().try_for_each(|lost| write!(f, "{lost:?}; "))?;
                 write!(f, "server {} follows server {}: {:?}", by.dst, by.src, *by)
             }
-            Self::Lose([one, other]) => {
-                let told = |(server, lost): (ServerId, Loss)| match lost {
+            Self::StepDown([one, other]) => {
+                let describe = |(server, lost): (ServerId, RoleLoss)| match lost {
                     Some(lost) => format!("{lost:?}"),
                     None => format!("server {server} looks for a leader"),
                 };
                 match one == other {
-                    true => f.write_str(&told(one)),
-                    false => write!(f, "{}; {}", told(one), told(other)),
+                    true => f.write_str(&describe(one)),
+                    false => write!(f, "{}; {}", describe(one), describe(other)),
                 }
             }
-            Self::Begin {
+            Self::BeginEpoch {
                 server,
                 accepted,
                 apart,
@@ -282,7 +294,7 @@ impl fmt::Debug for Action {
                 }
                 first.map_or(Ok(()), |first| write!(f, "; server {first} promises it"))
             }
-            Self::Replace(server) => write!(f, "server {server} proposes other members"),
+            Self::Reconfigure(server) => write!(f, "server {server} proposes other members"),
             Self::Compact { waits_for, .. } => {
                 write!(f, "{:?}", self.step())?;
                 waits_for.map_or(Ok(()), |peer| {

@@ -15,7 +15,7 @@ pub struct Options {
     pub epochs: Option<u8>,
     /// Transactions that not every server has, at one moment [default: 1, and 0 with --election]
     #[arg(long = "max-in-flight", value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
-    pub entries: Option<u8>,
+    pub max_in_flight: Option<u8>,
     /// Let earlier epochs go on beside later ones, in every order: far more states. It is always so with observers or other members
     #[arg(long, default_value_t = false)]
     pub overlap: bool,
@@ -31,7 +31,10 @@ impl Options {
             epochs: self.epochs,
             overlap: self.overlap,
             election: self.election,
-            ..Bounds::like(ensemble, self.entries.unwrap_or(u8::from(!self.election)))
+            ..Bounds::like(
+                ensemble,
+                self.max_in_flight.unwrap_or(u8::from(!self.election)),
+            )
         }
     }
 }
@@ -42,7 +45,7 @@ pub struct Bounds {
     pub servers: u8,
     pub observers: u8,
     pub weights: Weights,
-    pub entries: u8,
+    pub max_in_flight: u8,
     /// If not all.
     pub epochs: Option<u8>,
     /// Whether earlier epochs go on beside later ones even where that leads to nothing else.
@@ -52,7 +55,7 @@ pub struct Bounds {
     pub snapshots: bool,
     /// Whether disks fail their saves, any number of times.
     pub disk_errors: bool,
-    /// Whether the disks of observers are replaced, any number of times. An empty disk lacks everything: so `entries` is a total then.
+    /// Whether the disks of observers are replaced, any number of times. An empty disk lacks everything: so `max_in_flight` is a total then.
     pub wipes: bool,
     /// The voters that take turns with the first ones, any number of times.
     pub members: Option<Reconfiguration>,
@@ -63,7 +66,7 @@ pub struct Bounds {
 }
 
 /// The number of the write that replaces the members. Those before are the two contents that other writes have.
-pub const REPLACING: u8 = 3;
+pub const RECONFIG_WRITE: u8 = 3;
 
 impl Bounds {
     /// Three servers that hold their elections.
@@ -73,17 +76,17 @@ impl Bounds {
     };
 
     /// Plain servers, all epochs, and saves that are durable at once.
-    pub const fn new(servers: u8, entries: u8) -> Self {
-        Self::like(budgets::Bounds::new(servers, 0, 0, 0), entries)
+    pub const fn new(servers: u8, max_in_flight: u8) -> Self {
+        Self::like(budgets::Bounds::new(servers, 0, 0, 0), max_in_flight)
     }
 
     /// The ensemble of a model with budgets, in which any number of times may happen what may happen there at all.
-    pub const fn like(bounds: budgets::Bounds, entries: u8) -> Self {
+    pub const fn like(bounds: budgets::Bounds, max_in_flight: u8) -> Self {
         Self {
             servers: bounds.servers,
             observers: bounds.observers,
             weights: bounds.weights,
-            entries,
+            max_in_flight,
             epochs: None,
             overlap: false,
             pending_saves: bounds.pending_saves,
@@ -155,7 +158,7 @@ impl Bounds {
     pub fn uncounted(&self) -> budgets::Bounds {
         const ANY: u8 = Budget::UNCOUNTED;
         let rest = budgets::Bounds::new(self.servers, ANY, ANY, ANY);
-        self.with_budgets(ANY, REPLACING, rest)
+        self.with_budgets(ANY, RECONFIG_WRITE, rest)
     }
 
     fn with_budgets(&self, budget: u8, write: u8, rest: budgets::Bounds) -> budgets::Bounds {
@@ -177,7 +180,7 @@ impl Bounds {
     pub fn flags(&self) -> String {
         let mut flags = format!(
             "--servers {} --max-in-flight {}",
-            self.servers, self.entries
+            self.servers, self.max_in_flight
         );
         if let Some(epochs) = self.epochs {
             flags += &format!(" --epochs {epochs}");
@@ -204,7 +207,7 @@ impl fmt::Display for Bounds {
         if let Some(members) = self.members {
             write!(f, " or {}", members.ids())?;
         }
-        write!(f, "; in flight: {}", self.entries)?;
+        write!(f, "; in flight: {}", self.max_in_flight)?;
         if let Some(epochs) = self.epochs {
             write!(f, ", epochs {epochs}")?;
         }

@@ -56,17 +56,17 @@ impl Checked for Unbounded {
         match action {
             Action::Step(_) => step,
             Action::Join { lost: how, .. } => json!({ "join": step, "lost": lost(how) }),
-            Action::Lose(both) => {
+            Action::StepDown(both) => {
                 json!({ "lose": both.map(|(server, how)| json!([server, lost(&how)])) })
             }
-            Action::Begin {
+            Action::BeginEpoch {
                 accepted,
                 apart,
                 first,
                 ..
             } => json!({ "begin": step, "accepted": accepted, "apart": apart, "first": first }),
             Action::Restart(_) => json!({ "restart": step }),
-            Action::Replace(_) => json!({ "replace": step }),
+            Action::Reconfigure(_) => json!({ "replace": step }),
             Action::Compact { waits_for, .. } => json!({ "compact": step, "waits_for": waits_for }),
         }
     }
@@ -97,12 +97,12 @@ impl Checked for Unbounded {
     }
 
     fn remark(&self) -> Option<String> {
-        let left_out = self.left_out.load(Relaxed);
+        let pruned_steps = self.pruned_steps.load(Relaxed);
         let bounds = self.bounds;
-        (left_out > 0).then(|| {
+        (pruned_steps > 0).then(|| {
             format!(
                 "{NAME} {bounds}: {} steps led to more epochs, and were left out",
-                grouped(left_out as usize)
+                grouped(pruned_steps as usize)
             )
         })
     }
@@ -110,7 +110,7 @@ impl Checked for Unbounded {
     fn beyond_budgets(&self) -> Option<String> {
         let Bounds {
             servers,
-            entries,
+            max_in_flight,
             election,
             ..
         } = self.bounds;
@@ -119,10 +119,10 @@ impl Checked for Unbounded {
                 "elections are safe for any number of crashes, timeouts and rounds ({servers} servers)"
             ));
         }
-        (servers > 1 && self.left_out.load(Relaxed) == 0).then(|| {
+        (servers > 1 && self.pruned_steps.load(Relaxed) == 0).then(|| {
             format!(
-                "replication is safe for any number of crashes, timeouts, elections, epochs and writes ({servers} servers, at most {entries} {} under way)",
-                if entries == 1 { "transaction" } else { "transactions" }
+                "replication is safe for any number of crashes, timeouts, elections, epochs and writes ({servers} servers, at most {max_in_flight} {} under way)",
+                if max_in_flight == 1 { "transaction" } else { "transactions" }
             )
         })
     }

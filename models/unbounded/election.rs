@@ -1,11 +1,11 @@
 //! The election that the servers hold, with any number of crashes, timeouts and rounds.
 //!
-//! Spec: `spec/12-without-budgets.md`, "The election". Rounds are not durable. So with crashes for free, everything that can ever be said can be
+//! Spec: `spec/12-unbounded-model.md`, "The election". Rounds are not durable. So with crashes for free, everything that can ever be said can be
 //! on its way at once, and each server back at its start: that is the first state here. What it must never do: leave out something that can be said.
 
 use crate::zab::model::Environment;
 use crate::zab::node::Inbox;
-use crate::zab::state::{Budget, Known, Sums, World};
+use crate::zab::state::{Budget, CachedProcess, HashSums, World};
 use search::intern::Interned;
 use std::collections::HashSet;
 use types::{Epoch, ServerId};
@@ -19,7 +19,7 @@ fn rounds(environment: &Environment) -> u32 {
 const LAST_EPOCH: Epoch = Epoch(3);
 
 /// Whether a server is in one of the rounds that are told apart.
-pub fn is_told_apart(environment: &Environment, process: &Known) -> bool {
+pub fn is_tracked_round(environment: &Environment, process: &CachedProcess) -> bool {
     let mut states = process.state.iter();
     process.mark.accepted_epoch <= LAST_EPOCH
         && states.all(|state| state.role().round().count <= rounds(environment))
@@ -32,7 +32,7 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
     loop {
         let before = count(&inboxes);
         for node in &world.nodes {
-            say_everything(environment, node.id, node.process, &mut inboxes);
+            send_everything(environment, node.id, node.process, &mut inboxes);
         }
         if count(&inboxes) == before {
             break;
@@ -43,32 +43,33 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
         inbox.sort_by_key(|envelope| envelope.order());
         *node = environment.intern_node(node.id, node.process, inbox);
     }
-    next.fingerprint = Sums::of(&next).seal(next.budget);
+    next.fingerprint = HashSums::of(&next).seal(next.budget);
     next
 }
 
 /// Adds what a server says in any state to which what is on its way can bring it.
-fn say_everything(
+fn send_everything(
     environment: &Environment,
     id: ServerId,
-    first: Interned<Known>,
+    first: Interned<CachedProcess>,
     inboxes: &mut [Inbox],
 ) {
-    let place = |id: ServerId| usize::from(id.0) - 1;
-    let inbox = inboxes[place(id)].clone();
+    let index = |id: ServerId| usize::from(id.0) - 1;
+    let inbox = inboxes[index(id)].clone();
     let budget = Budget::of(&environment.bounds);
     let (mut seen, mut open) = (HashSet::from([first.number()]), vec![first]);
     while let Some(process) = open.pop() {
-        let heard = inbox.iter();
-        let heard = heard.filter_map(|envelope| environment.delivery(process, *envelope));
-        let steps = heard.chain(environment.own_steps(id, process, &budget));
-        for step in steps.filter(|step| is_told_apart(environment, &step.after)) {
+        let deliverable = inbox.iter();
+        let deliverable =
+            deliverable.filter_map(|envelope| environment.delivery(process, *envelope));
+        let steps = deliverable.chain(environment.own_steps(id, process, &budget));
+        for step in steps.filter(|step| is_tracked_round(environment, &step.after)) {
             for envelope in step
-                .reaches
+                .remote_effects
                 .iter()
                 .flat_map(|reach| &reach.effect.get().sent)
             {
-                let inbox = &mut inboxes[place(envelope.dst)];
+                let inbox = &mut inboxes[index(envelope.dst)];
                 if !inbox.contains(envelope) {
                     inbox.push(*envelope);
                 }
@@ -82,7 +83,7 @@ fn say_everything(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{bounds::Bounds, faithful};
+    use super::super::{bounds::Bounds, unmodified};
     use super::*;
     use stateright::Model;
     use types::Round;
@@ -91,25 +92,25 @@ mod tests {
     /// So no round after them has anything new.
     #[test]
     fn in_every_round_after_the_first_the_same_can_be_said() {
-        let model = faithful(Bounds::ELECTION);
+        let model = unmodified(Bounds::ELECTION);
         for world in model.init_states() {
-            let said_in = |count| -> HashSet<_> {
+            let sent_in = |count| -> HashSet<_> {
                 let all = world
                     .network()
                     .filter_map(|envelope| match envelope.message {
-                        Message::Notification(said) if said.round.count == count => Some((
+                        Message::Notification(repeated) if repeated.round.count == count => Some((
                             envelope.src,
                             envelope.dst,
-                            Round::first(said.round.epoch),
-                            said.stance,
+                            Round::first(repeated.round.epoch),
+                            repeated.stance,
                         )),
                         _ => None,
                     });
                 all.collect()
             };
             let last = rounds(&model.environment);
-            assert!(!said_in(2).is_empty() && said_in(last + 1).is_empty());
-            assert!((3..=last).all(|count| said_in(count) == said_in(2)));
+            assert!(!sent_in(2).is_empty() && sent_in(last + 1).is_empty());
+            assert!((3..=last).all(|count| sent_in(count) == sent_in(2)));
         }
     }
 }

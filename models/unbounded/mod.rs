@@ -1,23 +1,20 @@
 //! The replication protocol without budgets: any number of crashes, timeouts, elections, epochs and writes.
 //!
-//! Spec: `spec/12-without-budgets.md`. The same environment as that of the model zab, whose budgets are given back after each step and
+//! Spec: `spec/12-unbounded-model.md`. The same environment as that of the model zab, whose budgets are given back after each step and
 //! whose states are taken for one if they differ only in numbers (`quotient.rs`). So there are finitely many, as long as only so many
 //! transactions are under way at one moment (`bounds.rs`).
 //!
 //! May use: `zab`, `explore`, `search`, `display`.
 
-mod action;
+pub mod action;
 pub mod bounds;
 mod checked;
-mod common;
-#[cfg(test)]
-mod contains;
 mod election;
-pub mod live;
-mod model;
-mod quiet;
-mod quotient;
-mod says;
+pub mod model;
+mod normalize;
+pub mod quotient;
+mod responses;
+mod stable_prefix;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -26,7 +23,7 @@ pub use checked::NAME;
 pub use model::Unbounded;
 
 use crate::zab::bounds::Reconfiguration;
-use crate::zab::catalogue::OF_LATER_EPOCHS;
+use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
 use bounds::Bounds;
 use zab::Variant;
 
@@ -67,17 +64,19 @@ pub const BOUNDS: &[Bounds] = &[
 ];
 
 /// What is asked where members are replaced.
-const OF_MEMBERS: [&str; 2] = ["reconfigured_by_both", "in_force_once_committed"];
+const RECONFIG_INVARIANTS: [&str; 2] = ["reconfigured_by_both", "in_force_once_committed"];
 
 /// The protocol as it should be.
-pub fn faithful(bounds: Bounds) -> Unbounded {
+pub fn unmodified(bounds: Bounds) -> Unbounded {
     Unbounded::new(bounds, Variant::Faithful, &invariants(bounds))
 }
 
 /// The invariants that can be put to the test within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
-    ids.retain(|id| bounds.members.is_some() || !OF_MEMBERS.contains(id));
-    ids.retain(|id| bounds.epochs.is_none_or(|epochs| epochs > 2) || !OF_LATER_EPOCHS.contains(id));
+    ids.retain(|id| bounds.members.is_some() || !RECONFIG_INVARIANTS.contains(id));
+    ids.retain(|id| {
+        bounds.epochs.is_none_or(|epochs| epochs > 2) || !THREE_EPOCH_INVARIANTS.contains(id)
+    });
     ids
 }

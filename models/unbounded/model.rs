@@ -2,14 +2,14 @@
 //!
 //! What it must never do: leave out a step of the model with budgets.
 
-use super::action::{Action, is_between};
+use super::action::{Action, is_between_epochs};
 use super::bounds::Bounds;
 use super::election;
-use super::quotient::{self, Kept, Parts};
+use super::quotient::{self, QuotientCache, Retain};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
-use crate::zab::properties::{Verdicts, properties};
-use crate::zab::state::{Budget, Sums, World, Writes};
+use crate::zab::properties::{EvaluationCache, properties};
+use crate::zab::state::{Budget, HashSums, World, Writes};
 use crate::zab::successors;
 use explore::properties::Numbered;
 use search::engine::{self, Expand, Successor};
@@ -24,19 +24,19 @@ pub struct Unbounded {
     pub bounds: Bounds,
     properties: Vec<Property<Self>>,
     /// Steps that were left out, because more epochs would have been alive after them.
-    pub left_out: AtomicU64,
+    pub pruned_steps: AtomicU64,
 }
 
 /// What a search remembers from one state to the next.
 #[derive(Default)]
-pub struct Memory {
-    pub(super) steps: successors::Memory,
-    pub(super) parts: Parts,
-    verdicts: Verdicts,
+pub struct SearchCache {
+    pub(super) steps: successors::SuccessorCache,
+    pub parts: QuotientCache,
+    verdicts: EvaluationCache,
 }
 
 /// So many can be told apart. The protocol as it should be never comes to that.
-const MOST_EPOCHS: u8 = 40;
+const MAX_LIVE_EPOCHS: u8 = 40;
 
 impl Unbounded {
     /// An ensemble of a variant of the protocol, checking the invariants with these ids.
@@ -54,7 +54,7 @@ impl Unbounded {
     }
 
     /// An ensemble of which is asked whether it gets to work: from every state, so epochs overlap; and with an election there is more than that.
-    pub fn to_live(bounds: Bounds, variant: Variant) -> Self {
+    pub fn for_liveness(bounds: Bounds, variant: Variant) -> Self {
         if !bounds.election {
             return Self::new(bounds.with_overlap(), variant, &[]);
         }
@@ -62,7 +62,7 @@ impl Unbounded {
             .expect("it is in the catalogue")
             .setting;
         let mut budgets = bounds.uncounted();
-        budgets.strays = 1;
+        budgets.malformed_votes = 1;
         Self::of(
             Environment::new(setting, budgets, variant, &[], true),
             bounds,
@@ -75,43 +75,44 @@ impl Unbounded {
             environment,
             bounds,
             properties,
-            left_out: AtomicU64::new(0),
+            pruned_steps: AtomicU64::new(0),
         }
     }
 
     /// The settled state for one of the model with budgets; `None` if too much is alive in it.
-    pub fn settled(&self, memory: &Memory, world: &World) -> Option<World> {
+    pub fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
         let parts = &memory.parts;
-        let (mut next, numbering) = quotient::settled(&self.environment, parts, world, self.kept());
-        if numbering.cuts() {
+        let (mut next, numbering) =
+            quotient::canonical(&self.environment, parts, world, self.retain());
+        if numbering.trims() {
             // Datagrams that said different things may say the same now.
-            let quiet = self.quiet(memory, next);
-            return self.settled(memory, &quiet);
+            let normalize = self.normalize(memory, next);
+            return self.canonical(memory, &normalize);
         }
-        if numbering.alive() > self.bounds.epochs.unwrap_or(MOST_EPOCHS).into() {
-            self.left_out.fetch_add(1, Relaxed);
+        if numbering.alive() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
+            self.pruned_steps.fetch_add(1, Relaxed);
             return None;
         }
         next.budget = Budget::of(&self.environment.bounds);
         if self.repeats_a_zxid(&next) {
             next.budget.writes -= 1; // What is written next has another content.
         }
-        if is_between(world) {
+        if is_between_epochs(world) {
             next.budget.timeouts = 0;
         }
-        next.fingerprint = Sums::of(&next).seal(next.budget);
+        next.fingerprint = HashSums::of(&next).seal(next.budget);
         Some(next)
     }
 
     /// What stays as it is when a state is settled. A disk that is wiped loses what all had.
-    pub fn kept(&self) -> Kept {
-        Kept {
+    pub fn retain(&self) -> Retain {
+        Retain {
             leaders: !self.bounds.is_in_order(),
             after: match self.bounds.wipes {
                 true => Zxid::ZERO,
-                false => Kept::LITTLE.after,
+                false => Retain::MINIMAL.after,
             },
-            ..Kept::LITTLE
+            ..Retain::MINIMAL
         }
     }
 
@@ -125,11 +126,11 @@ impl Unbounded {
     }
 
     /// What an action leads to; `None` if it changes nothing, or too much is alive after it.
-    pub fn successor(&self, memory: &Memory, world: &World, action: Action) -> Option<World> {
+    pub fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
         let next = self.taken(memory, world, action)?;
         let next = match self.bounds.election {
             true => self.in_the_election(next)?,
-            false => self.settled(memory, &self.quiet(memory, next))?,
+            false => self.canonical(memory, &self.normalize(memory, next))?,
         };
         (next != *world).then_some(next)
     }
@@ -137,13 +138,14 @@ impl Unbounded {
     /// A state of the election with its budgets given back; `None` if a server is in a round that is like an earlier one.
     fn in_the_election(&self, mut world: World) -> Option<World> {
         world.budget = Budget::of(&self.environment.bounds);
-        world.fingerprint = Sums::of(&world).seal(world.budget);
-        let is_told_apart = |id| election::is_told_apart(&self.environment, &world.server(id));
-        world.ids().all(is_told_apart).then_some(world)
+        world.fingerprint = HashSums::of(&world).seal(world.budget);
+        let is_tracked_round =
+            |id| election::is_tracked_round(&self.environment, &world.server(id));
+        world.ids().all(is_tracked_round).then_some(world)
     }
 
     /// Whether a leader may write: its history is not too long yet.
-    pub fn has_room(&self, world: &World, server: ServerId) -> bool {
+    pub fn can_write(&self, world: &World, server: ServerId) -> bool {
         let state = world.server(server).get().state.as_ref();
         state.is_some_and(|state| {
             let history = &state.storage().history;
@@ -152,7 +154,7 @@ impl Unbounded {
                 .state
                 .iter()
                 .filter(|entry| entry.zxid > Zxid::ZERO);
-            old.count() + history.after(snapshot.zxid).count() < self.bounds.entries.into()
+            old.count() + history.after(snapshot.zxid).count() < self.bounds.max_in_flight.into()
         })
     }
 }
@@ -182,11 +184,11 @@ impl Model for Unbounded {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        self.all_actions(&Memory::default(), world, actions);
+        self.all_actions(&SearchCache::default(), world, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        self.successor(&Memory::default(), world, action)
+        self.successor(&SearchCache::default(), world, action)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -209,19 +211,24 @@ impl Numbered for Unbounded {
 }
 
 impl Expand for Unbounded {
-    type Memory = Memory;
+    type Memory = SearchCache;
 
     fn collisions(&self) -> f64 {
         self.environment.collisions()
     }
 
-    fn make_room(memory: &mut Memory) {
+    fn make_room(memory: &mut SearchCache) {
         Environment::make_room(&mut memory.steps);
         memory.parts.grow();
         memory.verdicts.grow();
     }
 
-    fn successors(&self, memory: &Memory, worlds: &[World], found: &mut Vec<Successor<World>>) {
+    fn successors(
+        &self,
+        memory: &SearchCache,
+        worlds: &[World],
+        found: &mut Vec<Successor<World>>,
+    ) {
         let mut actions = Vec::new();
         for (parent, world) in worlds.iter().enumerate() {
             self.all_actions(memory, world, &mut actions);
@@ -239,7 +246,7 @@ impl Expand for Unbounded {
     }
 
     fn counters(&self) -> Vec<&AtomicU64> {
-        [vec![&self.left_out], self.environment.counters()].concat()
+        [vec![&self.pruned_steps], self.environment.counters()].concat()
     }
 
     fn pack(&self, worlds: &[World]) -> Option<Vec<u8>> {
@@ -260,15 +267,17 @@ impl Expand for Unbounded {
 
     fn discovered(
         &self,
-        memory: &Memory,
+        memory: &SearchCache,
         _: &[Property<Self>],
         open: u64,
         worlds: &[World],
     ) -> impl Iterator<Item = u64> {
-        let asked = self.environment.still_asked(open);
+        let asked = self.environment.open_predicates(open);
         worlds.iter().map(move |world| {
-            let key = Verdicts::key(world);
-            self.environment.news(&memory.verdicts, world, key, asked) & open
+            let key = EvaluationCache::key(world);
+            self.environment
+                .discoveries(&memory.verdicts, world, key, asked)
+                & open
         })
     }
 }

@@ -1,9 +1,9 @@
 //! One state for all that differ only in numbers.
 //!
-//! Spec: `spec/12-without-budgets.md`, "The quotient". Epochs are called 0, 1, 2, ... in their order, and what every server has
+//! Spec: `spec/12-unbounded-model.md`, "The quotient". Epochs are called 0, 1, 2, ... in their order, and what every server has
 //! is left out of all histories. What it must never do: take two states for one of which something else can become.
 
-use super::common::common;
+use super::stable_prefix::stable_prefix;
 use crate::zab::model::Environment;
 use crate::zab::node::{Inbox, Node};
 use crate::zab::state::{Envelope, Process, World};
@@ -21,41 +21,41 @@ use zab::{Entry, Message, Role, State, Storage};
 
 /// What a search remembers of the parts of states.
 #[derive(Default)]
-pub struct Parts {
+pub struct QuotientCache {
     /// A node without hearsay, by number.
     plain: Cache<Interned<Node>>,
     /// A node without the proposals of leaders that have gone.
     pub(super) current: Cache<Interned<Node>>,
     /// What a node tells, by its number and what is left out.
-    told: Cache<&'static Told>,
+    summary: Cache<&'static NodeSummary>,
     /// A node with other numbers.
     nodes: Cache<Interned<Node>>,
     /// A record with other numbers.
     records: Cache<Interned<Record<u8>>>,
     /// What followers may say of the epochs that they have accepted.
-    pub(super) heard: Cache<Interned<Envelope>>,
+    pub(super) follower_info: Cache<Interned<Envelope>>,
     /// The steps of a node that only say something.
-    pub(super) says: Cache<&'static Says>,
+    pub(super) responses: Cache<&'static Responses>,
 }
 
 /// Steps that leave a server as it is.
-pub type Says = Vec<&'static LocalStep>;
+pub type Responses = Vec<&'static LocalStep>;
 
-impl Parts {
+impl QuotientCache {
     /// Makes room for more.
     pub fn grow(&mut self) {
         self.plain.grow();
         self.current.grow();
-        self.told.grow();
+        self.summary.grow();
         self.nodes.grow();
         self.records.grow();
-        self.heard.grow();
-        self.says.grow();
+        self.follower_info.grow();
+        self.responses.grow();
     }
 }
 
 /// What the numbers of a state depend on.
-struct Told {
+struct NodeSummary {
     /// The epochs that a server and the datagrams for it know of: a bit for each.
     epochs: u64,
     /// Those that it has promised.
@@ -63,7 +63,7 @@ struct Told {
     /// The epochs that it has taken over, with the later ones that it has promised then.
     later: SmallVec<[(Epoch, Epoch); 4]>,
     /// What all of its histories begin with, and what no datagram for it can make it lose.
-    common: SmallVec<[Entry<u8>; 4]>,
+    stable_prefix: SmallVec<[Entry<u8>; 4]>,
 }
 
 /// The epochs that are alive in a state, and the end of the beginning that all have.
@@ -76,7 +76,7 @@ pub struct Numbering {
 
 /// What stays as it is when a state is settled.
 #[derive(Clone, Copy, Debug)]
-pub struct Kept {
+pub struct Retain {
     /// Whether epochs stay known that were promised and came to nothing.
     pub promises: bool,
     /// Whether it stays known who has led earlier epochs.
@@ -85,9 +85,9 @@ pub struct Kept {
     pub after: Zxid,
 }
 
-impl Kept {
+impl Retain {
     /// For invariants: what can come to nothing, and what all have, makes no difference to them.
-    pub const LITTLE: Self = Self {
+    pub const MINIMAL: Self = Self {
         promises: false,
         leaders: true,
         after: Zxid(u64::MAX),
@@ -96,12 +96,12 @@ impl Kept {
 
 impl Numbering {
     /// Whether transactions are left out that were not before.
-    pub fn cuts(self) -> bool {
+    pub fn trims(self) -> bool {
         self.cut > Zxid::ZERO
     }
 
     /// Whether nothing would change.
-    fn is_settled(self) -> bool {
+    fn is_canonical(self) -> bool {
         let all = self.epochs | self.promised;
         self.cut == Zxid::ZERO && self.epochs & (self.epochs + 1) == 0 && all == self.epochs
     }
@@ -127,7 +127,11 @@ impl Numbering {
 }
 
 /// The state without what may as well be otherwise.
-pub fn without_hearsay(environment: &Environment, parts: &Parts, mut world: World) -> World {
+pub fn without_hearsay(
+    environment: &Environment,
+    parts: &QuotientCache,
+    mut world: World,
+) -> World {
     for node in &mut world.nodes {
         *node = parts.plain.get(key(*node, 0), || plain(environment, *node));
     }
@@ -135,16 +139,16 @@ pub fn without_hearsay(environment: &Environment, parts: &Parts, mut world: Worl
 }
 
 /// The state in which the numbers of all that is alive follow each other, and how it came to that.
-pub fn settled(
+pub fn canonical(
     environment: &Environment,
-    parts: &Parts,
+    parts: &QuotientCache,
     world: &World,
-    kept: Kept,
+    retain: Retain,
 ) -> (World, Numbering) {
     let mut next = world.clone();
-    let numbering = numbering(parts, &next, kept);
+    let numbering = numbering(parts, &next, retain);
     let by = fingerprint(&numbering);
-    if !numbering.is_settled() {
+    if !numbering.is_canonical() {
         let to = numbering.numbers();
         for node in &mut next.nodes {
             let renumber = || renumbered(environment, *node, &to);
@@ -156,7 +160,7 @@ pub fn settled(
         let mut record = world.record.renumbered(&numbering.numbers(), known);
         // No epoch before the latest one is begun again: who has led it makes no difference.
         let over = record.leaders.iter_mut().rev().skip(1);
-        over.filter(|_| !kept.leaders).for_each(|(_, leaders)| {
+        over.filter(|_| !retain.leaders).for_each(|(_, leaders)| {
             if leaders.len() == 1 {
                 *leaders = ServerSet::EMPTY;
             }
@@ -171,7 +175,7 @@ pub fn settled(
 /// proposed and delivered.
 fn with_members(
     environment: &Environment,
-    parts: &Parts,
+    parts: &QuotientCache,
     world: &World,
     by: u64,
     renumbered: impl FnOnce() -> Record<u8>,
@@ -196,7 +200,12 @@ fn with_members(
 }
 
 /// The state in which a number is free before `epoch` and what is later.
-pub fn apart(environment: &Environment, parts: &Parts, world: &World, epoch: Epoch) -> World {
+pub fn apart(
+    environment: &Environment,
+    parts: &QuotientCache,
+    world: &World,
+    epoch: Epoch,
+) -> World {
     let later = |known: Epoch| match known < epoch {
         true => known,
         false => Epoch(known.0 + 1),
@@ -219,43 +228,45 @@ pub fn apart(environment: &Environment, parts: &Parts, world: &World, epoch: Epo
 }
 
 /// The epochs that anybody knows of in a settled state.
-pub fn epochs(parts: &Parts, world: &World, kept: Kept) -> u64 {
-    numbering(parts, world, kept).epochs
+pub fn epochs(parts: &QuotientCache, world: &World, retain: Retain) -> u64 {
+    numbering(parts, world, retain).epochs
 }
 
-pub(super) fn key(node: Interned<Node>, by: u64) -> u64 {
+pub fn key(node: Interned<Node>, by: u64) -> u64 {
     mix(by, node.number().into())
 }
 
-fn numbering(parts: &Parts, world: &World, kept: Kept) -> Numbering {
-    let told = |node: Interned<Node>, cut: Zxid| {
-        let find = || &*Box::leak(Box::new(Told::of(node.get(), cut)));
-        parts.told.get(key(node, cut.0), find)
+fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering {
+    let summary = |node: Interned<Node>, cut: Zxid| {
+        let find = || &*Box::leak(Box::new(NodeSummary::of(node.get(), cut)));
+        parts.summary.get(key(node, cut.0), find)
     };
-    let mut beginnings = world
+    let mut epoch_starts = world
         .nodes
         .iter()
-        .map(|node| &told(*node, Zxid::ZERO).common);
-    let first = beginnings.next().expect("there is a server");
-    let common = beginnings.fold(first.len(), |common, other| {
+        .map(|node| &summary(*node, Zxid::ZERO).stable_prefix);
+    let first = epoch_starts.next().expect("there is a server");
+    let stable_prefix = epoch_starts.fold(first.len(), |stable_prefix, other| {
         let same = first.iter().zip(other).take_while(|(a, b)| a == b);
-        common.min(same.count())
+        stable_prefix.min(same.count())
     });
     // A change of the members is left out whole.
     let is_change = |entry: &Entry<u8>| transaction::is_change(entry.txn);
-    let last_change = first[..common].iter().rposition(is_change);
-    let open = last_change.filter(|place| first[*place].txn != transaction::IN_FORCE);
-    let mut left_out = first[..open.unwrap_or(common)].iter().rev();
-    let cut = left_out
-        .find(|entry| entry.zxid <= kept.after)
+    let last_change = first[..stable_prefix].iter().rposition(is_change);
+    let open = last_change.filter(|index| first[*index].txn != transaction::ACTIVATE);
+    let mut trimmed = first[..open.unwrap_or(stable_prefix)].iter().rev();
+    let cut = trimmed
+        .find(|entry| entry.zxid <= retain.after)
         .map_or(Zxid::ZERO, |entry| entry.zxid);
-    let all = world.nodes.iter().map(|node| told(*node, cut));
-    let (mut epochs, promised) = all.clone().fold((1, 1), |(epochs, promised), told| {
-        (epochs | told.epochs, promised | told.promised)
+    let all = world.nodes.iter().map(|node| summary(*node, cut));
+    let (mut epochs, promised) = all.clone().fold((1, 1), |(epochs, promised), summary| {
+        (epochs | summary.epochs, promised | summary.promised)
     });
     // That a server has promised a later epoch than that which it has taken over must remain true: its history may be on the way
     // to another one.
-    let mut later: SmallVec<[_; 12]> = all.flat_map(|told| told.later.iter().copied()).collect();
+    let mut later: SmallVec<[_; 12]> = all
+        .flat_map(|summary| summary.later.iter().copied())
+        .collect();
     later.sort_unstable_by_key(|(_, accepted)| *accepted);
     for (current, accepted) in later {
         let between = ((2 << accepted.0) - 1) & !((2 << current.0) - 1);
@@ -269,7 +280,7 @@ fn numbering(parts: &Parts, world: &World, kept: Kept) -> Numbering {
         .leaders
         .last()
         .map_or(0, |(epoch, _)| 1 << epoch.0);
-    let of_promises = if kept.promises { promised } else { 0 };
+    let of_promises = if retain.promises { promised } else { 0 };
     Numbering {
         epochs: epochs | last | of_promises,
         promised,
@@ -279,7 +290,7 @@ fn numbering(parts: &Parts, world: &World, kept: Kept) -> Numbering {
 
 impl Process {
     /// The same without what no later step reads.
-    pub(super) fn without_hearsay(&self) -> Self {
+    pub fn without_hearsay(&self) -> Self {
         let unsaved = self.unsaved.iter().cloned();
         Self {
             disk: self.disk.clone().without_hearsay(),
@@ -318,9 +329,9 @@ fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
 }
 
 /// A leader that hears of this learner alone, or of none.
-pub fn hearing(
+pub fn with_active_learner(
     environment: &Environment,
-    parts: &Parts,
+    parts: &QuotientCache,
     node: Interned<Node>,
     learner: Option<ServerId>,
 ) -> Interned<Node> {
@@ -335,7 +346,11 @@ pub fn hearing(
 }
 
 /// A server that has promised this epoch, whatever it had promised before.
-pub fn promising(environment: &Environment, node: Interned<Node>, epoch: Epoch) -> Interned<Node> {
+pub fn with_accepted_epoch(
+    environment: &Environment,
+    node: Interned<Node>,
+    epoch: Epoch,
+) -> Interned<Node> {
     let to = Numbers {
         cut: Zxid::ZERO,
         epoch: |known| known,
@@ -390,18 +405,18 @@ pub(super) fn intern(
     inbox.sort_by_key(|envelope| envelope.order());
     inbox.dedup();
     // One of two equal saves is enough. Otherwise promises that came to nothing would pile up before a disk that is slow.
-    for place in (1..process.unsaved.len()).rev() {
-        if process.unsaved[place] == process.unsaved[place - 1] {
-            process.unsaved.remove(place);
+    for index in (1..process.unsaved.len()).rev() {
+        if process.unsaved[index] == process.unsaved[index - 1] {
+            process.unsaved.remove(index);
             if let Some(state) = &mut process.state {
-                state.forget_pending(place);
+                state.forget_pending(index);
             }
         }
     }
     environment.intern_node(node.id, environment.intern_process(process), inbox)
 }
 
-impl Told {
+impl NodeSummary {
     /// What a node tells if everything up to `cut` is left out.
     fn of(node: &Node, cut: Zxid) -> Self {
         let (seen, promised) = (Cell::new(0), Cell::new(0));
@@ -422,7 +437,7 @@ impl Told {
             epochs: seen.get(),
             promised: promised.get(),
             later: later(&node.process),
-            common: common(node),
+            stable_prefix: stable_prefix(node),
         }
     }
 }

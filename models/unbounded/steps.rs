@@ -1,11 +1,11 @@
 //! What a server does in one step here: a role that it takes up, after it has lost another one.
 //!
-//! Spec: `spec/12-without-budgets.md`, "Fewer steps". What it must never do: anything that the handlers would not do in the steps that it is made of.
+//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". What it must never do: anything that the handlers would not do in the steps that it is made of.
 
-use super::action::{Action, Loss};
-use super::bounds::REPLACING;
-use super::model::{Memory, Unbounded, role};
-use super::{quotient, says};
+use super::action::{Action, RoleLoss};
+use super::bounds::RECONFIG_WRITE;
+use super::model::{SearchCache, Unbounded, role};
+use super::{quotient, responses};
 use crate::zab::model;
 use crate::zab::state::{Budget, Envelope, Process, World};
 use search::intern::Interned;
@@ -13,33 +13,33 @@ use types::{Epoch, ServerId};
 use zab::{Message, Role, Stage, State};
 
 impl Unbounded {
-    fn step(&self, memory: &Memory, world: &World, step: model::Action) -> Option<World> {
+    fn step(&self, memory: &SearchCache, world: &World, step: model::Action) -> Option<World> {
         self.environment.successor(&memory.steps, world, step)
     }
 
     /// The state right after an action, before anybody else has said anything.
-    pub fn taken(&self, memory: &Memory, world: &World, action: Action) -> Option<World> {
+    pub fn taken(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
         match action {
             Action::Step(action) => self.step(memory, world, action),
             Action::Join { lost, by } => {
                 let looking = self.without_role(memory, world, lost);
                 let waits = self
-                    .terms(world)
+                    .active_epochs(world)
                     .of(by.src)
-                    .is_some_and(|term| !term.has_begun);
+                    .is_some_and(|led_epoch| !led_epoch.has_begun);
                 match waits && self.bounds.is_in_order() {
-                    true => self.heard(memory, &looking, by.src, by.dst),
+                    true => self.promise_received(memory, &looking, by.src, by.dst),
                     false => self.joined(memory, &looking, by),
                 }
             }
             Action::Restart(crash) => Some(self.without_role(memory, world, Some(crash))),
-            Action::Lose([one, other]) => {
+            Action::StepDown([one, other]) => {
                 let next = self.without_role(memory, world, one.1);
                 let mut next = self.without_role(memory, &next, other.1.filter(|_| other != one));
                 next.budget.timeouts = 0;
                 Some(next)
             }
-            Action::Begin {
+            Action::BeginEpoch {
                 server,
                 accepted,
                 apart,
@@ -57,27 +57,32 @@ impl Unbounded {
                 match first {
                     Some(first) => {
                         let proposed = self.proposed(memory, &world, server, accepted)?;
-                        let told = self.all_told(memory, proposed);
-                        self.heard(memory, &told, server, first)
+                        let sent = self.send_all(memory, proposed);
+                        self.promise_received(memory, &sent, server, first)
                     }
                     None if self.is_quorum_alone(&world, server, None) => {
                         // It has promised that epoch in vain, to somebody else.
                         let node = &mut world.nodes[usize::from(server.0) - 1];
-                        *node = quotient::promising(environment, *node, accepted);
+                        *node = quotient::with_accepted_epoch(environment, *node, accepted);
                         self.proposed(memory, &world, server, accepted)
                     }
-                    None => self.in_vain(memory, &world, server, accepted),
+                    None => self.failed_proposal(memory, &world, server, accepted),
                 }
             }
-            Action::Replace(server) => {
+            Action::Reconfigure(server) => {
                 let mut world = world.clone();
-                world.budget.writes = self.environment.bounds.writes - (REPLACING - 1);
+                world.budget.writes = self.environment.bounds.writes - (RECONFIG_WRITE - 1);
                 self.step(memory, &world, model::Action::Write(server))
             }
             Action::Compact { server, waits_for } => {
                 let mut world = world.clone();
                 let node = &mut world.nodes[usize::from(server.0) - 1];
-                *node = quotient::hearing(&self.environment, &memory.parts, *node, waits_for);
+                *node = quotient::with_active_learner(
+                    &self.environment,
+                    &memory.parts,
+                    *node,
+                    waits_for,
+                );
                 self.step(memory, &world, model::Action::Snapshot(server))
             }
         }
@@ -86,7 +91,7 @@ impl Unbounded {
     /// The state after a server has proposed the epoch after `accepted`, and has made its own promise durable.
     fn proposed(
         &self,
-        memory: &Memory,
+        memory: &SearchCache,
         looking: &World,
         server: ServerId,
         accepted: Epoch,
@@ -99,8 +104,8 @@ impl Unbounded {
             if !discovers(&world.server(server)) {
                 break;
             }
-            let heard = says::heard(environment, parts, follower, server, accepted);
-            let next = self.step(memory, &world, model::Action::Deliver(heard));
+            let info = responses::follower_info(environment, parts, follower, server, accepted);
+            let next = self.step(memory, &world, model::Action::Deliver(info));
             world = next.unwrap_or(world);
         }
         Some(self.flushed(memory, world, server))
@@ -108,9 +113,9 @@ impl Unbounded {
 
     /// The state after a server has proposed an epoch that nobody promises, and has given up. `None` if nothing is left of that but its own promise, as
     /// it should be.
-    fn in_vain(
+    fn failed_proposal(
         &self,
-        memory: &Memory,
+        memory: &SearchCache,
         looking: &World,
         server: ServerId,
         accepted: Epoch,
@@ -128,7 +133,12 @@ impl Unbounded {
     }
 
     /// The state after a server without a role has taken up the proposal of an epoch. Before a new promise is durable nothing comes of it.
-    fn joined(&self, memory: &Memory, looking: &World, by: Interned<Envelope>) -> Option<World> {
+    fn joined(
+        &self,
+        memory: &SearchCache,
+        looking: &World,
+        by: Interned<Envelope>,
+    ) -> Option<World> {
         let (server, leader) = (by.dst, by.src);
         let follows = self.step(memory, looking, model::Action::Elect { server, leader })?;
         let next = self.step(memory, &follows, model::Action::Deliver(by))?;
@@ -139,11 +149,11 @@ impl Unbounded {
         })
     }
 
-    /// The state after somebody has promised the epoch that `leader` proposes, and the leader has heard of it; `None` if that server promises
+    /// The state after somebody has promised the epoch that `leader` proposes, and the leader has info of it; `None` if that server promises
     /// nothing.
-    fn heard(
+    fn promise_received(
         &self,
-        memory: &Memory,
+        memory: &SearchCache,
         world: &World,
         leader: ServerId,
         first: ServerId,
@@ -164,17 +174,17 @@ impl Unbounded {
             &|message| matches!(message, Message::NewEpoch { epoch: of, .. } if *of == epoch),
         )?;
         let promised = self.flushed(memory, self.joined(memory, world, by)?, first);
-        let answer = find(
+        let ack_epoch = find(
             &promised,
             first,
             leader,
             &|message| matches!(message, Message::AckEpoch { epoch: of, promise: true, .. } if *of == epoch),
         )?;
-        self.step(memory, &promised, model::Action::Deliver(answer))
+        self.step(memory, &promised, model::Action::Deliver(ack_epoch))
     }
 
     /// The state in which all that a server has saved so far is durable. Before that it says nothing.
-    fn flushed(&self, memory: &Memory, mut world: World, server: ServerId) -> World {
+    fn flushed(&self, memory: &SearchCache, mut world: World, server: ServerId) -> World {
         for _ in 0..world.server(server).unsaved.len() {
             let next = self.step(memory, &world, model::Action::Flush(server));
             world = next.expect("there is something to be saved");
@@ -183,7 +193,7 @@ impl Unbounded {
     }
 
     /// A server is LOOKING after it has lost its role, if it had one.
-    pub fn without_role(&self, memory: &Memory, world: &World, lost: Loss) -> World {
+    pub fn without_role(&self, memory: &SearchCache, world: &World, lost: RoleLoss) -> World {
         let after = lost.and_then(|lost| self.step(memory, world, lost));
         let after = match lost {
             Some(model::Action::Crash { server, .. }) => {

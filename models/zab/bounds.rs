@@ -36,7 +36,7 @@ pub struct Bounds {
     /// How often a leader hears no more from one server, and goes on with the others; in the model links: how often a server finds
     /// that it can speak with others than before
     #[arg(long = "link-failures", value_name = "N", default_value_t = 0, value_parser = budget())]
-    pub cuts: u8,
+    pub link_failures: u8,
     /// How often a server's service takes a snapshot and older transactions are dropped
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub snapshots: u8,
@@ -46,7 +46,7 @@ pub struct Bounds {
     pub pending_saves: bool,
     /// Malformed votes in the network from the beginning, each for another server (half of --servers at most)
     #[arg(long = "malformed-votes", value_name = "N", default_value_t = 0, value_parser = budget())]
-    pub strays: u8,
+    pub malformed_votes: u8,
     /// The last counter of an epoch: with a small one the leader moves on to new epochs
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
           value_parser = clap::value_parser!(u32).range(1..))]
@@ -60,7 +60,7 @@ pub struct Bounds {
     /// Take at once what can only help, and late what can only hinder: far fewer states, the same verdicts, and now and then a longer
     /// counterexample
     #[arg(long = "por", default_value_t = false)]
-    pub eager: bool,
+    pub por: bool,
     /// Which write makes whom the voters, as `1=2,3`; servers that have no part before are added
     #[arg(long)]
     pub reconfigure: Option<Reconfiguration>,
@@ -154,8 +154,8 @@ impl FromStr for Weights {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut weights = Self::EQUAL;
         for (i, number) in text.split(',').enumerate() {
-            let place = weights.0.get_mut(i).ok_or("more than six numbers")?;
-            *place = number.parse().map_err(|e| format!("`{number}`: {e}"))?;
+            let index = weights.0.get_mut(i).ok_or("more than six numbers")?;
+            *index = number.parse().map_err(|e| format!("`{number}`: {e}"))?;
         }
         match weights.0 {
             [0, 0, 0, 0, 0, 0] => Err("nobody has a weight".to_owned()),
@@ -202,17 +202,17 @@ impl Bounds {
 
     /// These bounds, if each of them can have an effect. An error that says what is missing otherwise.
     pub fn sensible(self) -> Result<Self, String> {
-        let strays = self.servers / 2;
+        let malformed_votes = self.servers / 2;
         // What these bounds have beside what eager steps are argued for.
         let plain = Self {
             outages: self.outages,
             disk_errors: self.disk_errors,
             pending_saves: self.pending_saves,
             weights: self.weights,
-            eager: true,
+            por: true,
             ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
         };
-        if self.eager && self != plain {
+        if self.por && self != plain {
             Err("--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, --pending-saves and --weights alone".to_owned())
         } else if self.membership().voters.is_empty() {
             Err("--weights gives none of the --servers a vote".to_owned())
@@ -227,10 +227,10 @@ impl Bounds {
             Err("--wipes is about observers: add --observers 1".to_owned())
         } else if self.disk_errors > 0 && !self.pending_saves {
             Err("--disk-errors is about saves that are pending: add --pending-saves".to_owned())
-        } else if self.strays > strays {
+        } else if self.malformed_votes > malformed_votes {
             let servers = self.servers;
             Err(format!(
-                "--malformed-votes can be at most {strays} with --servers {servers}: one for each other server"
+                "--malformed-votes can be at most {malformed_votes} with --servers {servers}: one for each other server"
             ))
         } else {
             Ok(self)
@@ -248,13 +248,13 @@ impl Bounds {
             outages: 0,
             disk_errors: 0,
             wipes: 0,
-            cuts: 0,
+            link_failures: 0,
             snapshots: 0,
             pending_saves: false,
-            strays: 0,
+            malformed_votes: 0,
             max_counter: u32::MAX,
             unreduced: false,
-            eager: false,
+            por: false,
             weights: Weights::EQUAL,
             reconfigure: None,
         }
@@ -269,11 +269,8 @@ impl Bounds {
     }
 
     /// The same with eager steps.
-    pub const fn with_eager_steps(self) -> Self {
-        Self {
-            eager: true,
-            ..self
-        }
+    pub const fn with_por(self) -> Self {
+        Self { por: true, ..self }
     }
 
     /// The same without reductions.
@@ -293,9 +290,9 @@ impl Bounds {
             ("outages", self.outages),
             ("disk errors", self.disk_errors),
             ("wipes", self.wipes),
-            ("link failures", self.cuts),
+            ("link failures", self.link_failures),
             ("snapshots", self.snapshots),
-            ("malformed votes", self.strays),
+            ("malformed votes", self.malformed_votes),
         ]
         .into_iter()
         .filter(|(_, value)| *value > 0)
@@ -314,12 +311,12 @@ impl Bounds {
                 outages,
                 disk_errors,
                 wipes,
-                cuts,
+                link_failures,
                 snapshots,
                 pending_saves,
-                strays,
+                malformed_votes,
                 unreduced,
-                eager: _, // They leave out runs, but no verdict.
+                por: _, // They leave out runs, but no verdict.
                 max_counter: _,
                 weights: _,
                 reconfigure: _,
@@ -333,9 +330,9 @@ impl Bounds {
                 outages,
                 disk_errors,
                 wipes,
-                cuts,
+                link_failures,
                 snapshots,
-                strays,
+                malformed_votes,
                 u8::from(pending_saves),
                 u8::from(unreduced),
             ]
@@ -360,9 +357,9 @@ impl Bounds {
             |b| &mut b.outages,
             |b| &mut b.disk_errors,
             |b| &mut b.wipes,
-            |b| &mut b.cuts,
+            |b| &mut b.link_failures,
             |b| &mut b.snapshots,
-            |b| &mut b.strays,
+            |b| &mut b.malformed_votes,
         ];
         for field in fields {
             let mut smaller = *self;
@@ -416,7 +413,7 @@ impl Bounds {
         if self.unreduced {
             flags.push_str(" --unreduced");
         }
-        if self.eager {
+        if self.por {
             flags.push_str(" --por");
         }
         flags
@@ -451,7 +448,7 @@ impl fmt::Display for Bounds {
         if self.unreduced {
             write!(f, " unreduced")?;
         }
-        if self.eager {
+        if self.por {
             write!(f, " por")?;
         }
         Ok(())

@@ -1,8 +1,10 @@
 //! The models: what each leaves out, what it checks, and the bounds that `check` explores.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
-use super::features::{COUNTER, CUT, DISK_ERROR, MEMBERS, OBSERVER, OUTAGE, PENDING, SNAPSHOT};
-use super::features::{WEIGHTS, WIPE, with};
+use super::features::{
+    COUNTER, DISK_ERROR, LINK_FAILURE, OBSERVER, OUTAGE, PENDING, RECONFIG, SNAPSHOT,
+};
+use super::features::{WEIGHTS, WIPE, with_features};
 use super::model::{Disks, Environment, Setting};
 use zab::{Elections, Variant};
 
@@ -23,7 +25,7 @@ const ELECTION: Setting = Setting {
     heartbeats: false,
     keeps_obsolete: false,
     symmetry: false,
-    disks: Disks::Kept,
+    disks: Disks::Intact,
     links: false,
 };
 
@@ -35,7 +37,7 @@ const ZAB: Setting = Setting {
     heartbeats: false,
     keeps_obsolete: false,
     symmetry: true,
-    disks: Disks::Kept,
+    disks: Disks::Intact,
     links: false,
 };
 
@@ -47,7 +49,7 @@ const ENSEMBLE: Setting = Setting {
     heartbeats: false,
     keeps_obsolete: false,
     symmetry: false,
-    disks: Disks::Kept,
+    disks: Disks::Intact,
     links: false,
 };
 
@@ -71,10 +73,10 @@ const LINKS: Setting = Setting {
     ..ENSEMBLE
 };
 
-const OF_ELECTIONS: &[&str] = &["one_leader_a_round", "strongest_elected"];
+const ELECTION_INVARIANTS: &[&str] = &["one_leader_a_round", "strongest_elected"];
 
 /// What one write suffices to ask.
-const OF_ONE_WRITE: &[&str] = &[
+const SINGLE_WRITE_INVARIANTS: &[&str] = &[
     "leadership1",
     "leadership2",
     "integrity",
@@ -91,7 +93,7 @@ const OF_ONE_WRITE: &[&str] = &[
 ];
 
 /// What it takes several writes, or changes of the members, to ask.
-const OF_WRITES: &[&str] = &[
+const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "prefix_consistency",
     "agreement",
     "total_order",
@@ -104,7 +106,7 @@ const OF_WRITES: &[&str] = &[
 ];
 
 /// What holds whatever becomes of one disk at a time.
-const OF_DISKS: &[&str] = &[
+const DISK_FAULT_INVARIANTS: &[&str] = &[
     "prefix_consistency",
     "agreement",
     "total_order",
@@ -114,13 +116,13 @@ const OF_DISKS: &[&str] = &[
 ];
 
 /// What holds when the disk of one server is replaced.
-const OF_REPLACED: &[&str] = &["leadership1", "leadership2", "history_identified"];
+const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "history_identified"];
 
 /// What holds when one server has run alone.
-const OF_ALONE: &[&str] = &["decided_alone_stays"];
+const STANDALONE_INVARIANTS: &[&str] = &["decided_alone_stays"];
 
 /// What it takes three epochs to ask.
-pub const OF_LATER_EPOCHS: &[&str] = &["initial_history_integrity"];
+pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
 /// Every model, in the order in which `check` runs them.
 pub const ALL: &[Spec] = &[
@@ -128,17 +130,15 @@ pub const ALL: &[Spec] = &[
         setting: ELECTION,
         about: "the election alone: every order of start, crash and restart",
         bounds: &[Bounds::new(3, 0, 0, 1), Bounds::new(3, 0, 1, 1)],
-        invariants: &[OF_ELECTIONS],
+        invariants: &[ELECTION_INVARIANTS],
     },
     Spec {
         setting: ZAB,
         about: "discovery, synchronization and broadcast under an election that says anything",
         bounds: &[
             Bounds::new(3, 2, 1, 1),
-            Bounds::new(3, 1, 3, 0).with_eager_steps(),
-            Bounds::new(3, 1, 1, 1)
-                .with_pending_saves()
-                .with_eager_steps(),
+            Bounds::new(3, 1, 3, 0).with_por(),
+            Bounds::new(3, 1, 1, 1).with_pending_saves().with_por(),
             Bounds::new(3, 1, 2, 0).with_pending_saves(),
             Bounds {
                 snapshots: 1,
@@ -158,7 +158,7 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(3, 1, 1, 0)
             },
             Bounds {
-                cuts: 1,
+                link_failures: 1,
                 ..Bounds::new(3, 2, 1, 0)
             },
             Bounds {
@@ -176,9 +176,7 @@ pub const ALL: &[Spec] = &[
             },
             Bounds {
                 disk_errors: 1,
-                ..Bounds::new(3, 1, 1, 0)
-                    .with_pending_saves()
-                    .with_eager_steps()
+                ..Bounds::new(3, 1, 1, 0).with_pending_saves().with_por()
             },
             Bounds {
                 reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
@@ -226,7 +224,7 @@ pub const ALL: &[Spec] = &[
             Bounds {
                 observers: 1,
                 outages: 1,
-                cuts: 1,
+                link_failures: 1,
                 snapshots: 1,
                 max_counter: 1,
                 reconfigure: Some(Reconfiguration::of_range(1, 1, 2)),
@@ -242,14 +240,14 @@ pub const ALL: &[Spec] = &[
                     .without_reductions()
             },
             Bounds {
-                cuts: 1,
+                link_failures: 1,
                 max_counter: 1,
                 weights: Weights::of_three([2, 1, 1]),
                 ..Bounds::new(2, 2, 0, 1)
             },
             Bounds {
                 disk_errors: 1,
-                cuts: 1,
+                link_failures: 1,
                 max_counter: 1,
                 ..Bounds::new(2, 2, 0, 0)
                     .with_pending_saves()
@@ -258,7 +256,7 @@ pub const ALL: &[Spec] = &[
             Bounds {
                 observers: 1,
                 wipes: 1,
-                cuts: 1,
+                link_failures: 1,
                 weights: Weights::of_three([2, 1, 1]),
                 ..Bounds::new(2, 1, 0, 0).without_reductions()
             },
@@ -296,28 +294,32 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
             // Every three kinds meet somewhere.
-            with(1, 2, OBSERVER | SNAPSHOT | WIPE | CUT | PENDING),
-            with(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
-            with(2, 1, CUT | OUTAGE | PENDING | WEIGHTS | MEMBERS),
-            with(2, 2, SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
-            with(1, 1, OBSERVER | DISK_ERROR | COUNTER | MEMBERS),
-            with(1, 1, OBSERVER | CUT | OUTAGE | DISK_ERROR),
-            with(2, 2, OBSERVER | SNAPSHOT | CUT | WEIGHTS),
-            with(1, 2, OBSERVER | SNAPSHOT | WIPE | COUNTER),
-            with(1, 2, OBSERVER | SNAPSHOT | WIPE | OUTAGE),
-            with(2, 2, SNAPSHOT | DISK_ERROR | COUNTER),
-            with(2, 2, SNAPSHOT | OUTAGE | DISK_ERROR),
-            with(2, 1, CUT | DISK_ERROR | COUNTER | WEIGHTS),
-            with(1, 2, OBSERVER | SNAPSHOT | CUT | DISK_ERROR),
-            with(2, 1, OBSERVER | OUTAGE | WEIGHTS),
-            with(2, 1, OBSERVER | WEIGHTS | MEMBERS),
-            with(1, 1, CUT | DISK_ERROR | MEMBERS),
-            with(2, 1, OBSERVER | DISK_ERROR | WEIGHTS),
-            with(2, 1, OBSERVER | WIPE | DISK_ERROR),
-            with(2, 1, OUTAGE | DISK_ERROR | COUNTER),
-            with(1, 1, OUTAGE | DISK_ERROR | MEMBERS),
+            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
+            with_features(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
+            with_features(2, 1, LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),
+            with_features(2, 2, SNAPSHOT | OUTAGE | COUNTER | WEIGHTS),
+            with_features(1, 1, OBSERVER | DISK_ERROR | COUNTER | RECONFIG),
+            with_features(1, 1, OBSERVER | LINK_FAILURE | OUTAGE | DISK_ERROR),
+            with_features(2, 2, OBSERVER | SNAPSHOT | LINK_FAILURE | WEIGHTS),
+            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | COUNTER),
+            with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | OUTAGE),
+            with_features(2, 2, SNAPSHOT | DISK_ERROR | COUNTER),
+            with_features(2, 2, SNAPSHOT | OUTAGE | DISK_ERROR),
+            with_features(2, 1, LINK_FAILURE | DISK_ERROR | COUNTER | WEIGHTS),
+            with_features(1, 2, OBSERVER | SNAPSHOT | LINK_FAILURE | DISK_ERROR),
+            with_features(2, 1, OBSERVER | OUTAGE | WEIGHTS),
+            with_features(2, 1, OBSERVER | WEIGHTS | RECONFIG),
+            with_features(1, 1, LINK_FAILURE | DISK_ERROR | RECONFIG),
+            with_features(2, 1, OBSERVER | DISK_ERROR | WEIGHTS),
+            with_features(2, 1, OBSERVER | WIPE | DISK_ERROR),
+            with_features(2, 1, OUTAGE | DISK_ERROR | COUNTER),
+            with_features(1, 1, OUTAGE | DISK_ERROR | RECONFIG),
         ],
-        invariants: &[OF_ONE_WRITE, OF_WRITES, OF_LATER_EPOCHS],
+        invariants: &[
+            SINGLE_WRITE_INVARIANTS,
+            MULTI_WRITE_INVARIANTS,
+            THREE_EPOCH_INVARIANTS,
+        ],
     },
     Spec {
         setting: ENSEMBLE,
@@ -339,12 +341,16 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(2, 1, 2, 0)
             },
             Bounds {
-                strays: 1,
+                malformed_votes: 1,
                 ..Bounds::new(2, 1, 1, 1).without_reductions()
             },
             Bounds::new(3, 1, 0, 0).without_reductions(),
         ],
-        invariants: &[OF_ONE_WRITE, OF_WRITES, OF_ELECTIONS],
+        invariants: &[
+            SINGLE_WRITE_INVARIANTS,
+            MULTI_WRITE_INVARIANTS,
+            ELECTION_INVARIANTS,
+        ],
     },
     Spec {
         setting: REPLACED,
@@ -386,19 +392,19 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(3, 1, 0, 0)
             },
             // Every three kinds meet somewhere.
-            with(3, 1, WIPE | COUNTER | WEIGHTS | MEMBERS),
-            with(2, 1, WIPE | OUTAGE | PENDING | COUNTER),
-            with(2, 1, WIPE | CUT | OUTAGE | MEMBERS),
-            with(2, 1, WIPE | CUT | DISK_ERROR | COUNTER),
-            with(2, 1, OBSERVER | WIPE | MEMBERS),
-            with(3, 1, WIPE | PENDING | WEIGHTS),
-            with(2, 2, SNAPSHOT | WIPE | DISK_ERROR),
-            with(2, 1, WIPE | OUTAGE | DISK_ERROR),
-            with(3, 1, SNAPSHOT | WIPE | WEIGHTS),
-            with(3, 0, WIPE | OUTAGE | WEIGHTS),
-            with(3, 0, WIPE | DISK_ERROR | WEIGHTS),
+            with_features(3, 1, WIPE | COUNTER | WEIGHTS | RECONFIG),
+            with_features(2, 1, WIPE | OUTAGE | PENDING | COUNTER),
+            with_features(2, 1, WIPE | LINK_FAILURE | OUTAGE | RECONFIG),
+            with_features(2, 1, WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
+            with_features(2, 1, OBSERVER | WIPE | RECONFIG),
+            with_features(3, 1, WIPE | PENDING | WEIGHTS),
+            with_features(2, 2, SNAPSHOT | WIPE | DISK_ERROR),
+            with_features(2, 1, WIPE | OUTAGE | DISK_ERROR),
+            with_features(3, 1, SNAPSHOT | WIPE | WEIGHTS),
+            with_features(3, 0, WIPE | OUTAGE | WEIGHTS),
+            with_features(3, 0, WIPE | DISK_ERROR | WEIGHTS),
         ],
-        invariants: &[OF_DISKS, OF_REPLACED],
+        invariants: &[DISK_FAULT_INVARIANTS, REPLACED_DISK_INVARIANTS],
     },
     Spec {
         setting: ALONE,
@@ -413,16 +419,16 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(3, 1, 1, 0)
             },
         ],
-        invariants: &[OF_DISKS, OF_ALONE],
+        invariants: &[DISK_FAULT_INVARIANTS, STANDALONE_INVARIANTS],
     },
     Spec {
         setting: LINKS,
         about: "everything, where servers find out with whom they can speak, rightly or wrongly",
         bounds: &[Bounds {
-            cuts: 1,
+            link_failures: 1,
             ..Bounds::new(3, 1, 0, 0)
         }],
-        invariants: &[OF_ONE_WRITE, OF_ELECTIONS],
+        invariants: &[SINGLE_WRITE_INVARIANTS, ELECTION_INVARIANTS],
     },
 ];
 
@@ -440,11 +446,11 @@ impl Spec {
     /// These bounds, if each of them can have an effect in this model.
     pub fn sensible(&self, bounds: Bounds) -> Result<Bounds, String> {
         let wipes = match self.setting.disks {
-            Disks::Kept => bounds.wipes,
+            Disks::Intact => bounds.wipes,
             Disks::Replaced | Disks::UsedAlone => 0, // Voters have disks, too.
         };
         let is_zab = self.setting.name == ZAB.name;
-        if bounds.eager && !is_zab {
+        if bounds.por && !is_zab {
             return Err("--por is for the model zab".to_owned());
         }
         Bounds { wipes, ..bounds }.sensible()?;
@@ -452,7 +458,7 @@ impl Spec {
     }
 
     /// The protocol as it should be, within `bounds`.
-    pub fn faithful(&self, bounds: Bounds) -> Environment {
+    pub fn unmodified(&self, bounds: Bounds) -> Environment {
         Environment::new(
             self.setting,
             bounds,

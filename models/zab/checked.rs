@@ -66,8 +66,8 @@ impl Checked for Environment {
     }
 
     fn fallen(&self, world: &World) -> Vec<&'static str> {
-        let of_verdict = self.invariants.len() + self.witnesses.len();
-        let others = self.properties.iter().skip(of_verdict);
+        let predicate_count = self.invariants.len() + self.witnesses.len();
+        let others = self.properties.iter().skip(predicate_count);
         let others = others.filter(|property| !(property.condition)(self, world));
         self.broken(world).chain(others.map(|p| p.name)).collect()
     }
@@ -82,8 +82,8 @@ impl Checked for Environment {
         match invariants.find(|invariant| invariant.id == property) {
             Some(invariant) => self.explain_invariant(&invariant, step, world),
             None => {
-                let prospects = self.prospects.as_ref()?;
-                prospects.explain(self, property, world)
+                let liveness = self.liveness.as_ref()?;
+                liveness.explain(self, property, world)
             }
         }
     }
@@ -97,9 +97,9 @@ impl Checked for Environment {
     }
 
     fn aftermath(&self, last: &World, property: &str) -> String {
-        let prospects = self.prospects.as_ref();
-        prospects.map_or_else(String::new, |prospects| {
-            prospects.aftermath(self, property, last)
+        let liveness = self.liveness.as_ref();
+        liveness.map_or_else(String::new, |liveness| {
+            liveness.aftermath(self, property, last)
         })
     }
 }
@@ -156,7 +156,7 @@ fn saved(action: &Action) -> Value {
         Action::Finalize(server) => json!({ "finalize": { "server": server } }),
         Action::Write(server) => json!({ "write": { "server": server } }),
         Action::Timeout(server) => json!({ "timeout": { "server": server } }),
-        Action::Silence { server, peer } => {
+        Action::PeerTimeout { server, peer } => {
             json!({ "silence": { "server": server, "peer": peer } })
         }
         Action::Links { server, links } => {
@@ -166,8 +166,8 @@ fn saved(action: &Action) -> Value {
         Action::Crash { server, left } => {
             json!({ "crash": { "server": server, "kept": left.kept, "torn": left.torn } })
         }
-        Action::Outage(remains) => {
-            let left = remains.of_servers();
+        Action::Outage(outage) => {
+            let left = outage.of_servers();
             let left = left.map(
                 |(server, left)| json!({ "server": server, "kept": left.kept, "torn": left.torn }),
             );

@@ -13,7 +13,7 @@ use zab::{Timer, Zab};
 /// What came in, and how far the server had come.
 pub const AXES: Axes = Axes {
     inputs: Input::SHOWN,
-    standings: Standing::SHOWN,
+    standings: Phase::SHOWN,
 };
 
 /// Declares an enum, and how its values are shown, in order.
@@ -64,7 +64,7 @@ named! {
 
 named! {
     /// How far a server has come.
-    pub enum Standing as coverage::Standing {
+    pub enum Phase as coverage::Standing {
         Down => ("", "down"),
         Looking => ("", "looking"),
         FollowsUnknown => ("follows", "discov."),
@@ -115,7 +115,7 @@ impl Input {
     }
 }
 
-impl Standing {
+impl Phase {
     fn of<P: Payload>(state: Option<&State<P>>) -> Self {
         let Some(state) = state else {
             return Self::Down;
@@ -136,19 +136,24 @@ impl Standing {
 }
 
 /// Notes what has become of a server that was in this state.
-pub fn note<P: Payload>(tally: &Tally, input: Input, before: Option<&State<P>>, has_effect: bool) {
-    tally.add(input as usize, Standing::of(before) as usize, has_effect, 1);
+pub fn record<P: Payload>(
+    tally: &Tally,
+    input: Input,
+    before: Option<&State<P>>,
+    has_effect: bool,
+) {
+    tally.add(input as usize, Phase::of(before) as usize, has_effect, 1);
 }
 
 /// The actor, with a note of each step that it takes.
-pub struct Watched<'a, P: Payload> {
+pub struct InstrumentedActor<'a, P: Payload> {
     pub zab: &'a Zab<P>,
     pub tally: &'a Tally,
 }
 
-impl<P: Payload> Watched<'_, P> {
+impl<P: Payload> InstrumentedActor<'_, P> {
     pub fn on_start(&self, id: Id, disk: &Storage<P>, out: &mut Out<P>) -> State<P> {
-        note::<P>(self.tally, Input::Start, None, true);
+        record::<P>(self.tally, Input::Start, None, true);
         self.zab.on_start(id, &Some(disk.clone()), out)
     }
 
@@ -184,15 +189,15 @@ impl<P: Payload> Watched<'_, P> {
         out: &mut Out<P>,
         handler: impl FnOnce(&mut Cow<'_, State<P>>, &mut Out<P>),
     ) {
-        let said_before = out.len();
+        let commands_before = out.len();
         let mut after = Cow::Borrowed(&**state);
         handler(&mut after, out);
         let changed = match after {
             Cow::Owned(changed) => Some(changed),
             Cow::Borrowed(_) => None,
         };
-        let has_effect = changed.is_some() || out.iter().skip(said_before).any(is_effect);
-        note(self.tally, input, Some(state), has_effect);
+        let has_effect = changed.is_some() || out.iter().skip(commands_before).any(is_effect);
+        record(self.tally, input, Some(state), has_effect);
         if let Some(changed) = changed {
             *state = Cow::Owned(changed);
         }
@@ -213,7 +218,7 @@ mod tests {
 
     fn tally_of(model: &str, bounds: Bounds) -> Tally {
         let spec = catalogue::find(model).expect("a model of the catalogue");
-        let environment = spec.faithful(bounds);
+        let environment = spec.unmodified(bounds);
         let limits = Limits::none_in_tests(1);
         engine::search(&environment, limits, &Progress::default());
         environment.tally
@@ -233,21 +238,21 @@ mod tests {
     #[test]
     fn steps_are_counted_where_the_server_stood_before() {
         let tally = tally_of("zab", Bounds::new(3, 1, 0, 1));
-        let steps = |input, standing| tally.steps(input as usize, standing as usize, true);
-        assert!(steps(Input::Write, Standing::LeadsEstablished) > 0);
-        assert_eq!(steps(Input::Write, Standing::FollowsServing), 0);
-        assert!(steps(Input::Crash, Standing::LeadsNewEpoch) > 0);
-        assert!(steps(Input::Start, Standing::Down) > 0);
-        assert!(steps(Input::Elected, Standing::Looking) > 0);
+        let steps = |input, phase| tally.steps(input as usize, phase as usize, true);
+        assert!(steps(Input::Write, Phase::LeadsEstablished) > 0);
+        assert_eq!(steps(Input::Write, Phase::FollowsServing), 0);
+        assert!(steps(Input::Crash, Phase::LeadsNewEpoch) > 0);
+        assert!(steps(Input::Start, Phase::Down) > 0);
+        assert!(steps(Input::Elected, Phase::Looking) > 0);
     }
 
     #[test]
     fn a_table_of_large_numbers_fits_100_columns() {
         let tally = Tally::new(&AXES);
         for input in 0..AXES.inputs.len() {
-            for standing in 1..AXES.standings.len() {
-                tally.add(input, standing, true, 987_654);
-                tally.add(input, standing, false, 987_654);
+            for phase in 1..AXES.standings.len() {
+                tally.add(input, phase, true, 987_654);
+                tally.add(input, phase, false, 987_654);
             }
         }
         let table = tally.table();

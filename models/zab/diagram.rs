@@ -1,6 +1,6 @@
 //! The diagram of a path through the states of an ensemble: a lane for each server.
 
-use super::explain::sentence;
+use super::explain::describe_action;
 use super::model::{Action, Environment};
 use super::state::World;
 use display::messages::Messages;
@@ -17,11 +17,11 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
     for (row, (world, _)) in path.iter().enumerate() {
         let taken = row.checked_sub(1).and_then(|before| path[before].1);
         let role = |id| world.server(id).get().state.as_ref().map(State::role);
-        let stands = world.ids().map(|id| stand(role(id)));
+        let stands = world.ids().map(|id| role_label(role(id)));
         rows.push(Row {
             number: row as u64,
             clock: None,
-            text: taken.map_or_else(|| "at first".to_owned(), |action| sentence(&action)),
+            text: taken.map_or_else(|| "at first".to_owned(), |action| describe_action(&action)),
             stands: stands.collect(),
             marks: taken.map_or_else(Vec::new, marks),
             arrow: taken.and_then(|action| match action {
@@ -31,7 +31,7 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
                 | Action::Finalize(_)
                 | Action::Write(_)
                 | Action::Timeout(_)
-                | Action::Silence { .. }
+                | Action::PeerTimeout { .. }
                 | Action::Links { .. }
                 | Action::Crash { .. }
                 | Action::Outage(_)
@@ -75,22 +75,24 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
         | Action::Restart(server)
         | Action::Snapshot(server)
         | Action::Heartbeat(server) => vec![(lane(server), Mark::Step)],
-        Action::Timeout(server) | Action::Silence { server, .. } | Action::Links { server, .. } => {
+        Action::Timeout(server)
+        | Action::PeerTimeout { server, .. }
+        | Action::Links { server, .. } => {
             vec![(lane(server), Mark::Timeout)]
         }
         Action::Crash { server, .. }
         | Action::DiskError { server, .. }
         | Action::Wipe(server)
         | Action::Alone(server) => vec![(lane(server), Mark::Fault)],
-        Action::Outage(remains) => {
-            let servers = remains.of_servers();
+        Action::Outage(outage) => {
+            let servers = outage.of_servers();
             servers.map(|(id, _)| (lane(id), Mark::Fault)).collect()
         }
     }
 }
 
 /// What a server does, in a few words; without a role it is down.
-pub fn stand<P: Payload>(role: Option<&Role<P>>) -> Stand {
+pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> Stand {
     let (kind, words) = match role {
         None => (Kind::Down, "down".to_owned()),
         Some(Role::Looking(_)) => (Kind::Idle, "LOOKING".to_owned()),

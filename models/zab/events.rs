@@ -23,19 +23,19 @@ const KINDS: [Kind; 14] = [
     kind("outages", |b| b.outages > 0),
     kind("disk errors", |b| b.disk_errors > 0),
     kind("wipes", |b| b.wipes > 0),
-    kind("cuts", |b| b.cuts > 0),
+    kind("cuts", |b| b.link_failures > 0),
     kind("snapshots", |b| b.snapshots > 0),
     kind("pending saves", |b| b.pending_saves),
     kind("small counter", |b| b.max_counter != u32::MAX),
     kind("weights", |b| b.weights != Weights::EQUAL),
     kind("observers", |b| b.observers > 0),
     kind("reconfiguration", |b| b.reconfigure.is_some()),
-    kind("strays", |b| b.strays > 0),
+    kind("strays", |b| b.malformed_votes > 0),
     kind("no reduction", |b| b.unreduced),
 ];
 
 /// In how many of the default bounds, of all models, both kinds happen.
-fn meetings(one: &Kind, other: &Kind) -> usize {
+fn cooccurrences(one: &Kind, other: &Kind) -> usize {
     let all = catalogue::ALL.iter().flat_map(|spec| spec.bounds);
     all.filter(|bounds| (one.happens)(bounds) && (other.happens)(bounds))
         .count()
@@ -47,7 +47,7 @@ pub fn table() -> String {
     for (row, one) in KINDS.iter().enumerate() {
         let _ = write!(text, "  {:<16}", one.name);
         for other in &KINDS[..=row] {
-            let _ = write!(text, "{:>4}", meetings(one, other));
+            let _ = write!(text, "{:>4}", cooccurrences(one, other));
         }
         text.push('\n');
     }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     /// Those of which it is said why they need not meet.
-    fn need_not_meet(one: &str, other: &str) -> bool {
+    fn is_exempt(one: &str, other: &str) -> bool {
         // A stray is a vote, and elections know nothing but who is up and what they have.
         let concerns_elections = ["timeouts", "crashes", "no reduction"];
         one == "strays" && !concerns_elections.contains(&other)
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn every_two_kinds_of_events_meet_in_some_default_bounds() {
-        let apart = KINDS.iter().enumerate().flat_map(|(row, one)| {
+        let uncovered = KINDS.iter().enumerate().flat_map(|(row, one)| {
             let others = KINDS[..row].iter();
-            let apart = others.filter(|other| meetings(one, other) == 0);
-            apart.map(|other| (one.name, other.name))
+            let uncovered = others.filter(|other| cooccurrences(one, other) == 0);
+            uncovered.map(|other| (one.name, other.name))
         });
-        let apart: Vec<_> = apart
-            .filter(|(one, other)| !need_not_meet(one, other))
+        let uncovered: Vec<_> = uncovered
+            .filter(|(one, other)| !is_exempt(one, other))
             .collect();
-        assert!(apart.is_empty(), "{apart:?}");
+        assert!(uncovered.is_empty(), "{uncovered:?}");
     }
 
     #[test]
@@ -85,9 +85,9 @@ mod tests {
         let features = KINDS.iter().filter(|kind| !others.contains(&kind.name));
         let features: Vec<_> = features.collect();
         let all = || catalogue::ALL.iter().flat_map(|spec| spec.bounds);
-        for (place, one) in features.iter().enumerate() {
-            for (place, two) in features[..place].iter().enumerate() {
-                for three in &features[..place] {
+        for (index, one) in features.iter().enumerate() {
+            for (index, two) in features[..index].iter().enumerate() {
+                for three in &features[..index] {
                     let kinds = [one, two, three];
                     let meet = |bounds| kinds.iter().all(|kind| (kind.happens)(bounds));
                     assert!(all().any(meet), "{:?}", kinds.map(|kind| kind.name));

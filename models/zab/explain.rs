@@ -1,6 +1,6 @@
 //! States and steps in words: names of servers and zxids, a line a server.
 
-use super::faults::Left;
+use super::faults::CrashOutcome;
 use super::model::Action;
 use super::state::{Budget, Envelope, Process, World, Writes};
 use explore::trace::Line;
@@ -10,7 +10,7 @@ use zab::display::entries;
 use zab::{History, Storage};
 
 /// A step, as a sentence.
-pub fn sentence(action: &Action) -> String {
+pub fn describe_action(action: &Action) -> String {
     match action {
         Action::Deliver(envelope) => {
             let Envelope { src, dst, message } = envelope.get();
@@ -26,7 +26,7 @@ pub fn sentence(action: &Action) -> String {
         Action::Finalize(server) => format!("server {server} has waited for better votes"),
         Action::Write(server) => format!("a client asks leader {server} for a write"),
         Action::Timeout(server) => format!("server {server} hears from nobody for too long"),
-        Action::Silence { server, peer } => {
+        Action::PeerTimeout { server, peer } => {
             format!("server {server} hears from server {peer} no more")
         }
         Action::Links { server, links } => {
@@ -42,24 +42,24 @@ pub fn sentence(action: &Action) -> String {
             }
         }
         Action::Crash { server, left } => {
-            format!("server {server} crashes{}", describe_left(*left))
+            format!("server {server} crashes{}", describe_crash_outcome(*left))
         }
-        Action::Outage(remains) => {
-            let left: Vec<_> = remains
+        Action::Outage(outage) => {
+            let left: Vec<_> = outage
                 .of_servers()
-                .filter(|(_, left)| *left != Left::default())
-                .map(|(server, left)| format!("; server {server}{}", describe_left(left)))
+                .filter(|(_, left)| *left != CrashOutcome::default())
+                .map(|(server, left)| format!("; server {server}{}", describe_crash_outcome(left)))
                 .collect();
             format!("all servers crash at once{}", left.concat())
         }
         Action::DiskError { server, torn } => {
-            let left = Left {
+            let left = CrashOutcome {
                 kept: 0,
                 torn: *torn,
             };
             format!(
                 "a pending save of server {server} fails on its disk{}",
-                describe_left(left)
+                describe_crash_outcome(left)
             )
         }
         Action::Wipe(server) => {
@@ -74,8 +74,8 @@ pub fn sentence(action: &Action) -> String {
     }
 }
 
-fn describe_left(left: Left) -> String {
-    let Left { kept, torn } = left;
+fn describe_crash_outcome(left: CrashOutcome) -> String {
+    let CrashOutcome { kept, torn } = left;
     let mut words = match kept {
         0 => String::new(),
         kept => format!("; {kept} of its pending saves turn out to be durable"),
@@ -149,23 +149,23 @@ pub fn lines(before: Option<&World>, world: &World) -> Vec<Line> {
 pub fn sent(before: &World, after: &World) -> Vec<String> {
     let old: Vec<_> = before.network().collect();
     let added = after.network().filter(|envelope| !old.contains(envelope));
-    let mut said: Vec<(&ServerId, String, Vec<String>)> = Vec::new();
+    let mut summary: Vec<(&ServerId, String, Vec<String>)> = Vec::new();
     let mut added: Vec<_> = added.map(|envelope| envelope.get()).collect();
     added.sort_by_key(|envelope| (envelope.src, envelope.dst));
     for Envelope { src, dst, message } in added {
         let what = message.to_string();
-        let known = said
+        let known = summary
             .iter_mut()
             .find(|(from, known, _)| *from == src && *known == what);
         match known {
             Some((_, _, to)) => to.push(format!("s{dst}")),
-            None => said.push((src, what, vec![format!("s{dst}")])),
+            None => summary.push((src, what, vec![format!("s{dst}")])),
         }
     }
-    let in_words = |(src, what, to): (&ServerId, String, Vec<String>)| {
+    let describe = |(src, what, to): (&ServerId, String, Vec<String>)| {
         format!("s{src} to {}: {what}", to.join(" and "))
     };
-    said.into_iter().map(in_words).collect()
+    summary.into_iter().map(describe).collect()
 }
 
 /// A line a server, the network, and what is left of the budgets.
@@ -194,7 +194,7 @@ impl fmt::Debug for World {
 
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&sentence(self))
+        f.write_str(&describe_action(self))
     }
 }
 

@@ -12,20 +12,20 @@ use zab::{Memory, Storage, Term, Variant, torn};
 
 /// What a crash leaves of the pending saves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub struct CrashOutcome {
     /// So many of the oldest turn out to be durable.
     pub kept: u8,
     /// How the next one is found: 0 if not at all, or one of the states of the disk on the way to it.
     pub torn: u8,
 }
 
-impl Left {
+impl CrashOutcome {
     /// A number for it.
     pub fn code(self) -> u16 {
         u16::from_le_bytes([self.kept, self.torn])
     }
 
-    /// Whether [`Remains`] has room for it.
+    /// Whether [`OutageOutcome`] has room for it.
     fn has_digits(&self) -> bool {
         self.kept <= 14 && self.torn <= 15
     }
@@ -48,26 +48,26 @@ impl Left {
 /// What an outage leaves of the pending saves of each server that is up: a byte for each, of two
 /// digits in base 16.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Remains(u64);
+pub struct OutageOutcome(u64);
 
-impl Remains {
+impl OutageOutcome {
     /// The byte of a server that was down.
     const DOWN: u8 = 0xff;
     const ALL_DOWN: Self = Self(u64::MAX);
 
-    fn with(self, server: ServerId, left: Left) -> Self {
+    fn with(self, server: ServerId, left: CrashOutcome) -> Self {
         let mut bytes = self.0.to_le_bytes();
         bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);
         Self(u64::from_le_bytes(bytes))
     }
 
     /// Each server that was up, and what is left of its pending saves.
-    pub fn of_servers(self) -> impl Iterator<Item = (ServerId, Left)> {
+    pub fn of_servers(self) -> impl Iterator<Item = (ServerId, CrashOutcome)> {
         let bytes = (1..).zip(self.0.to_le_bytes());
         let up = bytes.filter(|(_, byte)| *byte != Self::DOWN);
         up.map(|(id, byte)| {
             let (kept, torn) = (byte >> 4, byte & 15);
-            (ServerId(id), Left { kept, torn })
+            (ServerId(id), CrashOutcome { kept, torn })
         })
     }
 
@@ -84,8 +84,9 @@ impl Remains {
             if process.state.is_some() {
                 all = all
                     .iter()
-                    .flat_map(|remains| {
-                        Left::all(variant, process.get()).map(|left| remains.with(server, left))
+                    .flat_map(|outage| {
+                        CrashOutcome::all(variant, process.get())
+                            .map(|left| outage.with(server, left))
                     })
                     .collect();
             }
@@ -105,7 +106,7 @@ pub fn of_server(
     let variant = model.zab.config.variant;
     if budget.crashes > 0 {
         let crash = |left| Action::Crash { server, left };
-        actions.extend(Left::all(variant, process).map(crash));
+        actions.extend(CrashOutcome::all(variant, process).map(crash));
     }
     if budget.disk_errors > 0
         && let Some(after) = process.unsaved.first()
@@ -117,8 +118,8 @@ pub fn of_server(
         }));
     }
     if budget.wipes > 0 {
-        let in_peace = model.setting.disks == Disks::Kept;
-        if in_peace && may_forget(model, server) {
+        let voter_disks_intact = model.setting.disks == Disks::Intact;
+        if voter_disks_intact && may_lose_disk(model, server) {
             actions.push(Action::Wipe(server));
         }
         if model.setting.disks == Disks::UsedAlone {
@@ -128,9 +129,9 @@ pub fn of_server(
 }
 
 /// Whether something may happen to the disk of a server: an observer has promised nothing.
-pub fn may_forget(model: &Environment, server: ServerId) -> bool {
+pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
     let config = &model.zab.config;
-    model.setting.disks != Disks::Kept
+    model.setting.disks != Disks::Intact
         || config.membership.observers.contains(server)
         || config.variant == Variant::VoterForgets
 }
@@ -140,13 +141,13 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
     if world.budget.wipes == 0 || model.setting.disks != Disks::Replaced {
         return;
     }
-    let remembers = |id: &ServerId| {
+    let is_intact = |id: &ServerId| {
         let disk = &world.server(*id).get().process.disk;
         disk.memory == Memory::Kept && disk.current_epoch > Epoch(0)
     };
     for server in model.zab.config.membership.voters.iter() {
         let mut others = world.ids().filter(|id| *id != server);
-        if world.server(server).state.is_some() && others.all(|id| remembers(&id)) {
+        if world.server(server).state.is_some() && others.all(|id| is_intact(&id)) {
             actions.push(Action::Wipe(server));
         }
     }
@@ -180,7 +181,7 @@ pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
 pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> {
     let new = model.setting.disks.new_disk();
     match model.setting.disks {
-        Disks::Kept => new,
+        Disks::Intact => new,
         Disks::Replaced | Disks::UsedAlone => Storage {
             draw: disk.draw + 1,
             ..new
@@ -189,44 +190,45 @@ pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> 
 }
 
 /// The faults that can happen to all servers at once.
-pub fn of_everybody(model: &Environment, world: &World, actions: &mut Vec<Action>) {
+pub fn outage_actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
     if world.budget.outages > 0 && world.ids().any(|id| world.server(id).state.is_some()) {
-        let all = Remains::all(model.zab.config.variant, world);
+        let all = OutageOutcome::all(model.zab.config.variant, world);
         actions.extend(all.into_iter().map(Action::Outage));
     }
 }
 
 /// One of the outages that can happen in a state, each with any of what it can leave; `pick` chooses a
 /// number below the one that it is given.
-pub fn an_outage(
+pub fn random_outage(
     model: &Environment,
     world: &World,
     mut pick: impl FnMut(usize) -> usize,
-) -> Option<Remains> {
-    let mut remains = Remains::ALL_DOWN;
+) -> Option<OutageOutcome> {
+    let mut outage = OutageOutcome::ALL_DOWN;
     if world.budget.outages == 0 {
         return None;
     }
     for server in world.ids() {
         let process = world.server(server);
         if process.state.is_some() {
-            let all = Left::all(model.zab.config.variant, process.get());
-            let all: Vec<_> = all.filter(Left::has_digits).collect();
-            remains = remains.with(server, all[pick(all.len())]);
+            let all = CrashOutcome::all(model.zab.config.variant, process.get());
+            let all: Vec<_> = all.filter(CrashOutcome::has_digits).collect();
+            outage = outage.with(server, all[pick(all.len())]);
         }
     }
-    (remains != Remains::ALL_DOWN).then_some(remains)
+    (outage != OutageOutcome::ALL_DOWN).then_some(outage)
 }
 
 /// Whether an outage that leaves this can happen in a state.
-pub fn may_leave(model: &Environment, world: &World, remains: Remains) -> bool {
-    let left: Vec<_> = remains.of_servers().collect();
+pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutcome) -> bool {
+    let left: Vec<_> = outage.of_servers().collect();
     let of_server = |id| left.iter().find(|(server, _)| *server == id);
     let fits = |id| {
         let process = world.server(id);
         match (of_server(id), &process.state) {
             (Some((_, left)), Some(_)) => {
-                Left::all(model.zab.config.variant, process.get()).any(|other| other == *left)
+                CrashOutcome::all(model.zab.config.variant, process.get())
+                    .any(|other| other == *left)
             }
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
@@ -236,7 +238,7 @@ pub fn may_leave(model: &Environment, world: &World, remains: Remains) -> bool {
 }
 
 /// What is on the disk of a server after a crash.
-pub fn disk_after(variant: Variant, process: &Process, left: Left) -> Storage<Writes> {
+pub fn disk_after(variant: Variant, process: &Process, left: CrashOutcome) -> Storage<Writes> {
     let kept = usize::from(left.kept);
     let before = on_disk(process, kept);
     match left.torn {
@@ -285,7 +287,7 @@ mod tests {
             state: None,
         };
         let variant = Variant::Faithful;
-        let all: Vec<_> = Left::all(variant, &process)
+        let all: Vec<_> = CrashOutcome::all(variant, &process)
             .map(|left| disk_after(variant, &process, left))
             .collect();
         let expected = [
@@ -299,11 +301,14 @@ mod tests {
 
     #[test]
     fn an_outage_says_of_each_server_what_is_left() {
-        let (first, third) = (Left { kept: 0, torn: 0 }, Left { kept: 2, torn: 1 });
-        let remains = Remains::ALL_DOWN
+        let (first, third) = (
+            CrashOutcome { kept: 0, torn: 0 },
+            CrashOutcome { kept: 2, torn: 1 },
+        );
+        let outage = OutageOutcome::ALL_DOWN
             .with(ServerId(1), first)
             .with(ServerId(3), third);
-        let said: Vec<_> = remains.of_servers().collect();
-        assert_eq!(said, [(ServerId(1), first), (ServerId(3), third)]);
+        let summary: Vec<_> = outage.of_servers().collect();
+        assert_eq!(summary, [(ServerId(1), first), (ServerId(3), third)]);
     }
 }

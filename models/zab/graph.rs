@@ -6,9 +6,9 @@ use types::quorum::ServerSet;
 
 /// A directed graph among the servers of a model: its edges are the pairs of which the second hears the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Graph(u64);
+pub struct LinkGraph(u64);
 
-impl Graph {
+impl LinkGraph {
     /// Everybody hears everybody.
     pub const COMPLETE: Self = Self(u64::MAX);
 
@@ -46,32 +46,34 @@ impl Graph {
     }
 
     /// Whether what one server sends reaches the other.
-    pub fn hears(self, to: ServerId, from: ServerId) -> bool {
+    pub fn is_connected(self, to: ServerId, from: ServerId) -> bool {
         self.0 & Self::edge(from, to) != 0
     }
 
     /// Those of `others` that hear a server and that it hears.
     pub fn links(self, server: ServerId, others: ServerSet) -> ServerSet {
-        let is_linked = |other: &ServerId| self.hears(*other, server) && self.hears(server, *other);
+        let is_linked = |other: &ServerId| {
+            self.is_connected(*other, server) && self.is_connected(server, *other)
+        };
         let others = others.iter().filter(|other| *other != server);
         others.filter(is_linked).collect()
     }
 }
 
-impl fmt::Display for Graph {
+impl fmt::Display for LinkGraph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Self::COMPLETE {
             return f.write_str("everybody hears everybody");
         }
         let ids = || (1..=8).map(ServerId);
-        let heard = ids().filter_map(|to| {
-            let from = ids().filter(|from| self.hears(to, *from));
+        let receivers = ids().filter_map(|to| {
+            let from = ids().filter(|from| self.is_connected(to, *from));
             let from: Vec<_> = from.map(|from| from.to_string()).collect();
             (!from.is_empty()).then(|| format!("server {to} hears {}", from.join(" ")))
         });
-        match heard.collect::<Vec<_>>() {
-            heard if heard.is_empty() => f.write_str("nobody hears anybody"),
-            heard => f.write_str(&heard.join(", ")),
+        match receivers.collect::<Vec<_>>() {
+            receivers if receivers.is_empty() => f.write_str("nobody hears anybody"),
+            receivers => f.write_str(&receivers.join(", ")),
         }
     }
 }
@@ -101,15 +103,15 @@ mod tests {
 
     #[test]
     fn three_servers_have_64_graphs_and_in_8_of_them_all_links_go_both_ways() {
-        let all: Vec<_> = Graph::all(3).collect();
+        let all: Vec<_> = LinkGraph::all(3).collect();
         assert_eq!(all.len(), 64);
         let others = (1..=3).map(ServerId).collect();
-        let linked = |graph: &Graph| {
+        let linked = |graph: &LinkGraph| {
             let links = (1..=3).map(|id| graph.links(ServerId(id), others).len());
             links.sum::<usize>()
         };
         assert_eq!(all.iter().filter(|graph| linked(graph) == 6).count(), 1);
-        let edges = |graph: &Graph| graph.0.count_ones() as usize;
+        let edges = |graph: &LinkGraph| graph.0.count_ones() as usize;
         let mutual = all.iter().filter(|graph| linked(graph) == edges(graph));
         assert_eq!(mutual.count(), 8);
     }

@@ -6,12 +6,12 @@
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::coverage;
 use super::explain;
-use super::faults::{self, Left, Remains};
+use super::faults::{self, CrashOutcome, OutageOutcome};
 use super::graph::Links;
 use super::node::{Effect, Node};
 use super::properties::{Scopes, properties};
-use super::state::{Budget, Envelope, Known, OwnSteps, Process, Sums, World, Writes};
-use super::successors::Memory;
+use super::state::{Budget, CachedProcess, Envelope, HashSums, OwnSteps, Process, World, Writes};
+use super::successors::SuccessorCache;
 use super::symmetry::Renamings;
 use super::timers;
 use super::transition::LocalStep;
@@ -42,13 +42,16 @@ pub enum Action {
     /// A server hears from nobody for so long that it goes LOOKING.
     Timeout(ServerId),
     /// A leader hears from one server no more, and gives it up.
-    Silence { server: ServerId, peer: ServerId },
+    PeerTimeout { server: ServerId, peer: ServerId },
     /// A server finds out with whom it can speak.
     Links { server: ServerId, links: Links },
     /// A server dies.
-    Crash { server: ServerId, left: Left },
+    Crash {
+        server: ServerId,
+        left: CrashOutcome,
+    },
     /// All servers die at once: the power fails.
-    Outage(Remains),
+    Outage(OutageOutcome),
     /// The disk of a server cannot carry out its oldest pending save, and the server stops.
     DiskError { server: ServerId, torn: u8 },
     /// A server without a vote dies and its disk is replaced by an empty one.
@@ -104,7 +107,7 @@ impl Setting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
     /// Nothing: they keep what was saved.
-    Kept,
+    Intact,
     /// One is replaced by an empty one, while the others have theirs.
     Replaced,
     /// One is used by its server alone, as by one that is started without server lines.
@@ -115,7 +118,7 @@ impl Disks {
     /// The disk of a server that is new.
     pub fn new_disk(self) -> Storage<Writes> {
         match self {
-            Self::Kept => Storage::default(),
+            Self::Intact => Storage::default(),
             // Epochs have names, and a disk knows that it is empty.
             Self::Replaced | Self::UsedAlone => Storage {
                 memory: zab::Memory::New,
@@ -127,7 +130,7 @@ impl Disks {
 }
 
 /// What is asked of a state beside the invariants: no predicate of the state alone, but what becomes of it.
-pub trait Prospects: Send + Sync {
+pub trait LivenessCheck: Send + Sync {
     /// Whether a property holds.
     fn holds(&self, model: &Environment, property: &str, world: &World) -> bool;
     /// Why a property does not hold; `None` if it does, or if it is none of these.
@@ -150,7 +153,7 @@ pub struct Environment {
     /// For each witness among the properties, the place of an invariant that it belongs to.
     pub witnesses: Vec<usize>,
     pub renamings: Renamings,
-    pub processes: Interner<Known>,
+    pub processes: Interner<CachedProcess>,
     pub envelopes: Interner<Envelope>,
     pub nodes: Interner<Node>,
     pub effects: Interner<Effect>,
@@ -160,8 +163,8 @@ pub struct Environment {
     pub scopes: Scopes,
     pub tally: Tally,
     /// A server that waits for nothing, in words, if there is one.
-    pub stuck: OnceLock<String>,
-    pub prospects: Option<Arc<dyn Prospects>>,
+    pub missing_timer: OnceLock<String>,
+    pub liveness: Option<Arc<dyn LivenessCheck>>,
 }
 
 impl Environment {
@@ -231,19 +234,19 @@ impl Environment {
             records: Interner::default(),
             scopes,
             tally: Tally::new(&coverage::AXES),
-            stuck: OnceLock::new(),
-            prospects: None,
+            missing_timer: OnceLock::new(),
+            liveness: None,
         }
     }
 
     /// Asks more of each state: what becomes of it.
-    pub fn with_prospects(
+    pub fn with_liveness(
         mut self,
-        prospects: Arc<dyn Prospects>,
+        liveness: Arc<dyn LivenessCheck>,
         properties: Vec<Property<Self>>,
     ) -> Self {
         self.properties.extend(properties);
-        self.prospects = Some(prospects);
+        self.liveness = Some(liveness);
         self
     }
 
@@ -258,9 +261,9 @@ impl Environment {
     }
 
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
-        let strays = self.strays().chain(self.forged()).collect();
-        let mut strays = self.intern_envelopes(strays);
-        strays.sort_by_key(|stray| stray.order());
+        let malformed_votes = self.malformed_votes().chain(self.forged()).collect();
+        let mut malformed_votes = self.intern_envelopes(malformed_votes);
+        malformed_votes.sort_by_key(|stray| stray.order());
         let down = |(id, disk): (u8, &Storage<Writes>)| {
             let process = self.intern_process(Process {
                 disk: disk.clone(),
@@ -268,8 +271,11 @@ impl Environment {
                 state: None,
             });
             let id = ServerId(id);
-            let strays = strays.iter().copied().filter(|stray| stray.dst == id);
-            self.intern_node(id, process, strays.collect())
+            let malformed_votes = malformed_votes
+                .iter()
+                .copied()
+                .filter(|stray| stray.dst == id);
+            self.intern_node(id, process, malformed_votes.collect())
         };
         let mut world = World {
             nodes: (1..).zip(disks).map(down).collect(),
@@ -277,7 +283,7 @@ impl Environment {
             budget: Budget::of(&self.bounds),
             fingerprint: 0,
         };
-        world.fingerprint = Sums::of(&world).seal(world.budget);
+        world.fingerprint = HashSums::of(&world).seal(world.budget);
         if !self.setting.start_down {
             for id in world.ids() {
                 let started = self.next_state(&world, Action::Restart(id));
@@ -288,7 +294,7 @@ impl Environment {
     }
 
     /// Votes for nobody of the ensemble, in the first round: the last to the first server, and so on.
-    pub fn strays(&self) -> impl Iterator<Item = Envelope> {
+    pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
         let stray = |i| {
             let vote = Vote {
                 leader: ServerId(u8::MAX),
@@ -307,7 +313,7 @@ impl Environment {
                 }),
             }
         };
-        (0..self.bounds.strays.min(self.bounds.servers / 2)).map(stray)
+        (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(stray)
     }
 
     /// What a stranger says in the name of the second server: that it has the first transaction of the first epoch. An encrypted channel
@@ -333,7 +339,7 @@ impl Environment {
     fn known_step(
         &self,
         server: ServerId,
-        before: Interned<Known>,
+        before: Interned<CachedProcess>,
         budget: &Budget,
         action: Action,
     ) -> Option<&'static LocalStep> {
@@ -345,21 +351,30 @@ impl Environment {
     }
 
     /// What an action does to a server while all budgets are whole; `None` if nothing.
-    pub fn step_at(&self, before: Interned<Known>, action: Action) -> Option<&'static LocalStep> {
+    pub fn step_at(
+        &self,
+        before: Interned<CachedProcess>,
+        action: Action,
+    ) -> Option<&'static LocalStep> {
         self.known_step(action.server(), before, &Budget::of(&self.bounds), action)
     }
 
     /// What a datagram does to a server; `None` if nothing.
     pub fn delivery(
         &self,
-        before: Interned<Known>,
+        before: Interned<CachedProcess>,
         envelope: Interned<Envelope>,
     ) -> Option<&'static LocalStep> {
         self.step_at(before, Action::Deliver(envelope))
     }
 
     /// What a server can do by itself, with this much of each budget left.
-    pub fn own_steps(&self, id: ServerId, process: Interned<Known>, budget: &Budget) -> OwnSteps {
+    pub fn own_steps(
+        &self,
+        id: ServerId,
+        process: Interned<CachedProcess>,
+        budget: &Budget,
+    ) -> OwnSteps {
         let mut actions = Vec::new();
         self.local_actions(id, &process, budget, &mut actions);
         let steps = actions.into_iter();
@@ -368,8 +383,8 @@ impl Environment {
             .collect()
     }
 
-    pub fn intern_process(&self, process: Process) -> Interned<Known> {
-        let known = Known::from(process);
+    pub fn intern_process(&self, process: Process) -> Interned<CachedProcess> {
+        let known = CachedProcess::from(process);
         self.processes
             .intern(known, |known| self.renamings.images(&known.process))
     }
@@ -438,14 +453,14 @@ impl Environment {
                 }
             }
         }
-        if budget.cuts > 0 && self.setting.links {
+        if budget.link_failures > 0 && self.setting.links {
             let is_new = |links: &Links| state.links() != Some(links.servers());
             let all = Links::all(server, self.size()).filter(is_new);
             actions.extend(all.map(|links| Action::Links { server, links }));
-        } else if budget.cuts > 0
+        } else if budget.link_failures > 0
             && let Role::Leading(leader) = state.role()
         {
-            let cut = |peer| Action::Silence { server, peer };
+            let cut = |peer| Action::PeerTimeout { server, peer };
             actions.extend(leader.active.iter().map(cut));
         }
         if budget.writes > 0 && state.next_zxid().is_some() {
@@ -471,7 +486,7 @@ impl Action {
             | Self::Finalize(server)
             | Self::Write(server)
             | Self::Timeout(server)
-            | Self::Silence { server, .. }
+            | Self::PeerTimeout { server, .. }
             | Self::Links { server, .. }
             | Self::Crash { server, .. }
             | Self::DiskError { server, .. }
@@ -490,7 +505,7 @@ impl Action {
         match self {
             Self::Write(_) => spent.writes = 1,
             Self::Timeout(_) => spent.timeouts = 1,
-            Self::Silence { .. } | Self::Links { .. } => spent.cuts = 1,
+            Self::PeerTimeout { .. } | Self::Links { .. } => spent.link_failures = 1,
             Self::Crash { .. } => spent.crashes = 1,
             Self::Outage(_) => spent.outages = 1,
             Self::DiskError { .. } => spent.disk_errors = 1,
@@ -518,7 +533,7 @@ impl Action {
             Self::Finalize(_) => key(3, 0),
             Self::Write(_) => key(4, budget.writes.into()),
             Self::Timeout(_) => key(5, 0),
-            Self::Silence { peer, .. } => key(6, peer.0.into()),
+            Self::PeerTimeout { peer, .. } => key(6, peer.0.into()),
             Self::Crash { left, .. } => key(7, left.code()),
             Self::DiskError { torn, .. } => key(8, torn.into()),
             Self::Wipe(_) => key(9, 0),
@@ -535,7 +550,7 @@ impl Action {
 /// The first server has the latest epoch, the second the highest counter, the third the history of the
 /// first in an earlier epoch, and the others nothing: only one that compares the epochs first will elect the
 /// first server, and only one that compares ids last.
-fn unequal_disk(id: u8) -> Storage<Writes> {
+fn diverse_disk(id: u8) -> Storage<Writes> {
     let mut disk = Storage::default();
     let (epoch, last) = match id {
         1 => (Epoch(2), 1),
@@ -562,7 +577,7 @@ impl Model for Environment {
             usize::from(self.size())
         ]];
         if self.setting.election_alone {
-            disks.push((1..=self.size()).map(unequal_disk).collect());
+            disks.push((1..=self.size()).map(diverse_disk).collect());
         }
         disks
             .into_iter()
@@ -572,11 +587,11 @@ impl Model for Environment {
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         self.actions_of_servers(world, actions);
-        faults::of_everybody(self, world, actions);
+        faults::outage_actions(self, world, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
-        self.successor(&Memory::default(), world, action)
+        self.successor(&SuccessorCache::default(), world, action)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -584,6 +599,6 @@ impl Model for Environment {
     }
 
     fn format_action(&self, action: &Action) -> String {
-        explain::sentence(action)
+        explain::describe_action(action)
     }
 }

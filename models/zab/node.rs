@@ -5,7 +5,7 @@
 
 use super::faults;
 use super::model::{Disks, Environment};
-use super::state::{Budget, Envelope, Known, OwnSteps, World, Writes};
+use super::state::{Budget, CachedProcess, Envelope, OwnSteps, World, Writes};
 use super::transition::LocalStep;
 use search::intern::{Interned, mix};
 use search::lossy_cache::Cache;
@@ -22,7 +22,7 @@ pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
 /// A server, its disk, and what is on its way to it.
 pub struct Node {
     pub id: ServerId,
-    pub process: Interned<Known>,
+    pub process: Interned<CachedProcess>,
     /// In the order of their hashes.
     pub inbox: Inbox,
     /// The datagrams that have an effect, once that was asked.
@@ -52,7 +52,7 @@ pub struct Effect {
 
 /// What a step brings to one server.
 #[derive(Clone, Copy)]
-pub struct Reach {
+pub struct RemoteEffect {
     pub to: ServerId,
     /// Whether what it has sent before may be obsolete now, since it has made something durable or found a leader.
     pub changes_sender: bool,
@@ -61,7 +61,7 @@ pub struct Reach {
     pub effect: Interned<Effect>,
 }
 
-impl Reach {
+impl RemoteEffect {
     /// Whether it says only what is on its way already, which is what many steps do.
     pub fn is_repetition(&self, node: &Node) -> bool {
         let mut sent = self.effect.get().sent.iter();
@@ -72,13 +72,13 @@ impl Reach {
 /// What the rule for obsolete messages must know of the budgets: while something may still happen, it is
 /// less strict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Rules {
+pub struct RemainingFaults {
     fails: bool,
-    gives_up: bool,
+    steps_down: bool,
     wipes: bool,
 }
 
-impl Rules {
+impl RemainingFaults {
     pub fn of(budget: Budget) -> Self {
         let failures = [
             budget.crashes,
@@ -88,7 +88,7 @@ impl Rules {
         ];
         Self {
             fails: failures.iter().any(|left| *left > 0),
-            gives_up: budget.timeouts > 0 || budget.cuts > 0,
+            steps_down: budget.timeouts > 0 || budget.link_failures > 0,
             wipes: budget.wipes > 0,
         }
     }
@@ -96,7 +96,7 @@ impl Rules {
 
 /// What a search remembers of the nodes that it has seen.
 #[derive(Default)]
-pub struct Nodes {
+pub struct NodeCache {
     /// What a node has become, by [`Key`].
     next: Cache<Interned<Node>>,
     /// What a process can do by itself.
@@ -106,7 +106,7 @@ pub struct Nodes {
 /// What a step makes of one server of a world, where it makes something of it.
 pub struct Edit<'a> {
     /// The place of the server in the world.
-    pub place: usize,
+    pub slot: usize,
     /// What it becomes depends on this alone.
     key: u64,
     change: NodeChange<'a>,
@@ -116,10 +116,10 @@ enum NodeChange<'a> {
     /// It takes the step.
     Own,
     /// It is reached by the step of another one.
-    Reached(&'a Reach),
+    Reached(&'a RemoteEffect),
 }
 
-impl Nodes {
+impl NodeCache {
     /// Makes room for more.
     pub fn grow(&mut self) {
         self.next.grow();
@@ -141,13 +141,13 @@ enum Key {
 }
 
 impl Key {
-    fn of(self, node: Interned<Node>, rules: Rules) -> u64 {
-        let Rules {
+    fn of(self, node: Interned<Node>, rules: RemainingFaults) -> u64 {
+        let RemainingFaults {
             fails,
-            gives_up,
+            steps_down,
             wipes,
         } = rules;
-        let flags = [fails, gives_up, wipes];
+        let flags = [fails, steps_down, wipes];
         let rules = flags
             .iter()
             .fold(0, |bits, flag| bits << 1 | u64::from(*flag));
@@ -166,7 +166,12 @@ impl Key {
 
     /// The key if the node has become `process`, and everything that is for it is judged anew: that depends
     /// on what the others have made durable.
-    fn settled(node: Interned<Node>, process: Interned<Known>, world: &World, rules: Rules) -> u64 {
+    fn filtered(
+        node: Interned<Node>,
+        process: Interned<CachedProcess>,
+        world: &World,
+        rules: RemainingFaults,
+    ) -> u64 {
         let own = Self::Process(process.number()).of(node, rules);
         let marks = world.ids().map(|id| match id == node.id {
             true => process.sender_hash,
@@ -180,7 +185,7 @@ impl Environment {
     pub fn intern_node(
         &self,
         id: ServerId,
-        process: Interned<Known>,
+        process: Interned<CachedProcess>,
         inbox: Inbox,
     ) -> Interned<Node> {
         let node = Node {
@@ -191,9 +196,9 @@ impl Environment {
         };
         self.nodes.intern(node, |node| {
             let image = |(index, image): (usize, &u64)| {
-                let place = u64::from(self.renamings.name(index, id).0);
+                let slot = u64::from(self.renamings.name(index, id).0);
                 let datagrams = node.inbox.iter().map(|envelope| envelope.images()[index]);
-                datagrams.fold(mix(*image, place), u64::wrapping_add)
+                datagrams.fold(mix(*image, slot), u64::wrapping_add)
             };
             process.images().iter().enumerate().map(image).collect()
         })
@@ -212,13 +217,13 @@ impl Environment {
     /// What this server can do by itself, with this much of each budget left.
     pub fn own_steps_of(
         &self,
-        nodes: &Nodes,
+        nodes: &NodeCache,
         node: Interned<Node>,
         budget: Budget,
     ) -> &'static OwnSteps {
         let Node { id, process, .. } = *node.get();
-        let place = u64::from(process.number()) << 8 | u64::from(id.0);
-        let key = mix(budget.code(), place);
+        let slot = u64::from(process.number()) << 8 | u64::from(id.0);
+        let key = mix(budget.code(), slot);
         let find = || &*Box::leak(Box::new(self.own_steps(id, process, &budget)));
         nodes
             .own_steps
@@ -226,27 +231,32 @@ impl Environment {
     }
 
     /// Adds what a step makes of the servers of a world.
-    pub fn edits<'a>(world: &World, step: &'a LocalStep, rules: Rules, all: &mut Vec<Edit<'a>>) {
-        let place = usize::from(step.server.0) - 1;
-        let node = world.nodes[place];
+    pub fn edits<'a>(
+        world: &World,
+        step: &'a LocalStep,
+        rules: RemainingFaults,
+        all: &mut Vec<Edit<'a>>,
+    ) {
+        let slot = usize::from(step.server.0) - 1;
+        let node = world.nodes[slot];
         let own = match step.view_changes {
-            true => Some(Key::settled(node, step.after, world, rules)),
+            true => Some(Key::filtered(node, step.after, world, rules)),
             false => (node.process.number() != step.after_number)
                 .then(|| Key::Process(step.after_number).of(node, rules)),
         };
         all.extend(own.map(|key| Edit {
-            place,
+            slot,
             key,
             change: NodeChange::Own,
         }));
-        for reach in &step.reaches {
-            let place = usize::from(reach.to.0) - 1;
-            let node = world.nodes[place];
-            if !reach.is_repetition(&node) {
+        for remote in &step.remote_effects {
+            let slot = usize::from(remote.to.0) - 1;
+            let node = world.nodes[slot];
+            if !remote.is_repetition(&node) {
                 all.push(Edit {
-                    place,
-                    key: Key::Effect(reach.number).of(node, rules),
-                    change: NodeChange::Reached(reach),
+                    slot,
+                    key: Key::Effect(remote.number).of(node, rules),
+                    change: NodeChange::Reached(remote),
                 });
             }
         }
@@ -255,16 +265,16 @@ impl Environment {
     /// What one of the edits by `step` makes of a server of `world`.
     pub fn edited(
         &self,
-        nodes: &Nodes,
+        nodes: &NodeCache,
         world: &World,
         step: &LocalStep,
         edit: &Edit,
-        rules: Rules,
+        rules: RemainingFaults,
     ) -> Interned<Node> {
-        let node = world.nodes[edit.place];
+        let node = world.nodes[edit.slot];
         nodes.next.get(edit.key, || match edit.change {
-            NodeChange::Reached(reach) => self.reached(node, reach.effect.get(), rules),
-            NodeChange::Own if step.view_changes => self.settled(node, step.after, world, rules),
+            NodeChange::Reached(remote) => self.after_effect(node, remote.effect.get(), rules),
+            NodeChange::Own if step.view_changes => self.filtered(node, step.after, world, rules),
             // Nothing is obsolete that was not before.
             NodeChange::Own => {
                 self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox))
@@ -273,31 +283,36 @@ impl Environment {
     }
 
     /// What a server becomes if everything that is for it is judged anew, because the rules have changed.
-    pub fn judged_anew(
+    pub fn refiltered(
         &self,
-        nodes: &Nodes,
+        nodes: &NodeCache,
         node: Interned<Node>,
         world: &World,
-        rules: Rules,
+        rules: RemainingFaults,
     ) -> Interned<Node> {
-        let key = Key::settled(node, node.process, world, rules);
-        let find = || self.settled(node, node.process, world, rules);
+        let key = Key::filtered(node, node.process, world, rules);
+        let find = || self.filtered(node, node.process, world, rules);
         nodes.next.get(key, find)
     }
 
     /// What a server becomes by the step of another one.
-    fn reached(&self, node: Interned<Node>, effect: &Effect, rules: Rules) -> Interned<Node> {
+    fn after_effect(
+        &self,
+        node: Interned<Node>,
+        effect: &Effect,
+        rules: RemainingFaults,
+    ) -> Interned<Node> {
         let Effect { from, sent } = effect;
         let is_obsolete =
             |envelope: &Envelope| self.is_obsolete(rules, *from, envelope, node.id, &node.process);
         let mut inbox = Inbox::from_slice(&node.inbox);
         inbox.retain(|envelope| envelope.src != from.id || !is_obsolete(envelope));
         for envelope in sent {
-            let place = inbox.binary_search_by_key(&envelope.order(), |e| e.order());
-            if let Err(place) = place
+            let slot = inbox.binary_search_by_key(&envelope.order(), |e| e.order());
+            if let Err(slot) = slot
                 && !is_obsolete(envelope)
             {
-                inbox.insert(place, *envelope);
+                inbox.insert(slot, *envelope);
             }
         }
         self.drop_superseded(rules, node.id, &node.process, &mut inbox);
@@ -305,12 +320,12 @@ impl Environment {
     }
 
     /// What a server becomes if it is `process` now, and everything that is for it is judged anew.
-    fn settled(
+    fn filtered(
         &self,
         node: Interned<Node>,
-        process: Interned<Known>,
+        process: Interned<CachedProcess>,
         world: &World,
-        rules: Rules,
+        rules: RemainingFaults,
     ) -> Interned<Node> {
         let mut inbox = Inbox::from_slice(&node.inbox);
         inbox.retain(|envelope| {
@@ -323,17 +338,17 @@ impl Environment {
 
     fn is_obsolete(
         &self,
-        rules: Rules,
+        rules: RemainingFaults,
         from: Sender,
         envelope: &Envelope,
         id: ServerId,
-        to: &Known,
+        to: &CachedProcess,
     ) -> bool {
         if self.setting.keeps_obsolete {
             return false;
         }
-        let may_forget = |id| faults::may_forget(self, id);
-        if rules.wipes && (may_forget(from.id) || may_forget(id)) {
+        let may_lose_disk = |id| faults::may_lose_disk(self, id);
+        if rules.wipes && (may_lose_disk(from.id) || may_lose_disk(id)) {
             return false; // The argument is about what is durable.
         }
         self.zab
@@ -341,25 +356,32 @@ impl Environment {
     }
 
     /// What may still happen, or has happened and left something behind.
-    fn hazards(&self, rules: Rules) -> Hazards {
+    fn hazards(&self, rules: RemainingFaults) -> Hazards {
         Hazards {
             compacts: self.bounds.snapshots > 0,
-            parts: self.bounds.cuts > 0,
+            parts: self.bounds.link_failures > 0,
             reconfigures: self.bounds.reconfigure.is_some(),
-            forgets: self.setting.disks != Disks::Kept,
+            forgets: self.setting.disks != Disks::Intact,
             fails: rules.fails,
-            gives_up: rules.gives_up,
+            gives_up: rules.steps_down,
         }
     }
 
     /// Drops what can never have another effect than something else from the same server. That is said only
     /// of what is told in elections.
-    fn drop_superseded(&self, rules: Rules, id: ServerId, to: &Known, inbox: &mut Inbox) {
+    fn drop_superseded(
+        &self,
+        rules: RemainingFaults,
+        id: ServerId,
+        to: &CachedProcess,
+        inbox: &mut Inbox,
+    ) {
         if self.setting.keeps_obsolete {
             return;
         }
-        let told = |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
-        let others: Inbox = inbox.iter().copied().filter(told).collect();
+        let is_notification =
+            |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
+        let others: Inbox = inbox.iter().copied().filter(is_notification).collect();
         let to = peer(id, to);
         inbox.retain(|envelope| {
             let is_superseded = |other: &Interned<Envelope>| {
@@ -369,13 +391,13 @@ impl Environment {
                         .zab
                         .is_superseded(&to, message, other_message, self.hazards(rules))
             };
-            !(told(envelope) && others.iter().any(is_superseded))
+            !(is_notification(envelope) && others.iter().any(is_superseded))
         });
     }
 }
 
 /// A server as the rule for obsolete messages sees it.
-pub fn sender(id: ServerId, known: &Known) -> Sender {
+pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
     Sender {
         id,
         durable: known.mark,
@@ -384,7 +406,7 @@ pub fn sender(id: ServerId, known: &Known) -> Sender {
 }
 
 /// A server as the rule for obsolete messages sees it.
-fn peer(id: ServerId, known: &Known) -> Peer<'_, Writes> {
+fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
     Peer {
         id,
         durable: known.mark,

@@ -5,7 +5,7 @@
 
 use super::model::Environment;
 use super::node::Inbox;
-use super::state::{Budget, Envelope, Process, Sums, World};
+use super::state::{Budget, Envelope, HashSums, Process, World};
 use search::engine::touch;
 use search::intern::Interned;
 use serde::{Deserialize, Serialize};
@@ -119,7 +119,7 @@ pub fn unpack(environment: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
             budget: Budget::from_code(budget),
             fingerprint: 0,
         };
-        world.fingerprint = Sums::of(&world).seal(world.budget);
+        world.fingerprint = HashSums::of(&world).seal(world.budget);
         Some(world)
     });
     worlds.collect()
@@ -153,7 +153,7 @@ pub fn numbered(environment: &Environment, numbers: &[u32]) -> Vec<World> {
     let nodes = worlds.iter().flat_map(|world| &world.nodes);
     touch(nodes.map(|node| node.images()[0]));
     for world in &mut worlds {
-        world.fingerprint = Sums::of(world).seal(world.budget);
+        world.fingerprint = HashSums::of(world).seal(world.budget);
     }
     worlds
 }
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn states_are_the_same_once_they_are_unpacked() {
         let spec = catalogue::find("ensemble").expect("it is in the catalogue");
-        let model = spec.faithful(spec.bounds[0]);
+        let model = spec.unmodified(spec.bounds[0]);
         let all = Mutex::new(model.init_states());
         let limits = Limits {
             max_states: Some(2_000),
@@ -180,7 +180,7 @@ mod tests {
         let all = all.into_inner().expect("no panic");
         assert!(all.len() > 1_000);
         // Another process has interned nothing yet.
-        let other = spec.faithful(spec.bounds[0]);
+        let other = spec.unmodified(spec.bounds[0]);
         let bytes = pack(&all).expect("bytes");
         let again = unpack(&other, &bytes).expect("states");
         let hashes = |worlds: &[World]| {
@@ -204,7 +204,7 @@ mod tests {
     fn a_budget_has_a_short_code_unless_it_is_large() {
         let [small, large] = [14, 15].map(|writes| Budget {
             writes,
-            cuts: Budget::UNCOUNTED,
+            link_failures: Budget::UNCOUNTED,
             ..Budget::default()
         });
         let code = small.short_code().expect("it is small");

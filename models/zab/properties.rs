@@ -14,14 +14,14 @@ use zab::invariants::{self, Ensemble, Invariant, Record, Scope};
 
 /// What a search remembers of the verdicts that it has found.
 #[derive(Default)]
-pub struct Verdicts {
+pub struct EvaluationCache {
     /// By servers and record.
-    whole: Cache<Evaluated>,
-    /// By what a predicate must see together: the hash of a [`Part`].
-    parts: Cache<Evaluated>,
+    whole: Cache<Evaluation>,
+    /// By what a predicate must see together: the hash of a [`ScopeKey`].
+    parts: Cache<Evaluation>,
 }
 
-impl Verdicts {
+impl EvaluationCache {
     /// The invariants see the servers and the record, not the network and the budgets.
     pub fn key(world: &World) -> u64 {
         let servers = world.ids().map(|id| world.server(id).number().into());
@@ -34,7 +34,7 @@ impl Verdicts {
         self.parts.grow();
     }
 
-    /// Fetches where [`Environment::news`] will look.
+    /// Fetches where [`Environment::discoveries`] will look.
     pub fn touch(&self, key: u64) -> u64 {
         self.whole.touch(key)
     }
@@ -43,7 +43,7 @@ impl Verdicts {
 /// What a predicate sees together, each by its number. That it is one type makes the key say which of the two it is: a
 /// hash tells neither how many numbers went in nor how long each was.
 #[derive(Clone, Copy, Hash)]
-enum Part {
+enum ScopeKey {
     /// One server, and the record.
     Server(ServerId, u32, u32),
     /// Two servers.
@@ -53,20 +53,20 @@ enum Part {
 /// Which invariants hold, and which witnesses are found: a bit for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(align(8))] // A word, for a `Cache`.
-pub struct Evaluated {
+pub struct Evaluation {
     /// One bit more is always set: so a place in a [`Cache`] needs no other mark that there is a verdict.
     holds: NonZeroU32,
     witnessed: u32,
 }
 
-impl Word for Evaluated {
+impl Word for Evaluation {
     fn word(self) -> u64 {
         u64::from(self.holds.get()) << 32 | u64::from(self.witnessed)
     }
 }
 
-impl Evaluated {
-    const NOTHING_WRONG: Self = Self {
+impl Evaluation {
+    const ALL_HOLD: Self = Self {
         holds: NonZeroU32::MAX,
         witnessed: 0,
     };
@@ -93,7 +93,7 @@ impl Evaluated {
 #[derive(Default)]
 pub struct Scopes([Predicates; 4]);
 
-/// Some of the invariants and of the witnesses: a bit for each, as in [`Evaluated`].
+/// Some of the invariants and of the witnesses: a bit for each, as in [`Evaluation`].
 #[derive(Clone, Copy, Default)]
 pub struct Predicates {
     invariants: u32,
@@ -152,36 +152,43 @@ impl Environment {
 
     /// What the invariants say of a world, each asked of the whole. A world is asked for one after the
     /// other.
-    fn verdict(&self, world: &World) -> Evaluated {
-        LAST_VERDICT.with(|last| match last.get() {
-            Some((id, hash, verdict)) if (id, hash) == (self.id, world.fingerprint) => verdict,
+    fn evaluation(&self, world: &World) -> Evaluation {
+        LAST_EVALUATION.with(|last| match last.get() {
+            Some((id, hash, evaluation)) if (id, hash) == (self.id, world.fingerprint) => {
+                evaluation
+            }
             _ => {
-                let verdict = self.observe(world, |all| self.judge(Predicates::ALL, all));
-                last.set(Some((self.id, world.fingerprint, verdict)));
-                verdict
+                let evaluation = self.observe(world, |all| self.evaluate(Predicates::ALL, all));
+                last.set(Some((self.id, world.fingerprint, evaluation)));
+                evaluation
             }
         })
     }
 
-    fn judge(&self, asked: Predicates, ensemble: &Ensemble<'_, Writes>) -> Evaluated {
-        let mut verdict = Evaluated::NOTHING_WRONG;
+    fn evaluate(&self, asked: Predicates, ensemble: &Ensemble<'_, Writes>) -> Evaluation {
+        let mut evaluation = Evaluation::ALL_HOLD;
         for (i, invariant) in self.invariants.iter().enumerate() {
             if asked.invariants >> i & 1 == 1 && !(invariant.holds)(ensemble) {
-                verdict = verdict.without(i);
+                evaluation = evaluation.without(i);
             }
             if asked.witnesses >> i & 1 == 1 && (invariant.witness)(ensemble) {
-                verdict.witnessed |= 1 << i;
+                evaluation.witnessed |= 1 << i;
             }
         }
-        verdict
+        evaluation
     }
 
-    /// The same as [`Self::verdict`] as far as it is asked for, by parts: each predicate is asked of as few
+    /// The same as [`Self::evaluation`] as far as it is asked for, by parts: each predicate is asked of as few
     /// servers as it must see together ([`Scope`]), and of these only once. From one call to the next, what is
     /// asked for may become less, but not more.
-    fn verdict_by_parts(&self, memory: &Verdicts, world: &World, asked: Predicates) -> Evaluated {
+    fn evaluation_by_parts(
+        &self,
+        memory: &EvaluationCache,
+        world: &World,
+        asked: Predicates,
+    ) -> Evaluation {
         if world.nodes.len() == 1 {
-            return self.observe(world, |all| self.judge(asked, all)); // There are no two servers.
+            return self.observe(world, |all| self.evaluate(asked, all)); // There are no two servers.
         }
         let empty = Record::default();
         let ask = |scope, servers: &[ServerId], record: &Record<u8>| {
@@ -194,34 +201,36 @@ impl Environment {
                 servers: &servers,
                 record,
             };
-            self.judge(self.scopes.get(scope).and(asked), &part)
+            self.evaluate(self.scopes.get(scope).and(asked), &part)
         };
         let number = |id| world.server(id).number();
         let (record, all) = (
             world.record.get(),
             world.ids().collect::<SmallVec<[_; 3]>>(),
         );
-        let mut verdict = ask(Scope::Record, &[], record).and(ask(Scope::Ensemble, &all, record));
-        for (place, a) in all.iter().enumerate() {
-            let key = fingerprint(&Part::Server(*a, number(*a), world.record.number()));
-            verdict = verdict.and(memory.parts.get(key, || ask(Scope::Server, &[*a], record)));
-            for b in &all[place + 1..] {
-                let key = fingerprint(&Part::Pair([(*a, number(*a)), (*b, number(*b))]));
-                verdict = verdict.and(
+        let mut evaluation =
+            ask(Scope::Record, &[], record).and(ask(Scope::Ensemble, &all, record));
+        for (index, a) in all.iter().enumerate() {
+            let key = fingerprint(&ScopeKey::Server(*a, number(*a), world.record.number()));
+            evaluation =
+                evaluation.and(memory.parts.get(key, || ask(Scope::Server, &[*a], record)));
+            for b in &all[index + 1..] {
+                let key = fingerprint(&ScopeKey::Pair([(*a, number(*a)), (*b, number(*b))]));
+                evaluation = evaluation.and(
                     memory
                         .parts
                         .get(key, || ask(Scope::Pair, &[*a, *b], &empty)),
                 );
             }
         }
-        verdict
+        evaluation
     }
 
     /// What has to be asked while these properties are open, a bit for each.
-    pub fn still_asked(&self, open: u64) -> Predicates {
+    pub fn open_predicates(&self, open: u64) -> Predicates {
         let of_witness = open >> self.invariants.len();
-        let places = self.witnesses.iter().enumerate();
-        let witnesses = places.filter(|(place, _)| of_witness >> place & 1 == 1);
+        let indexes = self.witnesses.iter().enumerate();
+        let witnesses = indexes.filter(|(index, _)| of_witness >> index & 1 == 1);
         Predicates {
             invariants: open as u32,
             witnesses: witnesses.fold(0, |all, (_, invariant)| all | 1 << invariant),
@@ -229,38 +238,44 @@ impl Environment {
     }
 
     /// A bit for each property: set for invariants that do not hold and for witnesses that do, among those
-    /// that are asked for. The key is [`Verdicts::key`].
-    pub fn news(&self, memory: &Verdicts, world: &World, key: u64, asked: Predicates) -> u64 {
-        let verdict = match memory.whole.find(key) {
-            Some(verdict) => verdict,
+    /// that are asked for. The key is [`EvaluationCache::key`].
+    pub fn discoveries(
+        &self,
+        memory: &EvaluationCache,
+        world: &World,
+        key: u64,
+        asked: Predicates,
+    ) -> u64 {
+        let evaluation = match memory.whole.find(key) {
+            Some(evaluation) => evaluation,
             None => {
-                let verdict = self.verdict_by_parts(memory, world, asked);
-                memory.whole.insert(key, verdict);
-                verdict
+                let evaluation = self.evaluation_by_parts(memory, world, asked);
+                memory.whole.insert(key, evaluation);
+                evaluation
             }
         };
         let all = (1 << self.invariants.len()) - 1;
-        let mut news = u64::from(!verdict.holds.get() & all);
-        for (place, invariant) in self.witnesses.iter().enumerate() {
-            let found = verdict.witnessed >> invariant & 1;
-            news |= u64::from(found) << (self.invariants.len() + place);
+        let mut discoveries = u64::from(!evaluation.holds.get() & all);
+        for (index, invariant) in self.witnesses.iter().enumerate() {
+            let found = evaluation.witnessed >> invariant & 1;
+            discoveries |= u64::from(found) << (self.invariants.len() + index);
         }
-        news
+        discoveries
     }
 
     /// Whether every invariant holds in a world, which needs no hash. `memory` is for this question alone.
-    pub fn is_sound(&self, memory: &Verdicts, world: &World) -> bool {
+    pub fn satisfies_invariants(&self, memory: &EvaluationCache, world: &World) -> bool {
         let asked = Predicates {
             witnesses: 0,
             ..Predicates::ALL
         };
-        self.news(memory, world, Verdicts::key(world), asked) == 0
+        self.discoveries(memory, world, EvaluationCache::key(world), asked) == 0
     }
 
     /// The ids of the invariants that do not hold in a world.
     pub fn broken(&self, world: &World) -> impl Iterator<Item = &'static str> + use<'_> {
-        let verdict = self.verdict(world);
-        let broken = move |i: usize| verdict.holds.get() & (1 << i) == 0;
+        let evaluation = self.evaluation(world);
+        let broken = move |i: usize| evaluation.holds.get() & (1 << i) == 0;
         self.invariants
             .iter()
             .enumerate()
@@ -272,16 +287,16 @@ impl Environment {
 thread_local! {
     /// The model, the state and the verdict that this thread asked for last. Stateright evaluates each property by a function of its
     /// own, one after the other in the same state, and these functions have no other place where they could meet.
-    static LAST_VERDICT: Cell<Option<(u64, u64, Evaluated)>> = const { Cell::new(None) };
+    static LAST_EVALUATION: Cell<Option<(u64, u64, Evaluation)>> = const { Cell::new(None) };
 }
 
 impl Numbered for Environment {
     fn holds(&self, number: usize, world: &World) -> bool {
-        self.verdict(world).holds.get() & (1 << number) != 0
+        self.evaluation(world).holds.get() & (1 << number) != 0
     }
 
     fn is_witness(&self, number: usize, world: &World) -> bool {
-        self.verdict(world).witnessed & (1 << number) != 0
+        self.evaluation(world).witnessed & (1 << number) != 0
     }
 }
 
@@ -294,16 +309,16 @@ pub fn properties<M: Numbered>(
     let always = invariants.iter().enumerate();
     let always = always.map(|(i, inv)| properties::invariant(inv.id, i));
     let mut properties: Vec<_> = always.collect();
-    let mut places = Vec::new();
+    let mut indexes = Vec::new();
     if witnesses {
         for (i, inv) in invariants.iter().enumerate() {
             if properties.iter().all(|known| known.name != inv.witness_id) {
                 properties.push(properties::witness(inv.witness_id, i));
-                places.push(i);
+                indexes.push(i);
             }
         }
     }
-    (properties, places)
+    (properties, indexes)
 }
 
 #[cfg(test)]
@@ -321,18 +336,18 @@ mod tests {
 
     /// Asks both ways in every state, and by parts for one invariant and one witness alone.
     fn compare(environment: &Environment) {
-        let (of_all, of_few) = (Verdicts::default(), Verdicts::default());
+        let (of_all, of_few) = (EvaluationCache::default(), EvaluationCache::default());
         let (invariant, witness) = (1, 1 << (environment.invariants.len() / 2));
         let few = Predicates {
             invariants: invariant,
             witnesses: witness,
         };
         let look = |world: &World, _| {
-            let all = environment.verdict_by_parts(&of_all, world, Predicates::ALL);
-            assert_eq!(all, environment.verdict(world), "{world:?}");
+            let all = environment.evaluation_by_parts(&of_all, world, Predicates::ALL);
+            assert_eq!(all, environment.evaluation(world), "{world:?}");
             if world.nodes.len() > 1 {
-                let one = environment.verdict_by_parts(&of_few, world, few);
-                let holds = |verdict: Evaluated| verdict.holds.get() & invariant;
+                let one = environment.evaluation_by_parts(&of_few, world, few);
+                let holds = |evaluation: Evaluation| evaluation.holds.get() & invariant;
                 assert_eq!(holds(one), holds(all), "{world:?}");
                 assert_eq!(one.witnessed, all.witnessed & witness, "{world:?}");
             }
@@ -347,11 +362,11 @@ mod tests {
         let ids = (1..=3).map(ServerId);
         for a in ids.clone() {
             for number in 0..1024 {
-                assert!(keys.insert(fingerprint(&Part::Server(a, number, 0))));
+                assert!(keys.insert(fingerprint(&ScopeKey::Server(a, number, 0))));
             }
             for b in ids.clone() {
                 for number in 0..1024 {
-                    assert!(keys.insert(fingerprint(&Part::Pair([(a, number), (b, 0)]))));
+                    assert!(keys.insert(fingerprint(&ScopeKey::Pair([(a, number), (b, 0)]))));
                 }
             }
         }
@@ -360,8 +375,8 @@ mod tests {
     #[test]
     fn a_verdict_by_parts_is_the_verdict_on_the_whole() {
         for spec in catalogue::ALL {
-            compare(&spec.faithful(Bounds::new(3, 2, 1, 1)));
-            compare(&spec.faithful(Bounds::new(1, 1, 1, 1)));
+            compare(&spec.unmodified(Bounds::new(3, 2, 1, 1)));
+            compare(&spec.unmodified(Bounds::new(1, 1, 1, 1)));
         }
         for (_, case) in cases::all() {
             compare(&case.environment());

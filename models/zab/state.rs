@@ -33,7 +33,7 @@ impl Payload for Writes {
     }
 
     fn activation() -> Option<u8> {
-        Some(transaction::IN_FORCE)
+        Some(transaction::ACTIVATE)
     }
 
     fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
@@ -73,7 +73,7 @@ impl Process {
 pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
 
 /// A server and its disk, with the steps that it was seen to take.
-pub struct Known {
+pub struct CachedProcess {
     pub process: Process,
     pub mark: DurableMark,
     /// What the others' messages from it depend on, and its hash.
@@ -85,7 +85,7 @@ pub struct Known {
     pub own_steps: Row<&'static OwnSteps>,
 }
 
-impl From<Process> for Known {
+impl From<Process> for CachedProcess {
     fn from(process: Process) -> Self {
         let mark = process.mark();
         let follows = process.follows();
@@ -100,22 +100,22 @@ impl From<Process> for Known {
     }
 }
 
-impl Deref for Known {
+impl Deref for CachedProcess {
     type Target = Process;
     fn deref(&self) -> &Process {
         &self.process
     }
 }
 
-impl PartialEq for Known {
+impl PartialEq for CachedProcess {
     fn eq(&self, other: &Self) -> bool {
         self.process == other.process
     }
 }
 
-impl Eq for Known {}
+impl Eq for CachedProcess {}
 
-impl Hash for Known {
+impl Hash for CachedProcess {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.process.hash(state);
     }
@@ -138,7 +138,7 @@ pub struct Budget {
     pub outages: u8,
     pub disk_errors: u8,
     pub wipes: u8,
-    pub cuts: u8,
+    pub link_failures: u8,
     pub snapshots: u8,
 }
 
@@ -154,7 +154,7 @@ impl Budget {
             bounds.outages,
             bounds.disk_errors,
             bounds.wipes,
-            bounds.cuts,
+            bounds.link_failures,
             bounds.snapshots,
         ])
     }
@@ -167,7 +167,7 @@ impl Budget {
             outages,
             disk_errors,
             wipes,
-            cuts,
+            link_failures,
             snapshots,
         ] = parts;
         Self {
@@ -177,7 +177,7 @@ impl Budget {
             outages,
             disk_errors,
             wipes,
-            cuts,
+            link_failures,
             snapshots,
         }
     }
@@ -191,7 +191,7 @@ impl Budget {
             self.outages,
             self.disk_errors,
             self.wipes,
-            self.cuts,
+            self.link_failures,
             self.snapshots,
         ])
     }
@@ -237,7 +237,7 @@ pub struct World {
     pub nodes: SmallVec<[Interned<Node>; 4]>,
     pub record: Interned<Record<u8>>,
     pub budget: Budget,
-    /// See [`Sums::seal`].
+    /// See [`HashSums::seal`].
     pub fingerprint: u64,
 }
 
@@ -246,7 +246,7 @@ impl World {
         self.nodes[usize::from(id.0) - 1]
     }
 
-    pub fn server(&self, id: ServerId) -> Interned<Known> {
+    pub fn server(&self, id: ServerId) -> Interned<CachedProcess> {
         self.node(id).process
     }
 
@@ -267,9 +267,9 @@ impl World {
 /// The network is a set, and a server's place goes in with its hash, so sums will do; and the sums of a
 /// successor are found from what has changed.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Sums(SmallVec<[u64; 6]>);
+pub struct HashSums(SmallVec<[u64; 6]>);
 
-impl Sums {
+impl HashSums {
     pub fn of(world: &World) -> Self {
         let mut sums = Self(SmallVec::from_slice(world.record.images()));
         for node in &world.nodes {
@@ -298,7 +298,7 @@ impl Sums {
     }
 }
 
-impl Clone for Sums {
+impl Clone for HashSums {
     fn clone(&self) -> Self {
         Self(SmallVec::from_slice(&self.0)) // A copy, where a derived clone is one by one.
     }

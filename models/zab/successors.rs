@@ -5,10 +5,10 @@
 
 use super::faults;
 use super::model::{Action, Disks, Environment};
-use super::node::{Edit, Nodes, Rules};
+use super::node::{Edit, NodeCache, RemainingFaults};
 use super::packed;
-use super::properties::Verdicts;
-use super::state::{Budget, Sums, World};
+use super::properties::EvaluationCache;
+use super::state::{Budget, HashSums, World};
 use super::transition::LocalStep;
 use search::collisions;
 use search::engine::{self, Expand, Successor, touch};
@@ -22,22 +22,27 @@ use zab::invariants::Record;
 
 /// What a search remembers from one state to the next.
 #[derive(Default)]
-pub struct Memory {
-    pub(super) nodes: Nodes,
+pub struct SuccessorCache {
+    pub(super) nodes: NodeCache,
     /// The record after a step, by the numbers of the step and of the record before.
     records: Cache<Interned<Record<u8>>>,
-    verdicts: Verdicts,
+    evaluations: EvaluationCache,
     /// Those of the states that strides pass, without witnesses.
-    pub(super) passed: Verdicts,
+    pub(super) intermediate: EvaluationCache,
 }
 
 impl Environment {
     /// What an action leads to; `None` if it changes nothing.
-    pub fn successor(&self, memory: &Memory, world: &World, action: Action) -> Option<World> {
+    pub fn successor(
+        &self,
+        memory: &SuccessorCache,
+        world: &World,
+        action: Action,
+    ) -> Option<World> {
         let mut next = match action {
-            Action::Outage(remains) => {
+            Action::Outage(outage) => {
                 let mut next = world.clone();
-                for crash in remains.crashes() {
+                for crash in outage.crashes() {
                     let step = self.step_of(&next, crash).expect("who is up can crash");
                     let left = next.budget; // The crashes are free.
                     next = self.after_one(memory, &next, step, left).unwrap_or(next);
@@ -55,12 +60,17 @@ impl Environment {
         {
             self.forget_datagrams(&mut next, server);
         }
-        next.fingerprint = Sums::of(&next).seal(next.budget);
+        next.fingerprint = HashSums::of(&next).seal(next.budget);
         Some(next)
     }
 
     /// What a step that spends nothing leads to, but for the hash; `None` if it changes nothing.
-    pub fn after_step(&self, memory: &Memory, world: &World, step: &LocalStep) -> Option<World> {
+    pub fn after_step(
+        &self,
+        memory: &SuccessorCache,
+        world: &World,
+        step: &LocalStep,
+    ) -> Option<World> {
         self.after_one(memory, world, step, world.budget)
     }
 
@@ -77,28 +87,28 @@ impl Environment {
     /// servers; `None` if it changes nothing.
     fn after(
         &self,
-        memory: &Memory,
+        memory: &SuccessorCache,
         world: &World,
         step: &LocalStep,
         budget: Budget,
         edits: &[Edit],
     ) -> Option<World> {
-        let rules = Rules::of(budget);
+        let rules = RemainingFaults::of(budget);
         let nodes = &memory.nodes;
         let mut next = World {
             nodes: SmallVec::from_slice(&world.nodes), // A copy, where a clone is one by one.
             ..*world
         };
         for edit in edits {
-            next.nodes[edit.place] = self.edited(nodes, world, step, edit, rules);
+            next.nodes[edit.slot] = self.edited(nodes, world, step, edit, rules);
         }
-        if rules != Rules::of(world.budget) {
-            for place in 0..next.nodes.len() {
-                let node = next.nodes[place];
-                next.nodes[place] = self.judged_anew(nodes, node, &next, rules);
+        if rules != RemainingFaults::of(world.budget) {
+            for slot in 0..next.nodes.len() {
+                let node = next.nodes[slot];
+                next.nodes[slot] = self.refiltered(nodes, node, &next, rules);
             }
         }
-        if step.is_news {
+        if step.updates_record {
             next.record = self.record_after(memory, world, step);
         }
         next.budget = budget;
@@ -108,18 +118,18 @@ impl Environment {
     /// What a single step leads to: see [`Self::after`].
     pub(super) fn after_one(
         &self,
-        memory: &Memory,
+        memory: &SuccessorCache,
         world: &World,
         step: &LocalStep,
         budget: Budget,
     ) -> Option<World> {
         let mut edits = Vec::new();
-        Self::edits(world, step, Rules::of(budget), &mut edits);
+        Self::edits(world, step, RemainingFaults::of(budget), &mut edits);
         self.after(memory, world, step, budget, &edits)
     }
 
     /// The hash of what a step leads to, from the sums of the world before it.
-    fn fingerprint_after(world: &World, sums: &Sums, next: &World) -> u64 {
+    fn fingerprint_after(world: &World, sums: &HashSums, next: &World) -> u64 {
         let mut sums = sums.clone();
         for (old, new) in world.nodes.iter().zip(&next.nodes) {
             if old != new {
@@ -135,7 +145,7 @@ impl Environment {
     /// The record after a step.
     fn record_after(
         &self,
-        memory: &Memory,
+        memory: &SuccessorCache,
         world: &World,
         step: &LocalStep,
     ) -> Interned<Record<u8>> {
@@ -172,35 +182,40 @@ impl Environment {
 /// A state with its hash.
 fn sealed(world: &World) -> World {
     World {
-        fingerprint: Sums::of(world).seal(world.budget),
+        fingerprint: HashSums::of(world).seal(world.budget),
         ..world.clone()
     }
 }
 
 impl Expand for Environment {
-    type Memory = Memory;
+    type Memory = SuccessorCache;
 
     /// The least of the sums, one for each renaming; with the budget; and as a fingerprint.
     fn collisions(&self) -> f64 {
         collisions::of_the_least(self.renamings.len()) + 2.0
     }
 
-    fn make_room(memory: &mut Memory) {
+    fn make_room(memory: &mut SuccessorCache) {
         memory.nodes.grow();
         memory.records.grow();
-        memory.verdicts.grow();
-        memory.passed.grow();
+        memory.evaluations.grow();
+        memory.intermediate.grow();
     }
 
     /// In stages: what a stage needs of all states is fetched side by side by the one before.
-    fn successors(&self, memory: &Memory, worlds: &[World], found: &mut Vec<Successor<World>>) {
+    fn successors(
+        &self,
+        memory: &SuccessorCache,
+        worlds: &[World],
+        found: &mut Vec<Successor<World>>,
+    ) {
         let nodes = || worlds.iter().flat_map(|world| &world.nodes);
         touch(nodes().map(|node| node.number().into()));
         touch(nodes().map(|node| self.deliveries(*node).len() as u64));
-        if self.bounds.eager {
+        if self.bounds.por {
             for (parent, world) in worlds.iter().enumerate() {
-                self.each_stride(memory, world, |way| {
-                    found.extend(way.last().map(sealed).map(|state| Successor {
+                self.each_macro_step(memory, world, |path| {
+                    found.extend(path.last().map(sealed).map(|state| Successor {
                         hash: engine::fingerprint(&state.fingerprint),
                         parent,
                         state,
@@ -224,9 +239,14 @@ impl Expand for Environment {
         for (parent, step) in all_steps {
             let first = edits.len();
             let budget = worlds[parent].budget.without(step.spends);
-            Self::edits(&worlds[parent], step, Rules::of(budget), &mut edits);
+            Self::edits(
+                &worlds[parent],
+                step,
+                RemainingFaults::of(budget),
+                &mut edits,
+            );
             // Most steps only repeat what is on its way.
-            if edits.len() > first || step.is_news || step.spends != 0 {
+            if edits.len() > first || step.updates_record || step.spends != 0 {
                 steps.push((parent, step, budget, first..edits.len()));
             }
         }
@@ -245,7 +265,7 @@ impl Expand for Environment {
         for (parent, world) in worlds.iter().enumerate() {
             // What depends on several servers at once.
             let mut rare = Vec::new();
-            faults::of_everybody(self, world, &mut rare);
+            faults::outage_actions(self, world, &mut rare);
             faults::replacements(self, world, &mut rare);
             let states = rare
                 .into_iter()
@@ -258,7 +278,7 @@ impl Expand for Environment {
         }
         let new_nodes = found[first..].iter().flat_map(|next| &next.state.nodes);
         touch(new_nodes.map(|node| node.images()[0]));
-        let sums: SmallVec<[Sums; 16]> = worlds.iter().map(Sums::of).collect();
+        let sums: SmallVec<[HashSums; 16]> = worlds.iter().map(HashSums::of).collect();
         for Successor {
             hash,
             parent,
@@ -275,10 +295,10 @@ impl Expand for Environment {
     }
 
     fn strides(&self, world: &World) -> Option<Vec<Vec<World>>> {
-        self.bounds.eager.then(|| {
+        self.bounds.por.then(|| {
             let mut all = Vec::new();
-            let add = |way: &[World]| all.push(way.iter().map(sealed).collect());
-            self.each_stride(&Memory::default(), world, add);
+            let add = |path: &[World]| all.push(path.iter().map(sealed).collect());
+            self.each_macro_step(&SuccessorCache::default(), world, add);
             all
         })
     }
@@ -301,25 +321,25 @@ impl Expand for Environment {
 
     fn discovered(
         &self,
-        memory: &Memory,
+        memory: &SuccessorCache,
         properties: &[Property<Self>],
         open: u64,
         worlds: &[World],
     ) -> impl Iterator<Item = u64> {
         // After the invariants and the witnesses come properties that are more than a bit of a verdict.
-        let of_verdict = self.invariants.len() + self.witnesses.len();
-        let verdicts = &memory.verdicts;
+        let predicate_count = self.invariants.len() + self.witnesses.len();
+        let evaluations = &memory.evaluations;
         touch(
             worlds
                 .iter()
                 .flat_map(|w| w.ids().map(|id| w.server(id).number().into())),
         );
-        let keys: SmallVec<[u64; 16]> = worlds.iter().map(Verdicts::key).collect();
-        touch(keys.iter().map(|key| verdicts.touch(*key)));
-        let asked = self.still_asked(open);
+        let keys: SmallVec<[u64; 16]> = worlds.iter().map(EvaluationCache::key).collect();
+        touch(keys.iter().map(|key| evaluations.touch(*key)));
+        let asked = self.open_predicates(open);
         worlds.iter().zip(keys).map(move |(world, key)| {
-            let mut discovered = self.news(verdicts, world, key, asked) & open;
-            for (number, property) in properties.iter().enumerate().skip(of_verdict) {
+            let mut discovered = self.discoveries(evaluations, world, key, asked) & open;
+            for (number, property) in properties.iter().enumerate().skip(predicate_count) {
                 if open & (1 << number) != 0 && !(property.condition)(self, world) {
                     discovered |= 1 << number;
                 }

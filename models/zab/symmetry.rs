@@ -32,9 +32,9 @@ impl Renamings {
             all = all
                 .iter()
                 .flat_map(|names| {
-                    (0..=names.len()).map(move |place| {
+                    (0..=names.len()).map(move |slot| {
                         let mut names = names.clone();
-                        names.insert(place, id);
+                        names.insert(slot, id);
                         names
                     })
                 })

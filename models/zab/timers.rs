@@ -29,7 +29,7 @@ pub struct Timers(u128);
 const LAST_ID: u8 = 12;
 
 impl Timers {
-    fn place(timer: Timer) -> u32 {
+    fn index(timer: Timer) -> u32 {
         8 * match timer {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
@@ -43,12 +43,12 @@ impl Timers {
 
     /// 0 if the timer does not run, and one more than the rounds until it fires if it does.
     pub fn get(self, timer: Timer) -> u8 {
-        (self.0 >> Self::place(timer)) as u8
+        (self.0 >> Self::index(timer)) as u8
     }
 
     pub fn put(&mut self, timer: Timer, value: u8) {
-        let place = Self::place(timer);
-        self.0 = self.0 & !(0xff << place) | u128::from(value) << place;
+        let index = Self::index(timer);
+        self.0 = self.0 & !(0xff << index) | u128::from(value) << index;
     }
 
     pub fn set(&mut self, timer: Timer, duration: Option<Duration>) {
@@ -140,7 +140,7 @@ impl Environment {
         timers.follow(step);
         let needed = self.needed_timers(id, step.process.state.as_ref());
         if let Some(timer) = needed.into_iter().find(|timer| timers.get(*timer) == 0) {
-            self.stuck.get_or_init(|| {
+            self.missing_timer.get_or_init(|| {
                 let line = explain::server_line(id, &step.process);
                 format!("nothing will fire {timer:?} of {line}")
             });
@@ -178,11 +178,11 @@ mod tests {
     #[test]
     fn a_step_that_leaves_its_server_without_a_timer_that_it_needs_is_noticed() {
         let spec = catalogue::find("ensemble").expect("a model of the catalogue");
-        let environment = spec.faithful(Bounds::new(3, 0, 0, 0));
+        let environment = spec.unmodified(Bounds::new(3, 0, 0, 0));
         let mut step = environment.start(ServerId(1), &Storage::default()).unwrap();
-        assert_eq!(environment.stuck.get(), None);
+        assert_eq!(environment.missing_timer.get(), None);
         step.timers.clear();
         environment.check_timers(ServerId(1), None, &[], &step);
-        assert!(environment.stuck.get().is_some());
+        assert!(environment.missing_timer.get().is_some());
     }
 }

@@ -7,23 +7,23 @@ use types::quorum::{Membership, ServerSet};
 use zab::Change;
 
 /// Puts in force what was proposed.
-pub const IN_FORCE: u8 = 0x80;
+pub const ACTIVATE: u8 = 0x80;
 
 /// The transaction that proposes these servers, with ids from 1 to 6, as the voters.
 pub fn proposing(voters: ServerSet) -> u8 {
     let bits = voters.iter().map(|sid| 1 << sid.0);
-    bits.fold(IN_FORCE, |all, bit: u8| all | bit)
+    bits.fold(ACTIVATE, |all, bit: u8| all | bit)
 }
 
 /// Whether a transaction does something to the membership. No model has so many writes.
 pub fn is_change(txn: u8) -> bool {
-    txn & 0x81 == IN_FORCE // Nobody has the id 0.
+    txn & 0x81 == ACTIVATE // Nobody has the id 0.
 }
 
 /// What a transaction does to the membership.
 pub fn change(txn: u8) -> Option<Change> {
     is_change(txn).then(|| match txn {
-        IN_FORCE => Change::Activate,
+        ACTIVATE => Change::Activate,
         _ => Change::Propose(Membership::majority(voters(txn))),
     })
 }
@@ -36,7 +36,7 @@ fn voters(txn: u8) -> ServerSet {
 /// What a transaction is called.
 pub fn name(txn: u8) -> String {
     match txn {
-        IN_FORCE => "in-force".to_owned(),
+        ACTIVATE => "in-force".to_owned(),
         _ if is_change(txn) => {
             let ids = voters(txn).iter().map(|sid| sid.to_string());
             format!("voters({})", ids.collect::<Vec<_>>().join(","))
@@ -55,7 +55,7 @@ mod tests {
         let proposal = proposing(voters);
         let membership = Membership::majority(voters);
         assert_eq!(change(proposal), Some(Change::Propose(membership)));
-        assert_eq!(change(IN_FORCE), Some(Change::Activate));
+        assert_eq!(change(ACTIVATE), Some(Change::Activate));
         assert_eq!(name(proposal), "voters(2,3)");
         for write in (0..=100).chain([u8::MAX]) {
             assert_eq!(change(write), None, "{}", name(write));

@@ -2,12 +2,12 @@
 //!
 //! What it must never do: let a server see more than its own state, its disk and the action.
 
-use super::coverage::{self, Input, Watched, is_effect};
-use super::eager::Timing;
-use super::faults::{self, Left};
+use super::coverage::{self, Input, InstrumentedActor, is_effect};
+use super::faults::{self, CrashOutcome};
 use super::model::{Action, Environment};
-use super::node::{Effect, Reach, sender};
-use super::state::{Budget, Envelope, Known, Process, Writes};
+use super::node::{Effect, RemoteEffect, sender};
+use super::por::Timing;
+use super::state::{Budget, CachedProcess, Envelope, Process, Writes};
 use super::transaction;
 use search::intern::Images;
 use search::intern::Interned;
@@ -45,11 +45,11 @@ pub struct LocalStep {
     /// See [`Action::spends`].
     pub spends: u64,
     pub timing: Timing,
-    pub after: Interned<Known>,
+    pub after: Interned<CachedProcess>,
     /// That of the process after it: so this need not be looked at.
     pub after_number: u32,
     /// What the others get of it.
-    pub reaches: SmallVec<[Reach; 2]>,
+    pub remote_effects: SmallVec<[RemoteEffect; 2]>,
     /// Whether it changes what is obsolete: see [`Zab::is_alike`](zab::Zab::is_alike).
     pub view_changes: bool,
     pub said_too_early: bool,
@@ -58,7 +58,7 @@ pub struct LocalStep {
     /// Whether a LOOKING server becomes a leader.
     pub is_elected: bool,
     /// Whether the record may have to take note of it.
-    pub is_news: bool,
+    pub updates_record: bool,
 }
 
 impl Step {
@@ -83,7 +83,12 @@ impl Environment {
         id: ServerId,
         process: &Process,
         fired: &[Timer],
-        handler: impl FnOnce(&Watched<Writes>, Id, &mut Cow<'_, State<Writes>>, &mut Out<Writes>),
+        handler: impl FnOnce(
+            &InstrumentedActor<Writes>,
+            Id,
+            &mut Cow<'_, State<Writes>>,
+            &mut Out<Writes>,
+        ),
     ) -> Option<Step> {
         let (mut step, has_effect) = self.handle(id, process, handler)?;
         self.check_timers(id, process.state.as_ref(), fired, &step);
@@ -101,11 +106,16 @@ impl Environment {
         &self,
         id: ServerId,
         process: &Process,
-        handler: impl FnOnce(&Watched<Writes>, Id, &mut Cow<'_, State<Writes>>, &mut Out<Writes>),
+        handler: impl FnOnce(
+            &InstrumentedActor<Writes>,
+            Id,
+            &mut Cow<'_, State<Writes>>,
+            &mut Out<Writes>,
+        ),
     ) -> Option<(Step, bool)> {
         let mut state = Cow::Borrowed(process.state.as_ref()?);
         let mut out = Out::new();
-        handler(&self.watched(), id.into(), &mut state, &mut out);
+        handler(&self.instrumented(), id.into(), &mut state, &mut out);
         let has_effect = matches!(state, Cow::Owned(_)) || out.iter().any(is_effect);
         let process = Process {
             disk: process.disk.clone(),
@@ -118,8 +128,8 @@ impl Environment {
     }
 
     /// The actor, with a note of each step that it takes.
-    fn watched(&self) -> Watched<'_, Writes> {
-        Watched {
+    fn instrumented(&self) -> InstrumentedActor<'_, Writes> {
+        InstrumentedActor {
             zab: &self.zab,
             tally: &self.tally,
         }
@@ -165,7 +175,7 @@ impl Environment {
                 .take()
                 .expect("a server that takes a step is up");
             let mut state = Cow::Owned(state);
-            self.watched().on_msg(
+            self.instrumented().on_msg(
                 id.into(),
                 &mut state,
                 id.into(),
@@ -187,7 +197,7 @@ impl Environment {
             return None;
         }
         let mut out = Out::new();
-        let state = self.watched().on_start(id.into(), disk, &mut out);
+        let state = self.instrumented().on_start(id.into(), disk, &mut out);
         let mut step = Step::of(Process {
             disk: disk.clone(),
             unsaved: Vec::new(),
@@ -202,7 +212,7 @@ impl Environment {
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
         let variant = self.zab.config.variant;
         let fails = |input, disk| {
-            coverage::note(&self.tally, input, process.state.as_ref(), true);
+            coverage::record(&self.tally, input, process.state.as_ref(), true);
             Some(faults::down(disk))
         };
         match action {
@@ -249,7 +259,9 @@ impl Environment {
                 let timers = silence(process.state.as_ref()?);
                 self.timer(process, server, &timers)
             }
-            Action::Silence { server, peer } => self.timer(process, server, &[Timer::Peer(peer)]),
+            Action::PeerTimeout { server, peer } => {
+                self.timer(process, server, &[Timer::Peer(peer)])
+            }
             Action::Links { server, links } => {
                 self.input(process, server, Msg::Links(links.servers()))
             }
@@ -262,7 +274,7 @@ impl Environment {
                 self.saved(server, &process)
             }
             Action::DiskError { torn, .. } => {
-                let left = Left { kept: 0, torn };
+                let left = CrashOutcome { kept: 0, torn };
                 fails(Input::DiskError, faults::disk_after(variant, process, left))
             }
             Action::Wipe(_) => fails(Input::Wipe, faults::replaced(self, &process.disk)),
@@ -296,7 +308,7 @@ impl Environment {
                 return Some(self.zab.handle(id, &mut after, id, links, &mut out));
             }
             Action::Timeout(_) => silence(state),
-            Action::Silence { peer, .. } => [Timer::Peer(peer)].into_iter().collect(),
+            Action::PeerTimeout { peer, .. } => [Timer::Peer(peer)].into_iter().collect(),
             _ => return None,
         };
         let reactions = timers
@@ -327,16 +339,16 @@ impl Environment {
     }
 
     /// A step with all its parts interned, and with what follows from it for the others.
-    pub fn interned(&self, action: Action, before: &Known, step: Step) -> LocalStep {
+    pub fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
         let server = action.server();
         let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
         let is_leading = |state: Option<&State<Writes>>| state.is_some_and(State::is_leading);
-        let noted = step.said_too_early || step.left_behind || changes_record(old, new);
-        let (is_elected, is_news) = (
+        let is_recorded = step.said_too_early || step.left_behind || changes_record(old, new);
+        let (is_elected, updates_record) = (
             is_leading(new) && matches!(old.map(State::role), Some(Role::Looking(_))),
-            noted && new.is_some() || step.alone.is_some(),
+            is_recorded && new.is_some() || step.alone.is_some(),
         );
-        let (seen_before, seen_after) = (seen(server, before), seen(server, &step.process));
+        let (seen_before, seen_after) = (as_peer(server, before), as_peer(server, &step.process));
         let view_changes = !self.zab.is_alike(&seen_before, &seen_after);
         let after = self.intern_process(step.process);
         let mut sent = self.intern_envelopes(step.sent);
@@ -345,18 +357,18 @@ impl Environment {
         }
         sent.sort_by_key(|envelope| envelope.number());
         sent.dedup();
-        let reaches = (1..=self.size()).map(ServerId).filter_map(|to| {
+        let remote_effects = (1..=self.size()).map(ServerId).filter_map(|to| {
             let for_it = sent.iter().copied().filter(|envelope| envelope.dst == to);
             let effect = Effect {
                 from: sender(server, after.get()),
                 sent: for_it.collect(),
             };
             let changes_sender = after.sender_hash != before.sender_hash;
-            let reaches = to != server && (changes_sender || !effect.sent.is_empty());
-            reaches.then(|| {
+            let remote_effects = to != server && (changes_sender || !effect.sent.is_empty());
+            remote_effects.then(|| {
                 let effect = self.effects.intern(effect, |_| Images::new());
                 let number = effect.number();
-                Reach {
+                RemoteEffect {
                     to,
                     changes_sender,
                     number,
@@ -371,19 +383,19 @@ impl Environment {
             timing: Timing::of(action, before, &after),
             after,
             after_number: after.number(),
-            reaches: reaches.collect(),
+            remote_effects: remote_effects.collect(),
             view_changes,
             said_too_early: step.said_too_early,
             left_behind: step.left_behind,
             alone: step.alone,
             is_elected,
-            is_news,
+            updates_record,
         }
     }
 }
 
 /// A server as the rule for obsolete messages sees it.
-fn seen(id: ServerId, process: &Process) -> Peer<'_, Writes> {
+fn as_peer(id: ServerId, process: &Process) -> Peer<'_, Writes> {
     Peer {
         id,
         durable: process.mark(),
@@ -401,10 +413,10 @@ fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> b
         ),
         Role::Following(_) | Role::Looking(_) => (false, false),
     };
-    let said = |s: &State<Writes>| (s.is_leading(), stage(s), s.epoch(), s.recency());
+    let summary = |s: &State<Writes>| (s.is_leading(), stage(s), s.epoch(), s.recency());
     old.map(State::serving) != Some(new.serving())
         || old.map(State::committed) != Some(new.committed())
-        || (new.is_leading() && old.map(said) != Some(said(new)))
+        || (new.is_leading() && old.map(summary) != Some(summary(new)))
 }
 
 /// The timers that fire when a server hears from nobody for long.

@@ -255,7 +255,7 @@ impl Run {
             };
             step.lines = servers.clone().map(line).collect();
             let stand = |(_, server): (_, &observer::Watched)| {
-                diagram::stand(server.state.as_ref().map(State::role))
+                diagram::role_label(server.state.as_ref().map(State::role))
             };
             step.stands = servers.map(stand).collect();
             trace.push(step);

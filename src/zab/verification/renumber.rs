@@ -1,6 +1,6 @@
 //! The same state with other numbers: epochs called otherwise, and a beginning that all histories have left out.
 //!
-//! Spec: `spec/12-without-budgets.md`. No handler asks more of an epoch than whether it is before another one, and none looks at what is
+//! Spec: `spec/12-unbounded-model.md`. No handler asks more of an epoch than whether it is before another one, and none looks at what is
 //! far behind. So a state and the same with other numbers have the same future. What it must never do: change the order of two
 //! numbers, or leave one unchanged inside (a test compares the steps of both).
 

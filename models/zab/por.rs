@@ -5,8 +5,8 @@
 
 use super::faults;
 use super::model::{Action, Environment};
-use super::state::{Budget, Process, Sums, World, Writes};
-use super::successors::Memory;
+use super::state::{Budget, HashSums, Process, World, Writes};
+use super::successors::SuccessorCache;
 use super::transition::LocalStep;
 use smallvec::SmallVec;
 use types::ServerId;
@@ -65,41 +65,46 @@ fn disks_are_safe(budget: Budget) -> bool {
 }
 
 /// A stride that is being taken.
-struct Stride<'a, F> {
+struct MacroStep<'a, F> {
     model: &'a Environment,
-    memory: &'a Memory,
+    memory: &'a SuccessorCache,
     /// The state in which it began, and those after each step; these have no hashes yet.
-    way: SmallVec<[World; 12]>,
+    path: SmallVec<[World; 12]>,
     /// Is shown each way, when it has come to its end.
     end: F,
 }
 
 impl Environment {
     /// Shows `end` each stride from a state: the states after its steps, without their hashes. The search keeps the last one alone.
-    pub fn each_stride(&self, memory: &Memory, world: &World, mut end: impl FnMut(&[World])) {
-        let mut stride = Stride {
+    pub fn each_macro_step(
+        &self,
+        memory: &SuccessorCache,
+        world: &World,
+        mut end: impl FnMut(&[World]),
+    ) {
+        let mut macro_step = MacroStep {
             model: self,
             memory,
-            way: smallvec::smallvec![world.clone()],
-            end: |way: &[World]| end(&way[1..]),
+            path: smallvec::smallvec![world.clone()],
+            end: |path: &[World]| end(&path[1..]),
         };
         for node in &world.nodes {
             let own = self.own_steps_of(&memory.nodes, *node, world.budget);
             for step in self.deliveries(*node).iter().chain(own) {
-                stride.take(step);
+                macro_step.take(step);
             }
         }
         let mut outages = Vec::new();
-        faults::of_everybody(self, world, &mut outages);
+        faults::outage_actions(self, world, &mut outages);
         for outage in outages {
-            stride.pass(self.successor(memory, world, outage), Stride::settle);
+            macro_step.pass(self.successor(memory, world, outage), MacroStep::settle);
         }
     }
 }
 
-impl<F: FnMut(&[World])> Stride<'_, F> {
+impl<F: FnMut(&[World])> MacroStep<'_, F> {
     fn world(&self) -> &World {
-        &self.way[self.way.len() - 1]
+        &self.path[self.path.len() - 1]
     }
 
     /// What a step leads to; `None` if it changes nothing.
@@ -108,11 +113,11 @@ impl<F: FnMut(&[World])> Stride<'_, F> {
         let is_void = step.after == world.server(step.server)
             && step.spends == 0
             && step
-                .reaches
+                .remote_effects
                 .iter()
-                .all(|reach| reach.is_repetition(&world.node(reach.to)));
+                .all(|remote| remote.is_repetition(&world.node(remote.to)));
         let budget = world.budget.without(step.spends);
-        (!is_void || step.is_news)
+        (!is_void || step.updates_record)
             .then(|| self.model.after_one(self.memory, world, step, budget))?
     }
 
@@ -123,17 +128,20 @@ impl<F: FnMut(&[World])> Stride<'_, F> {
     /// Goes to a state, if there is one, and on from there.
     fn pass(&mut self, next: Option<World>, on: impl FnOnce(&mut Self)) {
         if let Some(next) = next {
-            self.way.push(next);
+            self.path.push(next);
             on(self);
-            self.way.pop();
+            self.path.pop();
         }
     }
 
     /// Goes on from a state that will not be kept, unless an invariant is violated there.
     fn leave(&mut self, on: impl FnOnce(&mut Self)) {
-        match self.model.is_sound(&self.memory.passed, self.world()) {
+        match self
+            .model
+            .satisfies_invariants(&self.memory.intermediate, self.world())
+        {
             true => on(self),
-            false => (self.end)(&self.way),
+            false => (self.end)(&self.path),
         }
     }
 
@@ -173,10 +181,10 @@ impl<F: FnMut(&[World])> Stride<'_, F> {
             .ids()
             .flat_map(|server| self.early_steps(server));
         // Any will do. By this choice the end does not depend on the names of the servers.
-        let hash = |world: &World| Sums::of(world).seal(world.budget);
+        let hash = |world: &World| HashSums::of(world).seal(world.budget);
         let all = all.filter_map(|step| self.after(step));
         match all.min_by(|one, other| hash(one).cmp(&hash(other))) {
-            None => (self.end)(&self.way),
+            None => (self.end)(&self.path),
             next => self.leave(|on| on.pass(next, Self::settle)),
         }
     }
@@ -184,13 +192,13 @@ impl<F: FnMut(&[World])> Stride<'_, F> {
     /// The steps of a server that may as well come first.
     fn early_steps(&self, server: ServerId) -> impl Iterator<Item = &'static LocalStep> {
         let (world, node) = (self.world(), self.world().node(server));
-        let is_safe = || disks_are_safe(world.budget) && !self.is_hurried(server);
+        let is_safe = || disks_are_safe(world.budget) && !self.may_lead_alone(server);
         let own = match &node.process.state {
             None => Some(Action::Restart(server)),
             Some(_) if !node.process.unsaved.is_empty() && is_safe() => Some(Action::Flush(server)),
             Some(_) => None,
         };
-        let deliveries = match node == self.way[0].node(server) {
+        let deliveries = match node == self.path[0].node(server) {
             true => &[], // None was early when the stride began.
             false => self.model.deliveries(node),
         };
@@ -204,7 +212,7 @@ impl<F: FnMut(&[World])> Stride<'_, F> {
 
     /// Whether a server could come to lead too soon: one that needs nobody else gives up only before its epoch has begun. Once it has, no
     /// silence matters to it any more.
-    fn is_hurried(&self, server: ServerId) -> bool {
+    fn may_lead_alone(&self, server: ServerId) -> bool {
         let membership = &self.model.zab.config.membership;
         self.world().budget.timeouts > 0 && membership.is_quorum(&ServerSet::of(server))
     }

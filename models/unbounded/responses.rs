@@ -1,9 +1,9 @@
 //! What a server can say while it stays as it is.
 //!
-//! Spec: `spec/12-without-budgets.md`, "Fewer steps". Questions that were answered are dropped; so a leader says by itself all that it would answer to
+//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". Questions that were answered are dropped; so a leader says by itself all that it would answer to
 //! anybody. What it must never do: make up an answer. Each one is the production handlers'.
 
-use super::quotient::{Parts, Says};
+use super::quotient::{QuotientCache, Responses};
 use crate::zab::model::{Action, Environment};
 use crate::zab::node::Node;
 use crate::zab::state::{Budget, Envelope, Process, Writes};
@@ -14,12 +14,16 @@ use zab::{Lineage, Memory, Message, State};
 
 /// The steps of a server that leave it as it is: by what is on its way to it, by what its followers may say at any time, and by a
 /// leader's heartbeat.
-pub fn of(environment: &Environment, parts: &Parts, node: Interned<Node>) -> &'static Says {
-    parts.says.get(node.number().into(), || {
+pub fn of(
+    environment: &Environment,
+    parts: &QuotientCache,
+    node: Interned<Node>,
+) -> &'static Responses {
+    parts.responses.get(node.number().into(), || {
         let process = node.process;
         let others = (1..=environment.size()).map(ServerId);
         let others = others.filter(|other| *other != node.id);
-        let info = |other| heard(environment, parts, other, node.id, Epoch(0));
+        let info = |other| follower_info(environment, parts, other, node.id, Epoch(0));
         let all = node.inbox.iter().copied().chain(others.clone().map(info));
         let leads = process.state.as_ref().is_some_and(State::is_leading);
         let heartbeat = leads.then_some(Action::Heartbeat(node.id));
@@ -64,9 +68,9 @@ fn offer(environment: &Environment, node: &Node, to: ServerId) -> Option<&'stati
 }
 
 /// The FollowerInfo of a server that has accepted an epoch.
-pub fn heard(
+pub fn follower_info(
     environment: &Environment,
-    parts: &Parts,
+    parts: &QuotientCache,
     src: ServerId,
     dst: ServerId,
     accepted_epoch: Epoch,
@@ -74,7 +78,7 @@ pub fn heard(
     let key = u64::from(accepted_epoch.0) << 16 | u64::from(src.0) << 8 | u64::from(dst.0);
     let message = Message::FollowerInfo { accepted_epoch };
     let find = || datagram(environment, src, dst, message);
-    parts.heard.get(key, find)
+    parts.follower_info.get(key, find)
 }
 
 fn datagram(

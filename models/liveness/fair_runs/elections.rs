@@ -3,9 +3,9 @@
 //! Spec: `spec/13-liveness.md`, "With the election". While the faults go on, any server may crash or give up at any time, again and again. After that
 //! nobody is told who leads. What it must never do: take a timer for shorter than the messages that it waits for, once the faults have ended.
 
-use super::super::quotient;
-use super::peace::{Order, Own};
-use super::{Happening, Live, Moment, Nodes, Remembered, What};
+use super::suffix::{LocalClass, Target};
+use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
+use crate::unbounded::quotient;
 use crate::zab::model::Action;
 use crate::zab::node::Node;
 use crate::zab::state::{Process, World};
@@ -22,48 +22,48 @@ impl Live<'_> {
     /// Everything that can happen, always in the same order.
     pub fn with_elections(
         &self,
-        remembered: &Remembered,
+        cache: &LiveCache,
         faults: bool,
         nodes: &Nodes,
-    ) -> Vec<Happening> {
-        let mut all: Vec<Happening> = Vec::new();
+    ) -> Vec<Transition> {
+        let mut all: Vec<Transition> = Vec::new();
         // The next round or epoch may be one that somebody knows of, or lie before it.
-        for nodes in [nodes.clone(), self.spread(remembered, nodes)] {
+        for nodes in [nodes.clone(), self.spread(cache, nodes)] {
             let world = self.world(&nodes);
-            for (action, class) in self.possible(remembered, faults, &world) {
+            for (action, class) in self.possible(cache, faults, &world) {
                 let Some(nodes) = self.after(&world, action) else {
                     continue;
                 };
-                let (nodes, is_progress) = self.with_small_numbers(remembered, &nodes);
-                let is_within = !faults || self.is_within_bounds(remembered, &nodes);
+                let (nodes, is_progress) = self.with_small_numbers(cache, &nodes);
+                let is_within = !faults || self.is_within_bounds(cache, &nodes);
                 let step = Step {
-                    to: Moment::Held { faults, nodes },
+                    to: LiveState::Held { faults, nodes },
                     class,
                     is_progress,
                 };
                 if is_within && all.iter().all(|known| known.step != step) {
-                    let what = What::Step(action);
-                    all.push(Happening { what, step });
+                    let event = Event::Step(action);
+                    all.push(Transition { event, step });
                 }
             }
         }
         if faults {
             let ids = nodes.iter().map(|node| Some(node.id));
             let endings = [None].into_iter().chain(ids);
-            all.extend(endings.map(|down| self.end(remembered, nodes, down)));
+            all.extend(endings.map(|down| self.end(cache, nodes, down)));
         }
         all
     }
 
-    fn possible(&self, remembered: &Remembered, faults: bool, world: &World) -> Possible {
-        let said = self.said(world);
-        let strays = self.strays.iter().filter(|_| faults);
-        let heard = said
+    fn possible(&self, cache: &LiveCache, faults: bool, world: &World) -> Possible {
+        let repeated = self.repeated(world);
+        let malformed_votes = self.malformed_votes.iter().filter(|_| faults);
+        let deliverable = repeated
             .iter()
-            .chain(strays)
+            .chain(malformed_votes)
             .filter(|envelope| self.changes(world, **envelope));
         let class = |envelope| self.of_link(envelope).filter(|_| !faults);
-        let mut all: Possible = heard
+        let mut all: Possible = deliverable
             .map(|envelope| (Action::Deliver(*envelope), class(envelope)))
             .collect();
         let own = |server, kind| self.of_server(server, kind).filter(|_| !faults);
@@ -71,10 +71,10 @@ impl Live<'_> {
         self.model.environment.actions_of_servers(world, &mut steps);
         for step in &steps {
             match *step {
-                Action::Write(server) if self.model.has_room(world, server) => {
+                Action::Write(server) if self.model.can_write(world, server) => {
                     all.push((*step, None))
                 }
-                Action::Flush(server) => all.push((*step, own(server, Own::Saves))),
+                Action::Flush(server) => all.push((*step, own(server, LocalClass::Saves))),
                 Action::Finalize(_) | Action::Timeout(_) | Action::Crash { .. } if faults => {
                     all.push((*step, None))
                 }
@@ -82,19 +82,25 @@ impl Live<'_> {
             }
         }
         // A server waits longer for a better vote than messages take, and longer for anything else than for that.
-        let is_quiet = |all: &Possible| !faults && all.iter().all(|(_, class)| class.is_none());
+        let is_quiescent = |all: &Possible| !faults && all.iter().all(|(_, class)| class.is_none());
         let timer = |server, kind| own(server, kind).map(Class::strong);
-        if is_quiet(&all) {
+        if is_quiescent(&all) {
             let ends = |server: &ServerId| self.after(world, Action::Finalize(*server)).is_some();
             let ending = world.ids().filter(ends);
             all.extend(
-                ending.map(|server| (Action::Finalize(server), timer(server, Own::Elected))),
+                ending.map(|server| (Action::Finalize(server), timer(server, LocalClass::Elected))),
             );
         }
-        if is_quiet(&all) {
-            let is_due = |id: &ServerId| self.gives_up(remembered, world, (*id, None), &said, true);
+        if is_quiescent(&all) {
+            let is_due =
+                |id: &ServerId| self.steps_down(cache, world, (*id, None), &repeated, true);
             let due = world.ids().filter(is_due);
-            all.extend(due.map(|server| (Action::Timeout(server), timer(server, Own::GivesUp))));
+            all.extend(due.map(|server| {
+                (
+                    Action::Timeout(server),
+                    timer(server, LocalClass::StepsDown),
+                )
+            }));
         }
         all
     }
@@ -112,7 +118,7 @@ impl Live<'_> {
     }
 
     /// The faults end, and one server may stay down.
-    fn end(&self, remembered: &Remembered, nodes: &Nodes, down: Option<ServerId>) -> Happening {
+    fn end(&self, cache: &LiveCache, nodes: &Nodes, down: Option<ServerId>) -> Transition {
         let mut nodes = nodes.clone();
         if let Some(id) = down {
             // Nobody will see its disk again.
@@ -123,15 +129,15 @@ impl Live<'_> {
             });
             nodes[usize::from(id.0) - 1] = self.node(id, gone);
         }
-        let to = Moment::Held {
+        let to = LiveState::Held {
             faults: false,
-            nodes: self.with_small_numbers(remembered, &nodes).0,
+            nodes: self.with_small_numbers(cache, &nodes).0,
         };
-        Happening::unfair(What::End { down }, to)
+        Transition::unfair(Event::End { down }, to)
     }
 
     /// Who leads, if the ensemble is at work, and who is down.
-    pub fn order_of(&self, nodes: &Nodes) -> Order {
+    pub fn order_of(&self, nodes: &Nodes) -> Target {
         let down = nodes.iter().find(|node| node.process.state.is_none());
         let leads =
             |node: &&Interned<Node>| node.process.state.as_ref().is_some_and(State::is_leading);
@@ -139,8 +145,8 @@ impl Live<'_> {
         (leader.id, down.map(|node| node.id))
     }
 
-    fn is_within_bounds(&self, remembered: &Remembered, nodes: &Nodes) -> bool {
-        let parts = &remembered.memory.parts;
+    fn is_within_bounds(&self, cache: &LiveCache, nodes: &Nodes) -> bool {
+        let parts = &cache.memory.parts;
         let alive = || quotient::epochs(parts, &self.world(nodes), super::PROMISES).ilog2();
         self.model
             .bounds
@@ -149,7 +155,7 @@ impl Live<'_> {
     }
 
     /// The same servers with epochs and rounds in their order, and without what no step reads.
-    fn with_small_numbers(&self, remembered: &Remembered, nodes: &Nodes) -> (Nodes, bool) {
+    fn with_small_numbers(&self, cache: &LiveCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = || {
             nodes
                 .iter()
@@ -170,20 +176,20 @@ impl Live<'_> {
                 .as_ref()
                 .map(|state| state.role().round());
             let count = round.map_or(0, |round| round.count.min(2) + before(round));
-            self.changed(remembered, *node, ("counted", count), |process| {
+            self.changed(cache, *node, ("counted", count), |process| {
                 let process = process.without_hearsay();
                 let state = process.state.map(|state| state.with_round_count(count));
                 Process { state, ..process }
             })
         };
-        self.settled(&remembered.memory, &nodes.iter().map(plain).collect())
+        self.canonical(&cache.memory, &nodes.iter().map(plain).collect())
     }
 
     /// The same servers with a free number after each epoch and each round.
-    fn spread(&self, remembered: &Remembered, nodes: &Nodes) -> Nodes {
+    fn spread(&self, cache: &LiveCache, nodes: &Nodes) -> Nodes {
         let twice = |epoch: Epoch| Epoch(2 * epoch.0);
         let spread = |node: &Interned<Node>| {
-            self.changed(remembered, *node, ("spread", 0), |process| {
+            self.changed(cache, *node, ("spread", 0), |process| {
                 let process = quotient::with_epochs(process, twice);
                 let state = process.state.map(|state| {
                     let count = 2 * state.role().round().count - 1;
@@ -198,12 +204,12 @@ impl Live<'_> {
     /// A server after a change, which is known by `name`.
     fn changed(
         &self,
-        remembered: &Remembered,
+        cache: &LiveCache,
         node: Interned<Node>,
         name: (&str, u32),
         change: impl FnOnce(&Process) -> Process,
     ) -> Interned<Node> {
-        remembered
+        cache
             .renamed
             .get(quotient::key(node, fingerprint(&name)), || {
                 let process = self.model.environment.intern_process(change(&node.process));

@@ -1,9 +1,11 @@
 //! Is a state of the quotient as good as all those that it stands for?
 
-use super::action::{Action, is_between};
+mod containment;
+
+use super::action::{Action, is_between_epochs};
 use super::bounds::Bounds;
-use super::model::{self, Memory, role};
-use super::{Unbounded, faithful};
+use super::model::{self, SearchCache, role};
+use super::{Unbounded, unmodified};
 use crate::zab::bounds as budgets;
 use crate::zab::model::{self as steps, Environment};
 use crate::zab::state::{Budget, Envelope, World, Writes};
@@ -18,20 +20,20 @@ use zab::{Difference, Message, Role, Stage, Storage};
 const WIDE: Bounds = Bounds::new(3, 40).with_overlap();
 
 fn with_whole_budgets(model: &Unbounded, mut world: World) -> World {
-    let is_between = is_between(&world);
+    let is_between_epochs = is_between_epochs(&world);
     world.budget = Budget::of(&model.environment.bounds);
-    world.budget.timeouts *= u8::from(!is_between);
+    world.budget.timeouts *= u8::from(!is_between_epochs);
     world
 }
 
 /// Whether a datagram belongs to the offer of a snapshot that all have. That brings nothing which the answer to a learner's own report would not.
-fn offers_nothing(inbox: &[Interned<Envelope>], said: &Envelope) -> bool {
+fn offers_nothing(inbox: &[Interned<Envelope>], repeated: &Envelope) -> bool {
     let is_empty = |other: &Envelope| {
         matches!(&other.message, Message::Sync { epoch, step: Difference::Snap { snapshot, .. }, .. }
-            if snapshot.zxid == Zxid::ZERO && Some(*epoch) == said.message.epoch())
+            if snapshot.zxid == Zxid::ZERO && Some(*epoch) == repeated.message.epoch())
     };
-    let ends_it = matches!(said.message, Message::NewLeader { .. });
-    is_empty(said) || (ends_it && inbox.iter().any(|other| is_empty(other)))
+    let ends_it = matches!(repeated.message, Message::NewLeader { .. });
+    is_empty(repeated) || (ends_it && inbox.iter().any(|other| is_empty(other)))
 }
 
 /// Runs at random of an ensemble whose states are not settled, so that its numbers grow, beside the quotient.
@@ -59,8 +61,8 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
             ..WIDE
         },
     ];
-    let models = ensembles.map(faithful);
-    let memory = Memory::default(); // It remembers nothing.
+    let models = ensembles.map(unmodified);
+    let memory = SearchCache::default(); // It remembers nothing.
     for (seed, model) in (0..120).zip(models.iter().cycle()) {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut world = model.environment.init_states().remove(0);
@@ -70,7 +72,10 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
             // Otherwise nobody would have a role for long.
             let often = random.next_u32() % 8 > 0;
             let is_rare = |action: &Action| {
-                matches!(action, Action::Lose(_) | Action::Join { lost: Some(_), .. })
+                matches!(
+                    action,
+                    Action::StepDown(_) | Action::Join { lost: Some(_), .. }
+                )
             };
             if often && !actions.iter().all(is_rare) {
                 actions.retain(|action| !is_rare(action));
@@ -82,17 +87,18 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
             let Some(next) = model.taken(&memory, &world, action) else {
                 continue;
             };
-            let next = with_whole_budgets(model, model.quiet(&memory, next));
-            let settled = |world| model.settled(&memory, world).expect("there is room");
-            let (before, after) = (settled(&world), settled(&next));
+            let next = with_whole_budgets(model, model.normalize(&memory, next));
+            let canonical = |world| model.canonical(&memory, world).expect("there is room");
+            let (before, after) = (canonical(&world), canonical(&next));
             // A leader that has dropped only what all have can send transactions here, where it had to send a snapshot.
             let covers = |other: &World| {
                 let mut nodes = other.nodes.iter().zip(&after.nodes);
                 (other.record, other.budget) == (after.record, after.budget)
                     && nodes.all(|(more, node)| {
                         more.process == node.process
-                            && node.inbox.iter().all(|said| {
-                                more.inbox.contains(said) || offers_nothing(&node.inbox, said)
+                            && node.inbox.iter().all(|repeated| {
+                                more.inbox.contains(repeated)
+                                    || offers_nothing(&node.inbox, repeated)
                             })
                     })
             };
@@ -118,7 +124,7 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
 type Run = Vec<(steps::Action, World)>;
 
 /// An epoch that began in a run: by the step `at`, with the promise that `first` had given by the step `promised`.
-struct Beginning {
+struct EpochStart {
     leader: ServerId,
     epoch: Epoch,
     first: ServerId,
@@ -126,7 +132,7 @@ struct Beginning {
     at: usize,
 }
 
-fn beginnings(run: &Run) -> Vec<Beginning> {
+fn epoch_starts(run: &Run) -> Vec<EpochStart> {
     let datagrams = run.iter().enumerate().skip(1);
     let datagrams = datagrams.filter_map(|(at, (action, _))| match action {
         steps::Action::Deliver(by) => Some((at, by)),
@@ -152,7 +158,7 @@ fn beginnings(run: &Run) -> Vec<Beginning> {
             .take_while(|(later, _)| *later < at)
             .filter(promises)
             .last()?;
-        Some(Beginning {
+        Some(EpochStart {
             leader,
             epoch,
             first,
@@ -178,19 +184,19 @@ fn follows(world: &World, server: ServerId) -> Option<(ServerId, Epoch)> {
 
 /// The run without budgets beside a run with them. A server keeps its role until it takes up another one, everything is said that can be, and a
 /// server promises an epoch only if that begins.
-struct Beside<'a> {
+struct Shadow<'a> {
     model: &'a Unbounded,
-    memory: &'a Memory,
+    memory: &'a SearchCache,
     world: World,
     /// How each server has lost the role that it still has here.
     lost: BTreeMap<ServerId, steps::Action>,
 }
 
-impl Beside<'_> {
+impl Shadow<'_> {
     fn take(&mut self, action: Action) {
         let next = self.model.taken(self.memory, &self.world, action);
         let next = next.unwrap_or_else(|| panic!("{action:?} is no step of\n{:?}", self.world));
-        self.world = with_whole_budgets(self.model, self.model.quiet(self.memory, next));
+        self.world = with_whole_budgets(self.model, self.model.normalize(self.memory, next));
     }
 
     /// How a server loses the role that it has here.
@@ -220,8 +226,8 @@ impl Beside<'_> {
     }
 
     /// Takes what a step of the run with budgets comes to here.
-    fn follow(&mut self, run: &Run, place: usize, beginnings: &[Beginning]) {
-        let (action, after) = &run[place];
+    fn follow(&mut self, run: &Run, index: usize, epoch_starts: &[EpochStart]) {
+        let (action, after) = &run[index];
         let server = action.server();
         match action {
             // After a crash nothing more is lost by a timeout.
@@ -234,11 +240,11 @@ impl Beside<'_> {
             steps::Action::Restart(_) | steps::Action::Elect { .. } => {}
             steps::Action::Deliver(by) => match by.message {
                 Message::NewEpoch { .. } => {
-                    if let Some(begins) = beginnings.iter().find(|b| b.promised == place) {
+                    if let Some(begins) = epoch_starts.iter().find(|b| b.promised == index) {
                         let lost = self.loss(begins.leader);
                         let first = (begins.first, self.loss(begins.first));
-                        self.take(Action::Lose([(begins.leader, lost), first]));
-                        self.take(Action::Begin {
+                        self.take(Action::StepDown([(begins.leader, lost), first]));
+                        self.take(Action::BeginEpoch {
                             server: begins.leader,
                             accepted: Epoch(begins.epoch.0 - 1),
                             apart: false,
@@ -257,7 +263,7 @@ impl Beside<'_> {
                     }
                 }
                 Message::FollowerInfo { .. } | Message::AckEpoch { .. } => {}
-                _ if after.server(server) == run[place - 1].1.server(server) => {}
+                _ if after.server(server) == run[index - 1].1.server(server) => {}
                 _ => {
                     // The same datagram, by the interner of the other model.
                     let again = smallvec::smallvec![(**by).clone()];
@@ -331,29 +337,29 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
 
 #[test]
 fn what_can_happen_with_budgets_can_happen_without() {
-    let budgets = model::spec(WIDE).faithful(budgets::Bounds::new(3, 9, 99, 99));
-    let (model, memory) = (faithful(WIDE), Memory::default());
+    let budgets = model::spec(WIDE).unmodified(budgets::Bounds::new(3, 9, 99, 99));
+    let (model, memory) = (unmodified(WIDE), SearchCache::default());
     let (mut epochs, mut delivered) = (0, 0);
     for seed in 0..300 {
         let run = run_at_random(&budgets, seed);
-        let beginnings = beginnings(&run);
-        let mut beside = Beside {
+        let epoch_starts = epoch_starts(&run);
+        let mut shadow = Shadow {
             model: &model,
             memory: &memory,
             world: model.init_states().remove(0),
             lost: BTreeMap::new(),
         };
-        for (place, (action, world)) in run.iter().enumerate() {
-            beside.follow(&run, place, &beginnings);
+        for (index, (action, world)) in run.iter().enumerate() {
+            shadow.follow(&run, index, &epoch_starts);
             for id in world.ids() {
                 // It has begun its epoch here, and there it has yet to hear of the promise.
                 let is_ahead =
-                    |b: &Beginning| b.leader == id && (b.promised..b.at).contains(&place);
-                let covers = beginnings.iter().any(is_ahead) || beside.covers(world, id);
+                    |b: &EpochStart| b.leader == id && (b.promised..b.at).contains(&index);
+                let covers = epoch_starts.iter().any(is_ahead) || shadow.covers(world, id);
                 assert!(
                     covers,
-                    "seed {seed}, step {place}, server {id}, {action:?}:\n{world:?}\n{:?}",
-                    beside.world
+                    "seed {seed}, step {index}, server {id}, {action:?}:\n{world:?}\n{:?}",
+                    shadow.world
                 );
             }
         }

@@ -1,6 +1,6 @@
 //! What a server has for good: the beginning of its history that nothing on its way to it can take away.
 //!
-//! Spec: `spec/12-without-budgets.md`, "The quotient". What it must never do: count a transaction that a step could still remove.
+//! Spec: `spec/12-unbounded-model.md`, "The quotient". What it must never do: count a transaction that a step could still remove.
 
 use crate::zab::node::Node;
 use crate::zab::state::Writes;
@@ -9,23 +9,23 @@ use types::Zxid;
 use zab::{Difference, Entry, Message, Role, Stage, State, Storage};
 
 /// A beginning of a history.
-pub type Common = SmallVec<[Entry<u8>; 4]>;
+pub type StablePrefix = SmallVec<[Entry<u8>; 4]>;
 
 /// What all histories of a server begin with, and all that it may be given.
-pub fn common(node: &Node) -> Common {
+pub fn stable_prefix(node: &Node) -> StablePrefix {
     let process = &node.process;
-    let mut common: Common = whole(&process.disk).cloned().collect();
+    let mut stable_prefix: StablePrefix = whole(&process.disk).cloned().collect();
     let memory = process.state.as_ref().map(State::storage);
     for storage in memory.into_iter().chain(&process.unsaved) {
-        share(&mut common, whole(storage));
+        share(&mut stable_prefix, whole(storage));
     }
     for envelope in &node.inbox {
         match &envelope.message {
-            Message::Sync { step, .. } => survive(&mut common, step),
+            Message::Sync { step, .. } => survive(&mut stable_prefix, step),
             Message::AckEpoch {
                 newer: Some(step), ..
-            } => survive(&mut common, step),
-            Message::NewLeader { last_zxid, .. } => end(&mut common, *last_zxid),
+            } => survive(&mut stable_prefix, step),
+            Message::NewLeader { last_zxid, .. } => end(&mut stable_prefix, *last_zxid),
             Message::Notification(_)
             | Message::FollowerInfo { .. }
             | Message::Refuse { .. }
@@ -42,10 +42,10 @@ pub fn common(node: &Node) -> Common {
         && let Stage::NewEpoch { reports, .. } = &leader.stage
     {
         for step in reports.values().filter_map(|report| report.newer.as_ref()) {
-            survive(&mut common, step);
+            survive(&mut stable_prefix, step);
         }
     }
-    common
+    stable_prefix
 }
 
 /// Every transaction of a history.
@@ -56,22 +56,25 @@ fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
 }
 
 /// Keeps what another history begins with, too.
-fn share<'a>(common: &mut Common, other: impl Iterator<Item = &'a Entry<u8>>) {
-    let same = other.zip(&*common).take_while(|(a, b)| a == b).count();
-    common.truncate(same);
+fn share<'a>(stable_prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
+    let same = other
+        .zip(&*stable_prefix)
+        .take_while(|(a, b)| a == b)
+        .count();
+    stable_prefix.truncate(same);
 }
 
-fn end(common: &mut Common, last: Zxid) {
-    common.retain(|entry| entry.zxid <= last);
+fn end(stable_prefix: &mut StablePrefix, last: Zxid) {
+    stable_prefix.retain(|entry| entry.zxid <= last);
 }
 
 /// Keeps what stays whatever a step makes of the history.
-fn survive(common: &mut Common, step: &Difference<Writes>) {
+fn survive(stable_prefix: &mut StablePrefix, step: &Difference<Writes>) {
     match step {
-        Difference::Diff { after, .. } => end(common, *after),
-        Difference::Trunc { to, .. } => end(common, *to),
+        Difference::Diff { after, .. } => end(stable_prefix, *after),
+        Difference::Trunc { to, .. } => end(stable_prefix, *to),
         Difference::Snap { snapshot, entries } => {
-            share(common, snapshot.state.iter().chain(entries));
+            share(stable_prefix, snapshot.state.iter().chain(entries));
         }
     }
 }

@@ -14,7 +14,7 @@ use zab::{Zab, invariants};
 /// A server or a datagram, by number.
 pub type Number = u32;
 
-pub struct Memory {
+pub struct StepCache {
     pub zab: Zab<Writes>,
     pub universe: Universe,
     servers: IndexSet<Server, RandomState>,
@@ -31,10 +31,10 @@ pub struct Step {
     /// Whether a leader has not told a follower of everything: see [`invariants::leaves_behind`].
     pub leaves_behind: bool,
     /// Whether it says something that is not durable: see [`invariants::is_durable`].
-    pub says_too_early: bool,
+    pub sends_too_early: bool,
 }
 
-impl Memory {
+impl StepCache {
     pub fn new(zab: Zab<Writes>, universe: Universe) -> Self {
         Self {
             zab,
@@ -80,11 +80,11 @@ impl Memory {
         };
         let mut outcome = taken(&self.zab, before, input, disks)?;
         if self.universe.snapshots {
-            outcome.forget_refusals();
+            outcome.drop_refuse_messages();
         }
         let disk = &outcome.server.disk;
         let mut sent = outcome.sent.iter();
-        let says_too_early = !sent.all(|sent| invariants::is_durable(disk, &sent.message));
+        let sends_too_early = !sent.all(|sent| invariants::is_durable(disk, &sent.message));
         let (before, after) = (&before.state, &outcome.server.state);
         let sent: Vec<_> = outcome.sent.iter().map(|d| (d.dst, &d.message)).collect();
         let leaves_behind = invariants::leaves_behind(&self.zab, before, after, &sent);
@@ -98,7 +98,7 @@ impl Memory {
             after,
             sent,
             leaves_behind,
-            says_too_early,
+            sends_too_early,
         })
     }
 }

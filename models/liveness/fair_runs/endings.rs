@@ -5,9 +5,9 @@
 //! is safe. But a server that is down or LOOKING has to be won anew, and one that has promised a later epoch can refuse the
 //! leader's. What it must never do: leave out an ending that makes it harder.
 
-use super::super::model::role;
-use super::super::quotient::{self};
-use super::{Happening, Live, Moment, Nodes, PROMISES, Remembered, What};
+use super::{Event, Live, LiveCache, LiveState, Nodes, PROMISES, Transition};
+use crate::unbounded::model::role;
+use crate::unbounded::quotient::{self};
 use crate::zab::model;
 use crate::zab::node::Node;
 use crate::zab::symmetry::Renamed;
@@ -22,28 +22,28 @@ const FIRST: ServerId = ServerId(1);
 
 /// What may have become of a server when the faults end: what it has lost its role by, and what it is then. The first one may be
 /// that it keeps it.
-type Fates = SmallVec<[(Option<Option<model::Action>>, Interned<Node>); 4]>;
+type Endings = SmallVec<[(Option<Option<model::Action>>, Interned<Node>); 4]>;
 
 impl Live<'_> {
     /// The last faults, with each server that may lead from then on.
-    pub fn last_faults(&self, remembered: &Remembered, nodes: &Nodes) -> Vec<Happening> {
+    pub fn last_faults(&self, cache: &LiveCache, nodes: &Nodes) -> Vec<Transition> {
         let world = self.world(nodes);
         let mut steps = Vec::new();
         self.model
             .environment
             .actions_of_servers(&world, &mut steps);
         let without_role = |id| {
-            let mut fates = Fates::new();
-            for lost in self.model.losses(&world, &steps, id) {
-                let after = self.model.without_role(&remembered.memory, &world, lost);
+            let mut choices = Endings::new();
+            for lost in self.model.role_losses(&world, &steps, id) {
+                let after = self.model.without_role(&cache.memory, &world, lost);
                 let node = self.node(id, after.server(id));
-                if !fates.iter().any(|(_, known)| *known == node) {
-                    fates.push((Some(lost), node));
+                if !choices.iter().any(|(_, known)| *known == node) {
+                    choices.push((Some(lost), node));
                 }
             }
-            fates
+            choices
         };
-        let lost: SmallVec<[Fates; 3]> = world.ids().map(without_role).collect();
+        let lost: SmallVec<[Endings; 3]> = world.ids().map(without_role).collect();
         let mut endings = Vec::new();
         for leader in world.ids() {
             let keeps = |id: ServerId| match role(&world, id) {
@@ -53,26 +53,26 @@ impl Live<'_> {
             };
             let mut all: Vec<SmallVec<[_; 3]>> = vec![SmallVec::new()];
             for (id, lost) in world.ids().zip(&lost) {
-                let kept = keeps(id).then(|| (None, self.node(id, world.server(id))));
-                let fates: Fates = kept.into_iter().chain(lost.iter().copied()).collect();
-                let with = |before: &SmallVec<[_; 3]>, fate| {
+                let retain = keeps(id).then(|| (None, self.node(id, world.server(id))));
+                let choices: Endings = retain.into_iter().chain(lost.iter().copied()).collect();
+                let with = |before: &SmallVec<[_; 3]>, choice| {
                     let mut all = before.clone();
-                    all.push(fate);
+                    all.push(choice);
                     all
                 };
                 all = all
                     .iter()
-                    .flat_map(|before| fates.iter().map(|fate| with(before, *fate)))
+                    .flat_map(|before| choices.iter().map(|choice| with(before, *choice)))
                     .collect();
             }
-            endings.extend(all.into_iter().map(|fates| {
-                let nodes = self.after_last_faults(leader, &fates);
-                let (leader_then, nodes) = self.renamed(remembered, leader, nodes);
-                let lost = fates.iter().filter_map(|(lost, _)| (*lost)?);
+            endings.extend(all.into_iter().map(|choices| {
+                let nodes = self.after_last_faults(leader, &choices);
+                let (leader_then, nodes) = self.renamed(cache, leader, nodes);
+                let lost = choices.iter().filter_map(|(lost, _)| (*lost)?);
                 let lost = lost.collect();
-                Happening::unfair(
-                    What::Last { leader, lost },
-                    Moment::Elected {
+                Transition::unfair(
+                    Event::Last { leader, lost },
+                    LiveState::Elected {
                         leader: leader_then,
                         nodes,
                     },
@@ -86,34 +86,29 @@ impl Live<'_> {
     fn after_last_faults(
         &self,
         leader: ServerId,
-        fates: &[(Option<Option<model::Action>>, Interned<Node>)],
+        choices: &[(Option<Option<model::Action>>, Interned<Node>)],
     ) -> Nodes {
-        let mut nodes: Nodes = fates.iter().map(|(_, node)| *node).collect();
-        let is_kept = |id: &ServerId| fates[usize::from(id.0) - 1].0.is_none();
+        let mut nodes: Nodes = choices.iter().map(|(_, node)| *node).collect();
+        let is_kept = |id: &ServerId| choices[usize::from(id.0) - 1].0.is_none();
         let ids = (1..=nodes.len() as u8).map(ServerId);
         let with_it: ServerSet = ids.filter(|id| *id != leader && is_kept(id)).collect();
         if is_kept(&leader) && !with_it.is_empty() {
-            let place = usize::from(leader.0) - 1;
-            let mut process = nodes[place].process.process.clone();
+            let slot = usize::from(leader.0) - 1;
+            let mut process = nodes[slot].process.process.clone();
             if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
                 leader.active = with_it;
             }
             let process = self.model.environment.intern_process(process);
-            nodes[place] = self.node(leader, process);
+            nodes[slot] = self.node(leader, process);
         }
         nodes
     }
 
     /// The same state in which the leader is server 1, if all names will do. Of the ways to call the others it takes always the same one.
-    fn renamed(
-        &self,
-        remembered: &Remembered,
-        leader: ServerId,
-        nodes: Nodes,
-    ) -> (ServerId, Nodes) {
+    fn renamed(&self, cache: &LiveCache, leader: ServerId, nodes: Nodes) -> (ServerId, Nodes) {
         let order =
             |nodes: &Nodes| -> SmallVec<[_; 3]> { nodes.iter().map(|node| node.order()).collect() };
-        let images = self.images(remembered, leader, &nodes);
+        let images = self.images(cache, leader, &nodes);
         match images.min_by_key(order).filter(|_| self.renames) {
             Some(image) => (FIRST, image),
             None => (leader, nodes),
@@ -123,7 +118,7 @@ impl Live<'_> {
     /// The state under all names by which the leader is server 1.
     pub fn images(
         &self,
-        remembered: &Remembered,
+        cache: &LiveCache,
         leader: ServerId,
         nodes: &Nodes,
     ) -> impl Iterator<Item = Nodes> {
@@ -133,10 +128,10 @@ impl Live<'_> {
         names.map(move |index| {
             let mut image = nodes.clone();
             for node in nodes {
-                let place = usize::from(renamings.name(index, node.id).0) - 1;
+                let slot = usize::from(renamings.name(index, node.id).0) - 1;
                 let key = mix(node.number().into(), index as u64);
                 let rename = || self.image(*node, index);
-                image[place] = remembered.renamed.get(key, rename);
+                image[slot] = cache.renamed.get(key, rename);
             }
             image
         })
@@ -151,40 +146,39 @@ impl Live<'_> {
 
     /// What those may have promised to others who have lost their role: in any order, later epochs than all that are known. And
     /// whether the faults of one server go on.
-    pub fn promises(
-        &self,
-        remembered: &Remembered,
-        leader: ServerId,
-        nodes: &Nodes,
-    ) -> Vec<Happening> {
+    pub fn promises(&self, cache: &LiveCache, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
         let world = self.world(nodes);
-        let parts = &remembered.memory.parts;
+        let parts = &cache.memory.parts;
         let latest = quotient::epochs(parts, &world, PROMISES).ilog2();
         let looks = |id: &ServerId| matches!(role(&world, *id), Some(Role::Looking(_)));
         let looking: SmallVec<[ServerId; 3]> = world.ids().filter(looks).collect();
         let others = world.ids().filter(|id| *id != leader).map(Some);
-        let outcasts: SmallVec<[_; 4]> = [None].into_iter().chain(others).collect();
+        let faulty_choices: SmallVec<[_; 4]> = [None].into_iter().chain(others).collect();
         let mut all = Vec::new();
         for later in orders(looking.len()) {
             let mut nodes = nodes.clone();
             let mut by: SmallVec<[_; 3]> = SmallVec::new();
             for (id, later) in looking.iter().zip(later).filter(|(_, later)| *later > 0) {
                 let node = &mut nodes[usize::from(id.0) - 1];
-                *node = quotient::promising(&self.model.environment, *node, Epoch(latest + later));
+                *node = quotient::with_accepted_epoch(
+                    &self.model.environment,
+                    *node,
+                    Epoch(latest + later),
+                );
                 by.push(*id);
             }
-            let (next, _) = self.settled(&remembered.memory, &nodes);
-            all.extend(outcasts.iter().map(|outcast| {
-                let what = What::Promised {
+            let (next, _) = self.canonical(&cache.memory, &nodes);
+            all.extend(faulty_choices.iter().map(|faulty| {
+                let event = Event::Promised {
                     by: by.clone(),
-                    outcast: *outcast,
+                    faulty: *faulty,
                 };
-                let to = Moment::Peace {
+                let to = LiveState::Suffix {
                     leader,
-                    outcast: *outcast,
+                    faulty: *faulty,
                     nodes: next.clone(),
                 };
-                Happening::unfair(what, to)
+                Transition::unfair(event, to)
             }));
         }
         all

@@ -6,25 +6,25 @@
 
 mod elections;
 mod endings;
-mod peace;
 mod report;
+mod suffix;
 #[cfg(test)]
 mod tests;
-mod told;
+mod trace;
 
 pub use report::{Report, check};
 
-use super::model::{Memory, Unbounded};
-use super::quotient::Kept;
+use crate::unbounded::model::{SearchCache, Unbounded};
+use crate::unbounded::quotient::Retain;
 use crate::zab::model;
 use crate::zab::node::{Inbox, Node};
-use crate::zab::state::{Budget, Known, World};
-use peace::Order;
+use crate::zab::state::{Budget, CachedProcess, World};
 use search::engine::Expand;
 use search::fair::{Branching, Step};
 use search::intern::Interned;
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
+use suffix::Target;
 use types::ServerId;
 use zab::invariants::Record;
 
@@ -32,15 +32,15 @@ type Nodes = SmallVec<[Interned<Node>; 4]>;
 
 /// A state, and how far the end of the faults has come.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub enum Moment {
+pub enum LiveState {
     /// Any state of the model without budgets: the faults go on.
     Faults(Nodes),
     /// Who leads from now on is decided, and who has lost its role by then; but not what those have promised to others.
     Elected { leader: ServerId, nodes: Nodes },
     /// No fault happens any more, but to a server that is left out of what is asked.
-    Peace {
+    Suffix {
         leader: ServerId,
-        outcast: Option<ServerId>,
+        faulty: Option<ServerId>,
         nodes: Nodes,
     },
     /// The servers hold their elections themselves, while the faults go on or after them.
@@ -49,7 +49,7 @@ pub enum Moment {
 
 /// What happens in a step.
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum Event {
     /// The last faults: how each server loses its role, if it does.
     Last {
         leader: ServerId,
@@ -58,7 +58,7 @@ pub enum What {
     /// Servers that have promised later epochs than all that are known, to somebody who is gone.
     Promised {
         by: SmallVec<[ServerId; 3]>,
-        outcast: Option<ServerId>,
+        faulty: Option<ServerId>,
     },
     /// The faults end where nobody is told who leads.
     End {
@@ -68,27 +68,27 @@ pub enum What {
 }
 
 /// What happens, and what it leads to.
-pub struct Happening {
-    pub what: What,
-    pub step: Step<Moment>,
+pub struct Transition {
+    pub event: Event,
+    pub step: Step<LiveState>,
 }
 
-impl Happening {
+impl Transition {
     /// One that nobody may rely on.
-    fn unfair(what: What, to: Moment) -> Self {
+    fn unfair(event: Event, to: LiveState) -> Self {
         let step = Step {
             to,
             class: None,
             is_progress: false,
         };
-        Self { what, step }
+        Self { event, step }
     }
 }
 
 /// Every epoch that was promised is known.
-const PROMISES: Kept = Kept {
+const PROMISES: Retain = Retain {
     promises: true,
-    ..Kept::LITTLE
+    ..Retain::MINIMAL
 };
 
 /// What can follow from each state, once the faults end there.
@@ -100,17 +100,17 @@ pub struct Live<'a> {
     /// keeps its name, so that it can be said of each what it does for ever.
     renames: bool,
     /// Votes that make no sense. They may arrive as long as the faults go on.
-    strays: Inbox,
+    malformed_votes: Inbox,
 }
 
 /// What an exploration remembers from one state to the next.
 #[derive(Default)]
-pub struct Remembered {
-    memory: Memory,
+pub struct LiveCache {
+    memory: SearchCache,
     /// A node with other names or numbers, by its number and what has changed.
     renamed: Cache<Interned<Node>>,
     /// Whether a server takes a message for a sign that its leader is there, by the numbers of both.
-    heard: Cache<&'static bool>,
+    contacts: Cache<&'static bool>,
 }
 
 impl<'a> Live<'a> {
@@ -119,9 +119,9 @@ impl<'a> Live<'a> {
             model,
             record: model.environment.intern_record(Record::default()),
             renames,
-            strays: model
+            malformed_votes: model
                 .environment
-                .intern_envelopes(model.environment.strays().collect()),
+                .intern_envelopes(model.environment.malformed_votes().collect()),
         }
     }
 
@@ -136,49 +136,47 @@ impl<'a> Live<'a> {
     }
 
     /// A server, and nothing on its way to it: that follows from what the others say.
-    fn node(&self, id: ServerId, process: Interned<Known>) -> Interned<Node> {
+    fn node(&self, id: ServerId, process: Interned<CachedProcess>) -> Interned<Node> {
         let environment = &self.model.environment;
         environment.intern_node(id, process, Inbox::new())
     }
 
     /// Everything that can happen, always in the same order.
-    pub fn happenings(&self, memory: &Remembered, moment: &Moment) -> Vec<Happening> {
-        match moment {
-            Moment::Faults(nodes) => self.last_faults(memory, nodes),
-            Moment::Elected { leader, nodes } => self.promises(memory, *leader, nodes),
-            Moment::Peace {
+    pub fn transitions(&self, memory: &LiveCache, live_state: &LiveState) -> Vec<Transition> {
+        match live_state {
+            LiveState::Faults(nodes) => self.last_faults(memory, nodes),
+            LiveState::Elected { leader, nodes } => self.promises(memory, *leader, nodes),
+            LiveState::Suffix {
                 leader,
-                outcast,
+                faulty,
                 nodes,
-            } => self.peace(memory, (*leader, *outcast), nodes),
-            Moment::Held { faults, nodes } => self.with_elections(memory, *faults, nodes),
+            } => self.suffix(memory, (*leader, *faulty), nodes),
+            LiveState::Held { faults, nodes } => self.with_elections(memory, *faults, nodes),
         }
     }
 
     /// Who is to lead and of whom nothing is asked, once the faults have ended.
-    pub fn order(&self, moment: &Moment) -> Option<Order> {
-        match moment {
-            Moment::Peace {
-                leader, outcast, ..
-            } => Some((*leader, *outcast)),
-            Moment::Held {
+    pub fn order(&self, live_state: &LiveState) -> Option<Target> {
+        match live_state {
+            LiveState::Suffix { leader, faulty, .. } => Some((*leader, *faulty)),
+            LiveState::Held {
                 faults: false,
                 nodes,
             } => Some(self.order_of(nodes)),
-            Moment::Faults(_) | Moment::Elected { .. } | Moment::Held { .. } => None,
+            LiveState::Faults(_) | LiveState::Elected { .. } | LiveState::Held { .. } => None,
         }
     }
 
     /// Where it begins, in a state of the model.
-    fn first(&self, world: &World) -> Moment {
+    fn first(&self, world: &World) -> LiveState {
         if !self.model.bounds.election {
-            return Moment::Faults(world.nodes.clone());
+            return LiveState::Faults(world.nodes.clone());
         }
         let nodes = world
             .nodes
             .iter()
             .map(|node| self.node(node.id, node.process));
-        Moment::Held {
+        LiveState::Held {
             faults: true,
             nodes: nodes.collect(),
         }
@@ -186,27 +184,27 @@ impl<'a> Live<'a> {
 }
 
 impl Branching for Live<'_> {
-    type State = Moment;
-    type Memory = Remembered;
+    type State = LiveState;
+    type Memory = LiveCache;
 
-    fn make_room(remembered: &mut Remembered) {
-        Unbounded::make_room(&mut remembered.memory);
-        remembered.renamed.grow();
-        remembered.heard.grow();
+    fn make_room(cache: &mut LiveCache) {
+        Unbounded::make_room(&mut cache.memory);
+        cache.renamed.grow();
+        cache.contacts.grow();
     }
 
-    fn steps(&self, memory: &Remembered, moment: &Moment) -> Vec<Step<Moment>> {
-        let happenings = self.happenings(memory, moment).into_iter();
-        happenings.map(|happening| happening.step).collect()
+    fn steps(&self, memory: &LiveCache, live_state: &LiveState) -> Vec<Step<LiveState>> {
+        let transitions = self.transitions(memory, live_state).into_iter();
+        transitions.map(|transition| transition.step).collect()
     }
 }
 
-impl Moment {
+impl LiveState {
     pub fn nodes(&self) -> &Nodes {
         match self {
             Self::Faults(nodes)
             | Self::Elected { nodes, .. }
-            | Self::Peace { nodes, .. }
+            | Self::Suffix { nodes, .. }
             | Self::Held { nodes, .. } => nodes,
         }
     }

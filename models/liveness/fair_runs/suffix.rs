@@ -3,11 +3,11 @@
 //! Spec: `spec/13-liveness.md`, "What may be relied on". The steps of the model with budgets, by the production handlers. What
 //! it must never do: rely on a message that nobody repeats, or let a server wait that nobody speaks to.
 
-use super::super::model::{Memory, role};
-use super::super::quotient::{self, Kept};
-use super::{Happening, Live, Moment, Nodes, Remembered, What};
+use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
+use crate::unbounded::model::{SearchCache, role};
+use crate::unbounded::quotient::{self, Retain};
 use crate::zab::model::Action;
-use crate::zab::state::{Envelope, Known, World, Writes};
+use crate::zab::state::{CachedProcess, Envelope, World, Writes};
 use crate::zab::transition::LocalStep;
 use search::fair::{Class, Step};
 use search::intern::Interned;
@@ -17,21 +17,21 @@ use types::{ServerId, Zxid};
 use zab::{Message, Msg, Role, State, Timer};
 
 /// What servers say again and again.
-pub type Said = SmallVec<[Interned<Envelope>; 12]>;
+pub type Retransmissions = SmallVec<[Interned<Envelope>; 12]>;
 
 /// Who leads once the faults have ended, and whose faults go on.
-pub type Order = (ServerId, Option<ServerId>);
+pub type Target = (ServerId, Option<ServerId>);
 
 impl Live<'_> {
     /// Everything that can happen, always in the same order.
-    pub fn peace(&self, remembered: &Remembered, order: Order, nodes: &Nodes) -> Vec<Happening> {
+    pub fn suffix(&self, cache: &LiveCache, order: Target, nodes: &Nodes) -> Vec<Transition> {
         let environment = &self.model.environment;
         let world = self.world(nodes);
-        let (leader, outcast) = order;
-        let said = self.said(&world);
-        let is_relied_on = |id: ServerId| Some(id) != outcast;
+        let (leader, faulty) = order;
+        let repeated = self.repeated(&world);
+        let is_relied_on = |id: ServerId| Some(id) != faulty;
         let mut all: SmallVec<[(Action, Option<Class>); 16]> = SmallVec::new();
-        for envelope in &said {
+        for envelope in &repeated {
             let Envelope { src, dst, .. } = envelope.get();
             if self.changes(&world, *envelope) {
                 let fair = is_relied_on(*src) && is_relied_on(*dst);
@@ -46,34 +46,34 @@ impl Live<'_> {
                     .filter(|_| is_relied_on(server))
             };
             if let Some(Role::Looking(_)) = role(&world, server) {
-                all.push((Action::Elect { server, leader }, own(Own::Elected)));
+                all.push((Action::Elect { server, leader }, own(LocalClass::Elected)));
             }
             if !process.unsaved.is_empty() {
-                all.push((Action::Flush(server), own(Own::Saves)));
+                all.push((Action::Flush(server), own(LocalClass::Saves)));
             }
             let state = process.state.as_ref();
             if state.is_some_and(|state| state.next_zxid().is_some())
-                && self.model.has_room(&world, server)
+                && self.model.can_write(&world, server)
             {
                 all.push((Action::Write(server), None));
             }
         }
         // Timeouts are longer than everything else takes.
-        let is_quiet = all.iter().all(|(_, class)| class.is_none());
+        let is_quiescent = all.iter().all(|(_, class)| class.is_none());
         for server in world.ids().filter(|id| is_relied_on(*id)) {
-            if self.gives_up(remembered, &world, (server, outcast), &said, is_quiet) {
+            if self.steps_down(cache, &world, (server, faulty), &repeated, is_quiescent) {
                 // A timer runs on while others begin and end something.
-                let class = self.of_server(server, Own::GivesUp);
+                let class = self.of_server(server, LocalClass::StepsDown);
                 all.push((Action::Timeout(server), class.map(Class::strong)));
             }
         }
-        if let Some(outcast) = outcast {
+        if let Some(faulty) = faulty {
             let mut faults = Vec::new();
             environment.actions_of_servers(&world, &mut faults);
             let of_it = faults.into_iter().filter(|action| match action {
                 Action::Restart(server)
                 | Action::Timeout(server)
-                | Action::Crash { server, .. } => *server == outcast,
+                | Action::Crash { server, .. } => *server == faulty,
                 _ => false,
             });
             all.extend(of_it.map(|action| (action, None)));
@@ -82,10 +82,10 @@ impl Live<'_> {
             let taken = environment.step_of(&world, action)?;
             let mut next = nodes.clone();
             next[usize::from(taken.server.0) - 1] = self.node(taken.server, taken.after);
-            let (nodes, is_progress) = self.settled(&remembered.memory, &next);
-            let to = Moment::Peace {
+            let (nodes, is_progress) = self.canonical(&cache.memory, &next);
+            let to = LiveState::Suffix {
                 leader,
-                outcast,
+                faulty,
                 nodes,
             };
             let step = Step {
@@ -93,8 +93,8 @@ impl Live<'_> {
                 class,
                 is_progress,
             };
-            let what = What::Step(action);
-            Some(Happening { what, step })
+            let event = Event::Step(action);
+            Some(Transition { event, step })
         };
         all.into_iter().filter_map(after).collect()
     }
@@ -108,47 +108,47 @@ impl Live<'_> {
     }
 
     /// The class of what a server does by itself.
-    pub fn of_server(&self, server: ServerId, own: Own) -> Option<Class> {
+    pub fn of_server(&self, server: ServerId, own: LocalClass) -> Option<Class> {
         let size = self.model.environment.size();
         let links = size * (size - 1) * KINDS;
         Class::new(links + 3 * (server.0 - 1) + own as u8)
     }
 
     /// The same servers with numbers as small as they can be; and whether a transaction is left out now that all have delivered.
-    pub fn settled(&self, memory: &Memory, nodes: &Nodes) -> (Nodes, bool) {
+    pub fn canonical(&self, memory: &SearchCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = nodes.iter().map(|node| node.process.state.as_ref());
         let delivered = states.map(|state| state.map_or(Zxid::ZERO, State::committed));
-        let kept = Kept {
+        let retain = Retain {
             promises: true,
             after: delivered.min().unwrap_or(Zxid::ZERO),
-            ..Kept::LITTLE
+            ..Retain::MINIMAL
         };
         let (environment, parts) = (&self.model.environment, &memory.parts);
-        let (next, numbering) = quotient::settled(environment, parts, &self.world(nodes), kept);
-        (next.nodes, numbering.cuts())
+        let (next, numbering) = quotient::canonical(environment, parts, &self.world(nodes), retain);
+        (next.nodes, numbering.trims())
     }
 
     /// What the servers say as long as they stay as they are: on each heartbeat, and in answer to that.
-    pub fn said(&self, world: &World) -> Said {
+    pub fn repeated(&self, world: &World) -> Retransmissions {
         let environment = &self.model.environment;
         let heartbeats = world.ids().map(Action::Heartbeat);
         let heartbeats = heartbeats.filter_map(|heartbeat| environment.step_of(world, heartbeat));
         let mut steps: SmallVec<[&'static LocalStep; 12]> = heartbeats.collect();
-        let (mut said, mut next) = (Said::new(), 0);
+        let (mut repeated, mut next) = (Retransmissions::new(), 0);
         while let Some(step) = steps.get(next) {
             next += 1;
-            for reach in &step.reaches {
+            for reach in &step.remote_effects {
                 for envelope in &reach.effect.get().sent {
-                    if !said.contains(envelope) {
-                        said.push(*envelope);
+                    if !repeated.contains(envelope) {
+                        repeated.push(*envelope);
                         let process = world.server(envelope.dst);
-                        let answer = environment.delivery(process, *envelope);
-                        steps.extend(answer.filter(|answer| answer.after == process));
+                        let response = environment.delivery(process, *envelope);
+                        steps.extend(response.filter(|response| response.after == process));
                     }
                 }
             }
         }
-        said
+        repeated
     }
 
     /// Whether a message changes the server that receives it.
@@ -159,22 +159,28 @@ impl Live<'_> {
     }
 
     /// Whether a timer of a server may fire. A follower gives up a leader from whom it hears nothing, and who makes nothing of
-    /// what it says. Everybody else waits until nothing is left that has to happen, `is_quiet`.
-    pub fn gives_up(
+    /// what it says. Everybody else waits until nothing is left that has to happen, `is_quiescent`.
+    pub fn steps_down(
         &self,
-        remembered: &Remembered,
+        cache: &LiveCache,
         world: &World,
-        (id, outcast): Order,
-        said: &Said,
-        is_quiet: bool,
+        (id, faulty): Target,
+        repeated: &Retransmissions,
+        is_quiescent: bool,
     ) -> bool {
         let process = world.server(id);
-        let hears = |envelope: &&Interned<Envelope>| {
+        let resets_timer = |envelope: &&Interned<Envelope>| {
             envelope.dst == id
-                && Some(envelope.src) != outcast
-                && self.hears(remembered, process, **envelope)
+                && Some(envelope.src) != faulty
+                && self.resets_timer(cache, process, **envelope)
         };
-        let heard = || -> ServerSet { said.iter().filter(hears).map(|e| e.src).collect() };
+        let contacts = || -> ServerSet {
+            repeated
+                .iter()
+                .filter(resets_timer)
+                .map(|e| e.src)
+                .collect()
+        };
         let Some(state) = &process.state else {
             return false;
         };
@@ -182,27 +188,32 @@ impl Live<'_> {
             Role::Looking(_) => false, // It is told whom to follow.
             Role::Following(follower) => {
                 let leader = follower.leader;
-                let tells = |envelope: &Interned<Envelope>| {
+                let affects_leader = |envelope: &Interned<Envelope>| {
                     (envelope.src, envelope.dst) == (id, leader) && self.changes(world, *envelope)
                 };
-                let is_alone = !heard().contains(leader) && !said.iter().any(tells);
-                is_alone || (is_quiet && !follower.serving)
+                let is_alone = !contacts().contains(leader) && !repeated.iter().any(affects_leader);
+                is_alone || (is_quiescent && !follower.serving)
             }
             Role::Leading(leader) => {
                 let electorate = self.model.environment.zab.electorate(state);
-                let with_it = || heard().union(&ServerSet::of(id));
+                let with_it = || contacts().union(&ServerSet::of(id));
                 match leader.established() {
-                    true => is_quiet && !electorate.is_quorum(&with_it()),
-                    false => is_quiet || !self.gets_ahead(world, (id, outcast), said),
+                    true => is_quiescent && !electorate.is_quorum(&with_it()),
+                    false => is_quiescent || !self.can_progress(world, (id, faulty), repeated),
                 }
             }
         }
     }
 
     /// Whether a leader and another server can still bring about something between them, now or once the other one is told to follow it.
-    fn gets_ahead(&self, world: &World, (leader, outcast): Order, said: &Said) -> bool {
-        let matters = |world: &World, said: &Said, other: ServerId| {
-            let between = said.iter().filter(|envelope| {
+    fn can_progress(
+        &self,
+        world: &World,
+        (leader, faulty): Target,
+        repeated: &Retransmissions,
+    ) -> bool {
+        let matters = |world: &World, repeated: &Retransmissions, other: ServerId| {
+            let between = repeated.iter().filter(|envelope| {
                 let ends = (envelope.src, envelope.dst);
                 ends == (leader, other) || ends == (other, leader)
             });
@@ -211,7 +222,7 @@ impl Live<'_> {
         };
         let others = world
             .ids()
-            .filter(|id| *id != leader && Some(*id) != outcast);
+            .filter(|id| *id != leader && Some(*id) != faulty);
         let mut others = others.chain([leader]);
         others.any(|server| {
             let told = Action::Elect { server, leader };
@@ -219,24 +230,24 @@ impl Live<'_> {
                 let step = self.model.environment.step_of(world, told)?;
                 let mut next = world.clone();
                 next.nodes[usize::from(server.0) - 1] = self.node(server, step.after);
-                let said = self.said(&next);
-                Some(matters(&next, &said, server))
+                let repeated = self.repeated(&next);
+                Some(matters(&next, &repeated, server))
             };
             !world.server(server).unsaved.is_empty()
-                || matters(world, said, server)
+                || matters(world, repeated, server)
                 || (server != leader && follows().unwrap_or(false))
         })
     }
 
     /// Whether a server takes a message for a sign that its sender is there: it sets the timer anew.
-    fn hears(
+    fn resets_timer(
         &self,
-        remembered: &Remembered,
-        process: Interned<Known>,
+        cache: &LiveCache,
+        process: Interned<CachedProcess>,
         envelope: Interned<Envelope>,
     ) -> bool {
         let key = u64::from(process.number()) << 32 | u64::from(envelope.number());
-        *remembered.heard.get(key, || {
+        *cache.contacts.get(key, || {
             let Envelope { src, dst, message } = envelope.get();
             let environment = &self.model.environment;
             let handled = environment.handle(*dst, &process, |zab, me, state, out| {
@@ -252,7 +263,7 @@ impl Live<'_> {
     }
 
     /// Whether all of whom it is asked serve, in the epoch of the leader.
-    pub fn is_at_work(&self, (leader, outcast): Order, nodes: &Nodes) -> bool {
+    pub fn is_converged(&self, (leader, faulty): Target, nodes: &Nodes) -> bool {
         let world = self.world(nodes);
         let Some(leads) = &world.server(leader).get().process.state else {
             return false;
@@ -267,13 +278,13 @@ impl Live<'_> {
             id == leader || state.is_some_and(follows)
         };
         matches!(leads.role(), Role::Leading(leader) if leader.established())
-            && world.ids().filter(|id| Some(*id) != outcast).all(serves)
+            && world.ids().filter(|id| Some(*id) != faulty).all(serves)
     }
 
     /// Who does not serve, or has not delivered everything, in words.
-    pub fn idle(&self, (leader, outcast): Order, nodes: &Nodes) -> String {
+    pub fn idle(&self, (leader, faulty): Target, nodes: &Nodes) -> String {
         let world = self.world(nodes);
-        let asked = || world.ids().filter(|id| Some(*id) != outcast);
+        let asked = || world.ids().filter(|id| Some(*id) != faulty);
         let state = |id: ServerId| world.server(id).get().process.state.as_ref();
         let serves = |id: &ServerId| state(*id).is_some_and(State::serving);
         let idle: Vec<_> = asked().filter(|id| !serves(id)).collect();
@@ -295,8 +306,8 @@ impl Live<'_> {
     }
 
     /// Whether they have delivered everything that the leader has.
-    pub fn is_done(&self, order: Order, nodes: &Nodes) -> bool {
-        let (leader, outcast) = order;
+    pub fn is_done(&self, order: Target, nodes: &Nodes) -> bool {
+        let (leader, faulty) = order;
         let world = self.world(nodes);
         let state = |id| world.server(id).get().process.state.as_ref();
         let last = state(leader).map(|state| state.storage().history.last_zxid());
@@ -304,18 +315,18 @@ impl Live<'_> {
             let committed = state(id).map(State::committed);
             committed == last && state(id).is_some_and(|state| state.pending_saves() == 0)
         };
-        self.is_at_work(order, nodes) && world.ids().filter(|id| Some(*id) != outcast).all(has_all)
+        self.is_converged(order, nodes) && world.ids().filter(|id| Some(*id) != faulty).all(has_all)
     }
 }
 
 /// What a server does by itself, and may be relied on to do.
 #[derive(Clone, Copy)]
-pub enum Own {
+pub enum LocalClass {
     /// It is told whom to follow, or has waited long enough for a better vote.
     Elected,
     /// Its oldest pending save becomes durable.
     Saves,
-    GivesUp,
+    StepsDown,
 }
 
 /// How many kinds of messages there are.

@@ -13,32 +13,32 @@ use zab::{Role, Stage, Storage};
 pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 
 /// So many epochs can be told apart. No universe has as many, because a step may lead to one more.
-pub const MOST_EPOCHS: usize = 4;
+pub const MAX_EPOCHS: usize = 4;
 
 /// The past of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Chronicle {
+pub struct Ghost {
     /// How each epoch has begun, from epoch 1 on.
-    pub epochs: [Option<Beginning>; MOST_EPOCHS],
-    pub servers: [Past; 3],
+    pub epochs: [Option<EpochStart>; MAX_EPOCHS],
+    pub servers: [ServerGhost; 3],
     /// The epochs that servers have proposed, and that may still begin.
-    pub offers: [Option<Offer>; 3],
+    pub proposals: [Option<EpochProposal>; 3],
     /// Whether an epoch has begun twice.
     pub begun_twice: bool,
 }
 
 /// The past of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Past {
+pub struct ServerGhost {
     /// The latest epoch that it has promised, to itself or to another.
     pub accepted: Epoch,
     /// How far it had the history of each epoch, as long as it could acknowledge it; `None` if it has not been in the epoch.
-    pub held: [Option<Zxid>; MOST_EPOCHS],
+    pub held: [Option<Zxid>; MAX_EPOCHS],
 }
 
 /// What a server has proposed: to lead the latest epoch that it has promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Offer {
+pub struct EpochProposal {
     /// Where its history ended then.
     pub end: Zxid,
     /// Who else has promised that epoch to it.
@@ -47,7 +47,7 @@ pub struct Offer {
 
 /// How an epoch has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Beginning {
+pub struct EpochStart {
     pub leader: ServerId,
     /// Where the initial history ends.
     pub initial: Zxid,
@@ -59,15 +59,15 @@ fn index(id: ServerId) -> usize {
     usize::from(id.0) - 1
 }
 
-fn place(epoch: Epoch) -> Option<usize> {
+fn slot(epoch: Epoch) -> Option<usize> {
     (epoch.0 as usize).checked_sub(1)
 }
 
-impl Past {
+impl ServerGhost {
     /// The latest epoch that it was in.
     pub fn current(&self) -> Epoch {
         let last = self.held.iter().rposition(Option::is_some);
-        Epoch(last.map_or(0, |place| place as u32 + 1))
+        Epoch(last.map_or(0, |slot| slot as u32 + 1))
     }
 
     /// The latest epoch that it was in before this one.
@@ -79,30 +79,30 @@ impl Past {
 
     /// How far it had the history of an epoch.
     pub fn held(&self, epoch: Epoch) -> Option<Zxid> {
-        place(epoch).and_then(|place| self.held[place])
+        slot(epoch).and_then(|slot| self.held[slot])
     }
 }
 
-impl Chronicle {
-    pub fn past(&self, id: ServerId) -> &Past {
+impl Ghost {
+    pub fn server_ghost(&self, id: ServerId) -> &ServerGhost {
         &self.servers[index(id)]
     }
 
-    pub fn past_mut(&mut self, id: ServerId) -> &mut Past {
+    pub fn server_ghost_mut(&mut self, id: ServerId) -> &mut ServerGhost {
         &mut self.servers[index(id)]
     }
 
-    pub fn offer(&self, id: ServerId) -> Option<Offer> {
-        self.offers[index(id)]
+    pub fn proposal(&self, id: ServerId) -> Option<EpochProposal> {
+        self.proposals[index(id)]
     }
 
     /// How an epoch has begun, if it has.
-    pub fn beginning(&self, epoch: Epoch) -> Option<Beginning> {
-        place(epoch).and_then(|place| self.epochs[place])
+    pub fn beginning(&self, epoch: Epoch) -> Option<EpochStart> {
+        slot(epoch).and_then(|slot| self.epochs[slot])
     }
 
     /// Every epoch that has begun.
-    pub fn begun(&self) -> impl Iterator<Item = (Epoch, Beginning)> + Clone + '_ {
+    pub fn begun(&self) -> impl Iterator<Item = (Epoch, EpochStart)> + Clone + '_ {
         let all = (1..).map(Epoch).zip(&self.epochs);
         all.filter_map(|(epoch, beginning)| Some((epoch, (*beginning)?)))
     }
@@ -177,15 +177,16 @@ impl Chronicle {
     pub fn possible(&self, epoch: Epoch) -> Option<Zxid> {
         let may_have = |zxid: &Zxid| {
             is_quorum(|id| {
-                let past = self.past(id);
-                past.accepted <= epoch || past.held(epoch).is_some_and(|held| held >= *zxid)
+                let server_ghost = self.server_ghost(id);
+                server_ghost.accepted <= epoch
+                    || server_ghost.held(epoch).is_some_and(|held| held >= *zxid)
             })
         };
         self.written(epoch).find(may_have)
     }
 
     /// Whether the history that ends at `end` goes on from `zxid` with this epoch, or with a later one.
-    pub fn goes_on(&self, end: Zxid, zxid: Zxid, epoch: Epoch) -> bool {
+    pub fn extends_from(&self, end: Zxid, zxid: Zxid, epoch: Epoch) -> bool {
         let mut later = self.back_from(end).take_while(|later| *later > zxid);
         self.has(end, zxid) && later.all(|later| later.epoch() >= epoch)
     }
@@ -194,7 +195,7 @@ impl Chronicle {
     pub fn is_committed(&self, zxid: Zxid, until: Epoch) -> bool {
         let in_epoch = |epoch| {
             is_quorum(|id| {
-                let held = self.past(id).held(epoch);
+                let held = self.server_ghost(id).held(epoch);
                 held.is_some_and(|held| self.has(held, zxid))
             })
         };
@@ -204,7 +205,7 @@ impl Chronicle {
 
     /// Whether a quorum has been in an epoch.
     pub fn is_established(&self, epoch: Epoch) -> bool {
-        is_quorum(|id| self.past(id).held(epoch).is_some())
+        is_quorum(|id| self.server_ghost(id).held(epoch).is_some())
     }
 
     /// Whether a server has begun an epoch.
@@ -215,36 +216,39 @@ impl Chronicle {
 
     /// Whether a server can begin this epoch no more: it has done so, or is in it, or has promised a later one.
     pub fn is_over(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let past = self.past(leader);
-        past.accepted > epoch || past.held(epoch).is_some() || self.has_begun(leader, epoch)
+        let server_ghost = self.server_ghost(leader);
+        server_ghost.accepted > epoch
+            || server_ghost.held(epoch).is_some()
+            || self.has_begun(leader, epoch)
     }
 
     /// Whether a server has proposed an epoch.
     pub fn has_proposed(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let offers = || self.past(leader).accepted == epoch && self.offer(leader).is_some();
-        self.is_over(leader, epoch) || offers()
+        let proposals =
+            || self.server_ghost(leader).accepted == epoch && self.proposal(leader).is_some();
+        self.is_over(leader, epoch) || proposals()
     }
 
     /// Whether a server has promised an epoch to this leader, or it makes no difference any more.
     pub fn has_promised(&self, id: ServerId, leader: ServerId, epoch: Epoch) -> bool {
-        let offer = self.offer(leader);
-        let is_noted = || offer.is_some_and(|offer| offer.promised_by.contains(id));
-        self.is_over(leader, epoch) || self.past(leader).accepted == epoch && is_noted()
+        let proposal = self.proposal(leader);
+        let is_recorded = || proposal.is_some_and(|proposal| proposal.promised_by.contains(id));
+        self.is_over(leader, epoch) || self.server_ghost(leader).accepted == epoch && is_recorded()
     }
 
     /// The chronicle once this is on the disk of a server.
     pub fn with_disk(&self, id: ServerId, disk: &Storage<Writes>) -> Self {
         let mut next = *self;
-        if disk.accepted_epoch > next.past(id).accepted {
-            next.past_mut(id).accepted = disk.accepted_epoch;
-            next.offers[index(id)] = None;
+        if disk.accepted_epoch > next.server_ghost(id).accepted {
+            next.server_ghost_mut(id).accepted = disk.accepted_epoch;
+            next.proposals[index(id)] = None;
         }
         if disk.current_epoch == disk.accepted_epoch
-            && let Some(place) = place(disk.current_epoch)
+            && let Some(slot) = slot(disk.current_epoch)
         {
-            let held = &mut next.past_mut(id).held[place];
+            let held = &mut next.server_ghost_mut(id).held[slot];
             *held = (*held).max(Some(disk.history.last_zxid()));
-            next.offers[index(id)] = None;
+            next.proposals[index(id)] = None;
         }
         next
     }
@@ -259,44 +263,44 @@ impl Chronicle {
             Role::Looking(_) => {}
             Role::Following(follower) => {
                 let promised = follower.epoch.filter(|_| follower.promised);
-                let to = next.past(follower.leader).accepted;
+                let to = next.server_ghost(follower.leader).accepted;
                 if promised == Some(to)
                     && state.storage().current_epoch < to
                     && server.has_saved_promise()
-                    && let Some(offer) = &mut next.offers[index(follower.leader)]
+                    && let Some(proposal) = &mut next.proposals[index(follower.leader)]
                 {
-                    offer.promised_by.insert(id);
+                    proposal.promised_by.insert(id);
                 }
             }
             Role::Leading(leader) => match &leader.stage {
                 Stage::Discovery { .. } => {}
                 Stage::NewEpoch { .. } => {
-                    let offer = Offer {
+                    let proposal = EpochProposal {
                         end: disk.history.last_zxid(),
                         promised_by: ServerSet::EMPTY,
                     };
-                    let is_in = next.past(id).held(disk.accepted_epoch).is_some();
+                    let is_in = next.server_ghost(id).held(disk.accepted_epoch).is_some();
                     if server.has_saved_promise() && !is_in {
-                        next.offers[index(id)].get_or_insert(offer);
+                        next.proposals[index(id)].get_or_insert(proposal);
                     }
                 }
                 Stage::Broadcast(ours) => {
-                    let beginning = Beginning {
+                    let beginning = EpochStart {
                         leader: id,
                         initial: ours.initial,
                         end: server.last(),
                     };
                     next.begin(ours.epoch, beginning);
-                    next.offers[index(id)] = None;
+                    next.proposals[index(id)] = None;
                 }
             },
         }
         next
     }
 
-    fn begin(&mut self, epoch: Epoch, beginning: Beginning) {
-        if let Some(known) = place(epoch).and_then(|place| self.epochs.get_mut(place)) {
-            let other = |known: Beginning| {
+    fn begin(&mut self, epoch: Epoch, beginning: EpochStart) {
+        if let Some(known) = slot(epoch).and_then(|slot| self.epochs.get_mut(slot)) {
+            let other = |known: EpochStart| {
                 (known.leader, known.initial) != (beginning.leader, beginning.initial)
             };
             self.begun_twice |= known.is_some_and(other);
@@ -312,14 +316,14 @@ impl Chronicle {
         for beginning in next.epochs.iter_mut().flatten() {
             beginning.leader = name(beginning.leader);
         }
-        for (id, (past, offer)) in SERVERS
+        for (id, (server_ghost, proposal)) in SERVERS
             .into_iter()
-            .zip(self.servers.iter().zip(&self.offers))
+            .zip(self.servers.iter().zip(&self.proposals))
         {
-            *next.past_mut(name(id)) = *past;
-            next.offers[index(name(id))] = offer.map(|offer| Offer {
-                promised_by: offer.promised_by.iter().map(name).collect(),
-                ..offer
+            *next.server_ghost_mut(name(id)) = *server_ghost;
+            next.proposals[index(name(id))] = proposal.map(|proposal| EpochProposal {
+                promised_by: proposal.promised_by.iter().map(name).collect(),
+                ..proposal
             });
         }
         next

@@ -1,7 +1,7 @@
 //! A run without an end, step by step: the way there, and the cycle that repeats.
 
-use super::super::Unbounded;
-use super::{Happening, Live, Moment, Remembered, What};
+use super::{Event, Live, LiveCache, LiveState, Transition};
+use crate::unbounded::Unbounded;
 use crate::zab::explain;
 use crate::zab::model;
 use crate::zab::state::World;
@@ -19,18 +19,18 @@ pub struct Run {
 }
 
 /// The steps of a run so far.
-struct Story {
+struct TraceBuilder {
     steps: Vec<Step>,
     /// For the diagram.
     path: Vec<(World, Option<model::Action>)>,
-    sentences: Vec<String>,
+    descriptions: Vec<String>,
 }
 
-impl Story {
+impl TraceBuilder {
     fn take(&mut self, action: Option<model::Action>, step: Step, after: World) {
         self.path.last_mut().expect("there is a first state").1 = action;
         self.path.push((after, None));
-        self.sentences.push(step.sentence.clone());
+        self.descriptions.push(step.sentence.clone());
         self.steps.push(step);
     }
 
@@ -41,39 +41,45 @@ impl Story {
 
 impl Live<'_> {
     /// The run that begins with the steps of a path of the model without budgets and goes on with a lasso.
-    pub fn tell(
+    pub fn build_trace(
         &self,
         path: &Path<Unbounded>,
-        explored: &Explored<Moment>,
+        explored: &Explored<LiveState>,
         lasso: &Lasso,
         property: &str,
     ) -> Run {
         let model = self.model;
-        let mut story = Story {
+        let mut builder = TraceBuilder {
             steps: Vec::new(),
             path: vec![(path.init.clone(), None)],
-            sentences: vec!["at first".to_owned()],
+            descriptions: vec!["at first".to_owned()],
         };
         for step in &path.steps {
-            let told = Step::of(model, story.last(), &step.action, &step.state);
-            story.take(Some(step.action.step()), told, step.state.clone());
+            let trace_step = Step::of(model, builder.last(), &step.action, &step.state);
+            builder.take(Some(step.action.step()), trace_step, step.state.clone());
         }
-        let way = self.follow(&mut story, explored, lasso.first, &lasso.way, "");
-        let begins = story.steps.len() + 1;
-        self.follow(&mut story, explored, way, &lasso.cycle, "for ever: ");
-        let moment = &explored.states[way as usize];
+        let prefix_end = self.append_steps(&mut builder, explored, lasso.first, &lasso.way, "");
+        let begins = builder.steps.len() + 1;
+        self.append_steps(
+            &mut builder,
+            explored,
+            prefix_end,
+            &lasso.cycle,
+            "for ever: ",
+        );
+        let live_state = &explored.states[prefix_end as usize];
         let idle = self
-            .order(moment)
-            .map(|order| self.idle(order, moment.nodes()));
+            .order(live_state)
+            .map(|order| self.idle(order, live_state.nodes()));
         let idle = idle.unwrap_or_default();
-        let explanation = match story.steps.len() {
+        let explanation = match builder.steps.len() {
             last if last < begins => format!("nothing has to happen any more; {idle}"),
             last if last == begins => format!("step {last} repeats for ever; before it {idle}"),
             last => format!("steps {begins} to {last} repeat for ever; before them {idle}"),
         };
         let about = model.about();
-        let mut diagram = model.environment.diagram(&story.path);
-        for (row, sentence) in diagram.rows.iter_mut().zip(&story.sentences) {
+        let mut diagram = model.environment.diagram(&builder.path);
+        for (row, sentence) in diagram.rows.iter_mut().zip(&builder.descriptions) {
             row.text.clone_from(sentence);
         }
         diagram.broken = Some(format!("{property}: {explanation}"));
@@ -87,71 +93,71 @@ impl Live<'_> {
                 number: path.init_index,
                 lines: explain::lines(None, &path.init),
             },
-            steps: story.steps,
+            steps: builder.steps,
         };
         Run { trace, diagram }
     }
 
     /// Adds steps of a graph from a state with this number to a story, and says where they end.
-    fn follow(
+    fn append_steps(
         &self,
-        story: &mut Story,
-        explored: &Explored<Moment>,
+        builder: &mut TraceBuilder,
+        explored: &Explored<LiveState>,
         first: u32,
         steps: &[Taken],
         before: &str,
     ) -> u32 {
-        let mut remembered = Remembered::default();
-        Self::make_room(&mut remembered);
+        let mut cache = LiveCache::default();
+        Self::make_room(&mut cache);
         let (mut last, mut ending) = (first, String::new());
         for taken in steps {
-            let moment = &explored.states[last as usize];
-            let mut all = self.happenings(&remembered, moment);
-            let Happening { what, step } = all.swap_remove(taken.number);
+            let live_state = &explored.states[last as usize];
+            let mut all = self.transitions(&cache, live_state);
+            let Transition { event, step } = all.swap_remove(taken.number);
             last = taken.to;
-            let (action, sentence) = match what {
+            let (action, sentence) = match event {
                 // It is told with what was promised.
-                What::Last { .. } => {
-                    ending = what.to_string();
+                Event::Last { .. } => {
+                    ending = event.to_string();
                     continue;
                 }
-                What::Promised { .. } | What::End { .. } => (None, format!("{ending}{what}")),
-                What::Step(action) => (Some(action), format!("{before}{what}")),
+                Event::Promised { .. } | Event::End { .. } => (None, format!("{ending}{event}")),
+                Event::Step(action) => (Some(action), format!("{before}{event}")),
             };
             let after = self.world(step.to.nodes());
-            let told = Step {
+            let trace_step = Step {
                 action: Value::Null,
                 sentence,
-                sent: explain::sent(story.last(), &after),
-                lines: explain::lines(Some(story.last()), &after),
+                sent: explain::sent(builder.last(), &after),
+                lines: explain::lines(Some(builder.last()), &after),
             };
-            story.take(action, told, after);
+            builder.take(action, trace_step, after);
         }
         last
     }
 }
 
-impl std::fmt::Display for What {
+impl std::fmt::Display for Event {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Last { leader, lost } => {
                 for lost in lost {
-                    write!(f, "{}; ", explain::sentence(lost))?;
+                    write!(f, "{}; ", explain::describe_action(lost))?;
                 }
                 write!(
                     f,
                     "the faults end, and whoever looks for a leader is told server {leader}"
                 )
             }
-            Self::Promised { by, outcast } => {
+            Self::Promised { by, faulty } => {
                 for id in by {
                     write!(
                         f,
                         "; server {id} has promised a later epoch to somebody who is gone"
                     )?;
                 }
-                match outcast {
-                    Some(outcast) => write!(f, "; the faults of server {outcast} go on"),
+                match faulty {
+                    Some(faulty) => write!(f, "; the faults of server {faulty} go on"),
                     None => Ok(()),
                 }
             }
@@ -159,7 +165,7 @@ impl std::fmt::Display for What {
             Self::End { down: Some(id) } => {
                 write!(f, "server {id} goes down for good, and the faults end")
             }
-            Self::Step(action) => f.write_str(&explain::sentence(action)),
+            Self::Step(action) => f.write_str(&explain::describe_action(action)),
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Asks both questions of everything that can follow, and says what came of it.
 
-use super::peace::Order;
-use super::told::Run;
-use super::{Live, Moment, Nodes};
+use super::suffix::Target;
+use super::trace::Run;
+use super::{Live, LiveState, Nodes};
 use crate::unbounded::Unbounded;
-use crate::unbounded::action::is_between;
+use crate::unbounded::action::is_between_epochs;
 use crate::zab::state::World;
 use display::table::grouped;
 use explore::checked::Checked;
@@ -22,7 +22,7 @@ pub const DELIVERS: &str = "delivers_in_the_end";
 
 /// At least so many states are explored of those that follow, whatever the limit: a run without an end is seen only if all of
 /// its steps are known.
-const FOLLOW: usize = 500_000;
+const MIN_SUFFIX_STATES: usize = 500_000;
 
 /// What was explored, and the run that was found, if there is one.
 pub struct Report {
@@ -49,7 +49,7 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
     let found = Mutex::new(Vec::new());
     let note = |world: &World, depth: usize| {
         let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.extend((!is_between(world)).then(|| (depth, world.clone())));
+        found.extend((!is_between_epochs(world)).then(|| (depth, world.clone())));
     };
     let about = model.about();
     let title = format!("{} {}", about.name, about.bounds);
@@ -57,7 +57,7 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
     let mut worlds = found.into_inner().unwrap_or_else(PoisonError::into_inner);
     worlds.sort_unstable_by_key(|(depth, world)| (*depth, world.fingerprint));
     let limits = Limits {
-        max_states: limits.max_states.map(|most| most.max(FOLLOW)),
+        max_states: limits.max_states.map(|most| most.max(MIN_SUFFIX_STATES)),
         ..limits
     };
     let live = Live::new(model, true);
@@ -77,7 +77,7 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
         let world = worlds.iter().map(|(_, world)| world);
         let world = world.clone().find(|world| world.nodes == *nodes);
         let world = world.expect("it began with this state");
-        report.against = tell(model, &outcome, world, limits)
+        report.against = build_trace(model, &outcome, world, limits)
             .or_else(|| unreachable!("{property} does not hold, whatever the servers are called"));
     }
     report.elapsed = started.elapsed();
@@ -93,7 +93,9 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
         steps: Vec::new(),
     };
     let limits = Limits {
-        max_states: limits.max_states.map(|most| most.max(FOLLOW / 10)),
+        max_states: limits
+            .max_states
+            .map(|most| most.max(MIN_SUFFIX_STATES / 10)),
         ..limits
     };
     let live = Live::new(model, false);
@@ -101,20 +103,20 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
     let faults = explored
         .states
         .iter()
-        .filter(|moment| live.order(moment).is_none());
+        .filter(|live_state| live.order(live_state).is_none());
     let faults = faults.count();
-    let answers = live.against(&explored);
-    let against = answers.iter().find_map(|(property, lasso, _)| {
+    let results = live.against(&explored);
+    let against = results.iter().find_map(|(property, lasso, _)| {
         Some((
             *property,
-            live.tell(&path, &explored, lasso.as_ref()?, property),
+            live.build_trace(&path, &explored, lasso.as_ref()?, property),
         ))
     });
     Report {
         faults,
         states: explored.states.len() - faults,
         steps: explored.graph.steps(),
-        components: answers.iter().map(|(.., count)| count).sum(),
+        components: results.iter().map(|(.., count)| count).sum(),
         is_complete: explored.is_complete(),
         elapsed: started.elapsed(),
         against,
@@ -122,7 +124,7 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
 }
 
 /// The run from a state, in which every server keeps its name from the beginning.
-fn tell(
+fn build_trace(
     model: &Unbounded,
     outcome: &Outcome,
     world: &World,
@@ -136,7 +138,7 @@ fn tell(
         .against(&explored)
         .into_iter()
         .find(|(_, lasso, _)| lasso.is_some())?;
-    let run = live.tell(&path, &explored, &lasso?, property);
+    let run = live.build_trace(&path, &explored, &lasso?, property);
     Some((property, run))
 }
 
@@ -146,7 +148,7 @@ impl Live<'_> {
         &self,
         worlds: impl Iterator<Item = &'w World>,
         limits: Limits,
-    ) -> Explored<Moment> {
+    ) -> Explored<LiveState> {
         let progress = Progress::default();
         let first = worlds.map(|world| self.first(world));
         run::with_live_line(
@@ -165,17 +167,17 @@ impl Live<'_> {
     /// Both questions: the property, a run that is against it, and the number of components.
     pub fn against(
         &self,
-        explored: &Explored<Moment>,
+        explored: &Explored<LiveState>,
     ) -> [(&'static str, Option<fair::Lasso>, usize); 2] {
-        let holds = |ask: &dyn Fn(Order, &Nodes) -> bool| -> Vec<bool> {
+        let holds = |ask: &dyn Fn(Target, &Nodes) -> bool| -> Vec<bool> {
             let states = explored.states.iter();
-            let asked = states.map(|moment| {
-                let order = self.order(moment);
-                order.is_none_or(|order| ask(order, moment.nodes()))
+            let asked = states.map(|live_state| {
+                let order = self.order(live_state);
+                order.is_none_or(|order| ask(order, live_state.nodes()))
             });
             asked.collect()
         };
-        let serves = holds(&|order, nodes| self.is_at_work(order, nodes));
+        let serves = holds(&|order, nodes| self.is_converged(order, nodes));
         let done = holds(&|order, nodes| self.is_done(order, nodes));
         let ask = |wish| explored.graph.against(&explored.first, wish);
         let (idle, components) = ask(Wish::InTheEndForEver(&serves));
@@ -186,7 +188,7 @@ impl Live<'_> {
     /// The first property that does not hold, and the state in which the faults end then.
     fn question(
         &self,
-        explored: &Explored<Moment>,
+        explored: &Explored<LiveState>,
         components: &mut usize,
     ) -> Option<(&'static str, u32)> {
         for (property, lasso, count) in self.against(explored) {

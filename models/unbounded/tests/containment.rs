@@ -1,14 +1,14 @@
 //! Does the model without budgets contain the others? Asked of every state that these have.
 
-use super::bounds::Bounds;
-use super::model::spec;
-use super::quotient::{self, Kept, Parts};
-use super::{Unbounded, faithful};
+use crate::unbounded::bounds::Bounds;
+use crate::unbounded::model::spec;
+use crate::unbounded::quotient::{self, QuotientCache, Retain};
+use crate::unbounded::{Unbounded, unmodified};
 use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
 use crate::zab::catalogue;
 use crate::zab::model::Action;
 use crate::zab::node::Inbox;
-use crate::zab::state::{Budget, Process, Sums, World, Writes};
+use crate::zab::state::{Budget, HashSums, Process, World, Writes};
 use crate::zab::transaction;
 use search::engine::{self, End, Expand, Limits, Progress};
 use search::intern::fingerprint;
@@ -87,17 +87,22 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
         record: environment.intern_record(record),
         ..*world
     };
-    let (settled, _) = quotient::settled(environment, &Parts::default(), &world, Kept::LITTLE);
-    Sums::of(&settled).seal(Budget::default())
+    let (canonical, _) = quotient::canonical(
+        environment,
+        &QuotientCache::default(),
+        &world,
+        Retain::MINIMAL,
+    );
+    HashSums::of(&canonical).seal(Budget::default())
 }
 
 /// Whatever comes to be on the disks and to be delivered within budgets does so without them, with so many epochs alive.
 fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
     let entries = budgets.writes + u8::from(budgets.reconfigure.is_some() && budgets.writes > 1);
-    let model = faithful(Bounds::like(budgets, entries).with_epochs(epochs));
+    let model = unmodified(Bounds::like(budgets, entries).with_epochs(epochs));
     let without = one_of_each(&model, disks);
     let reached: HashSet<_> = without.iter().map(|world| outcome(&model, world)).collect();
-    let with = one_of_each(&spec(model.bounds).faithful(budgets), disks);
+    let with = one_of_each(&spec(model.bounds).unmodified(budgets), disks);
     let mut compared = HashSet::new();
     for world in with {
         let outcome = outcome(&model, &world);
@@ -109,7 +114,7 @@ fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
 
 #[test]
 fn epochs_that_overlap_come_to_nothing_that_they_would_not_one_after_the_other() {
-    assert_contained(budgets::Bounds::new(3, 2, 2, 0).with_eager_steps(), 3);
+    assert_contained(budgets::Bounds::new(3, 2, 2, 0).with_por(), 3);
     assert_contained(budgets::Bounds::new(3, 1, 1, 1), 3);
     assert_contained(budgets::Bounds::new(4, 1, 1, 0), 2);
     let weights = Weights::of_three([3, 1, 1]);
@@ -122,7 +127,7 @@ fn what_pending_saves_leave_is_reached_without_budgets() {
     assert_contained(
         budgets::Bounds::new(3, 1, 1, 1)
             .with_pending_saves()
-            .with_eager_steps(),
+            .with_por(),
         3,
     );
 }
@@ -131,7 +136,7 @@ fn what_pending_saves_leave_is_reached_without_budgets() {
 fn what_snapshots_leave_is_reached_without_budgets() {
     let bounds = budgets::Bounds {
         snapshots: 2,
-        cuts: 1,
+        link_failures: 1,
         ..budgets::Bounds::new(3, 2, 0, 0)
     };
     assert_contained(bounds, 2);
@@ -177,7 +182,11 @@ fn every_step_with_the_election_is_one_with_an_oracle_or_none() {
     };
     let slow = budgets::Bounds::new(2, 2, 1, 1).with_pending_saves();
     for bounds in [budgets::Bounds::new(3, 1, 0, 1), slow, replaced] {
-        let model = |name| catalogue::find(name).expect("it is known").faithful(bounds);
+        let model = |name| {
+            catalogue::find(name)
+                .expect("it is known")
+                .unmodified(bounds)
+        };
         let (held, oracle) = (model("ensemble"), model("zab"));
         let first = oracle.init_states().remove(0).nodes[0].get().process.get();
         let looking = first.state.as_ref().expect("it is up").role();
@@ -210,7 +219,7 @@ fn every_step_with_the_election_is_one_with_an_oracle_or_none() {
                     Some(_) | None => None,
                 };
                 let same = same.and_then(|same| oracle.local_step(&before, &world.budget, same));
-                let (then, said) = same.map_or((before, Vec::new()), |step| {
+                let (then, repeated) = same.map_or((before, Vec::new()), |step| {
                     (step.process, step.sent.into_vec())
                 });
                 assert!(
@@ -218,13 +227,13 @@ fn every_step_with_the_election_is_one_with_an_oracle_or_none() {
                     "{action:?} in\n{world:?}"
                 );
                 let mut sent = step
-                    .reaches
+                    .remote_effects
                     .iter()
                     .flat_map(|reach| &reach.effect.get().sent);
-                let is_said = sent.all(|sent| {
-                    matches!(sent.message, Message::Notification(_)) || said.contains(sent)
+                let is_sent = sent.all(|sent| {
+                    matches!(sent.message, Message::Notification(_)) || repeated.contains(sent)
                 });
-                assert!(is_said, "{action:?} in\n{world:?}");
+                assert!(is_sent, "{action:?} in\n{world:?}");
             }
         }
         assert!(elected > 10, "{bounds}: {elected}");

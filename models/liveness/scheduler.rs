@@ -5,10 +5,10 @@
 //! actor has asked for it. What it must never do: help the protocol by a step that the real world
 //! would not take by itself.
 
-use super::convergence::Tables;
-use crate::zab::graph::Graph;
+use super::convergence::ConvergenceCache;
+use crate::zab::graph::LinkGraph;
 use crate::zab::model::Environment;
-use crate::zab::state::{Envelope, Known, Process, World, Writes};
+use crate::zab::state::{CachedProcess, Envelope, Process, World, Writes};
 use crate::zab::timers::{self, Timers};
 use crate::zab::transition::Step;
 use search::intern::Images;
@@ -24,9 +24,9 @@ pub const WRITE: u8 = u8::MAX;
 
 /// An ensemble in which nothing goes wrong any more, from any state of a model.
 #[derive(Clone, Copy)]
-pub struct FaultFree<'a> {
+pub struct Scheduler<'a> {
     pub model: &'a Environment,
-    pub tables: &'a Tables,
+    pub cache: &'a ConvergenceCache,
 }
 
 /// One of the schedules that are tried from each state.
@@ -37,14 +37,14 @@ pub struct Schedule {
     /// Whether datagrams of one round arrive by descending id of their senders.
     pub descending: bool,
     /// What becomes of the datagrams that were on their way when the faults ended.
-    pub old: Old,
+    pub old: OldMessages,
     /// Who hears whom from then on.
-    pub graph: Graph,
+    pub graph: LinkGraph,
 }
 
 /// What becomes of the datagrams that were on their way when the faults ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Old {
+pub enum OldMessages {
     /// They are lost. That some arrive before the schedule begins needs no schedule: it leads to another
     /// state of the model.
     Lost,
@@ -56,7 +56,7 @@ pub enum Old {
 
 /// What the world tells a server at the beginning of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Orders {
+pub struct Inputs {
     start: bool,
     elected: Option<ServerId>,
     write: bool,
@@ -70,28 +70,28 @@ pub type Inbox = Vec<Interned<Envelope>>;
 /// One server during the schedule.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Member {
-    pub process: Interned<Known>,
+    pub process: Interned<CachedProcess>,
     pub timers: Timers,
     pub inbox: Interned<Inbox>,
 }
 
 /// The ensemble during the schedule.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Calm {
+pub struct RoundState {
     /// By server id, from 1.
     pub members: SmallVec<[Member; 3]>,
 }
 
 /// What one server does in one round.
-pub struct Turn {
-    after: Interned<Known>,
+pub struct ServerRound {
+    after: Interned<CachedProcess>,
     timers: Timers,
     sent: SmallVec<[Interned<Envelope>; 4]>,
     /// Datagrams received, saves completed, timers fired, and orders.
     pub steps: u16,
 }
 
-impl Calm {
+impl RoundState {
     /// The same for equal ensembles under equal schedules.
     pub fn key(&self, schedule: Schedule) -> Key {
         let parts = |f: fn(&Member) -> u64| {
@@ -115,7 +115,7 @@ impl Calm {
     }
 
     /// Whether a disk keeps its server from starting.
-    pub fn is_refused(&self) -> bool {
+    pub fn has_unusable_disk(&self) -> bool {
         let mut down = self
             .servers()
             .filter(|(_, process)| process.state.is_none());
@@ -129,9 +129,9 @@ impl Calm {
     }
 }
 
-impl FaultFree<'_> {
+impl Scheduler<'_> {
     /// The ensemble in a state of the model, at the moment when the faults end.
-    pub fn calm(&self, world: &World) -> Calm {
+    pub fn start_from(&self, world: &World) -> RoundState {
         let member = |id: ServerId| {
             let process = world.server(id);
             let mut timers = Timers::default();
@@ -144,15 +144,15 @@ impl FaultFree<'_> {
                 inbox: self.inbox(Inbox::new()),
             }
         };
-        Calm {
+        RoundState {
             members: world.ids().map(member).collect(),
         }
     }
 
     /// The same with the datagrams that were on their way in front of those of this round.
-    pub fn with_old(&self, calm: &Calm, world: &World, schedule: Schedule) -> Calm {
-        let mut calm = calm.clone();
-        for (id, member) in world.ids().zip(&mut calm.members) {
+    pub fn with_old(&self, ensemble: &RoundState, world: &World, schedule: Schedule) -> RoundState {
+        let mut ensemble = ensemble.clone();
+        for (id, member) in world.ids().zip(&mut ensemble.members) {
             let mut inbox = Inbox::new();
             for src in senders(world.ids(), schedule) {
                 let old = world.node(id).get().inbox.iter();
@@ -161,89 +161,97 @@ impl FaultFree<'_> {
             inbox.extend(member.inbox.iter());
             member.inbox = self.inbox(inbox);
         }
-        calm
+        ensemble
     }
 
     fn inbox(&self, inbox: Inbox) -> Interned<Inbox> {
-        self.tables.inboxes.intern(inbox, |_| Images::new())
+        self.cache.inboxes.intern(inbox, |_| Images::new())
     }
 
     /// The next round: what each server does, and the ensemble after it.
-    pub fn round(&self, schedule: Schedule, calm: &Calm) -> (Calm, u16) {
-        let orders = self.orders(schedule, calm);
-        let ids = || (1..=calm.members.len() as u8).map(ServerId);
-        let turns: SmallVec<[&Turn; 3]> = ids()
-            .zip(&calm.members)
-            .zip(orders)
-            .map(|((id, member), orders)| self.turn(id, member, orders))
+    pub fn round(&self, schedule: Schedule, ensemble: &RoundState) -> (RoundState, u16) {
+        let inputs = self.inputs(schedule, ensemble);
+        let ids = || (1..=ensemble.members.len() as u8).map(ServerId);
+        let server_rounds: SmallVec<[&ServerRound; 3]> = ids()
+            .zip(&ensemble.members)
+            .zip(inputs)
+            .map(|((id, member), inputs)| self.server_round(id, member, inputs))
             .collect();
         let member = |id: ServerId| {
             let mut inbox = Inbox::new();
-            let heard = |src: &ServerId| schedule.graph.hears(id, *src);
-            for src in senders(ids(), schedule).into_iter().filter(heard) {
-                let sent = &turns[usize::from(src.0) - 1].sent;
+            let is_connected = |src: &ServerId| schedule.graph.is_connected(id, *src);
+            for src in senders(ids(), schedule).into_iter().filter(is_connected) {
+                let sent = &server_rounds[usize::from(src.0) - 1].sent;
                 for envelope in sent.iter().filter(|envelope| envelope.dst == id) {
                     if !inbox.contains(envelope) {
                         inbox.push(*envelope);
                     }
                 }
             }
-            let turn = turns[usize::from(id.0) - 1];
+            let server_round = server_rounds[usize::from(id.0) - 1];
             Member {
-                process: turn.after,
-                timers: turn.timers,
+                process: server_round.after,
+                timers: server_round.timers,
                 inbox: self.inbox(inbox),
             }
         };
-        let next = Calm {
+        let next = RoundState {
             members: ids().map(member).collect(),
         };
-        (next, turns.iter().map(|turn| turn.steps).sum())
+        (
+            next,
+            server_rounds
+                .iter()
+                .map(|server_round| server_round.steps)
+                .sum(),
+        )
     }
 
-    fn turn(&self, id: ServerId, member: &Member, orders: Orders) -> &'static Turn {
+    fn server_round(&self, id: ServerId, member: &Member, inputs: Inputs) -> &'static ServerRound {
         let Member {
             process,
             timers,
             inbox,
         } = *member;
-        let rest = fingerprint(&(id, timers, inbox.address(), orders));
-        self.tables.turns.get((process.address() as u64, rest), || {
-            Box::leak(Box::new(self.take_turn(id, member, orders, None)))
-        })
+        let rest = fingerprint(&(id, timers, inbox.address(), inputs));
+        self.cache
+            .server_rounds
+            .get((process.address() as u64, rest), || {
+                Box::leak(Box::new(self.run_server_round(id, member, inputs, None)))
+            })
     }
 
     /// What each server does in the next round, in words.
-    pub fn narrate(&self, schedule: Schedule, calm: &Calm) -> Vec<String> {
+    pub fn describe_round(&self, schedule: Schedule, ensemble: &RoundState) -> Vec<String> {
         let mut words = Vec::new();
-        let orders = self.orders(schedule, calm);
-        for ((id, member), orders) in (1..).map(ServerId).zip(&calm.members).zip(orders) {
-            self.take_turn(id, member, orders, Some(&mut |what| words.push(what)));
+        let inputs = self.inputs(schedule, ensemble);
+        for ((id, member), inputs) in (1..).map(ServerId).zip(&ensemble.members).zip(inputs) {
+            self.run_server_round(id, member, inputs, Some(&mut |what| words.push(what)));
         }
         words
     }
 
     /// A round of one server: its saves become durable, it takes what the world tells it, the datagrams
     /// of the last round arrive, and the timers fire whose time has come.
-    fn take_turn<'a>(
+    fn run_server_round<'a>(
         &'a self,
         id: ServerId,
         member: &Member,
-        orders: Orders,
-        tell: Option<&'a mut (dyn FnMut(String) + 'a)>,
-    ) -> Turn {
-        let mut run = Run {
+        inputs: Inputs,
+        log: Option<&'a mut (dyn FnMut(String) + 'a)>,
+    ) -> ServerRound {
+        let mut run = RoundRunner {
             environment: self.model,
             id,
             process: member.process.process.clone(),
             timers: member.timers,
             sent: SmallVec::new(),
             steps: 0,
-            tell,
+            log,
         };
         let all = self.all_timers();
         run.timers.advance(&all);
-        if orders.start
+        if inputs.start
             && let Some(step) = self.model.start(id, &run.process.disk)
         {
             run.take(|| format!("server {id} starts"), step);
@@ -253,15 +261,15 @@ impl FaultFree<'_> {
             self.model.report(&mut run.process, save);
             run.input(|| format!("server {id}: a save is durable"), Msg::Saved(1));
         }
-        if let Some(links) = orders.links {
+        if let Some(links) = inputs.links {
             let words = || format!("server {id} finds that it can speak with {links:?}");
             run.input(words, Msg::Links(links));
         }
-        if let Some(leader) = orders.elected {
+        if let Some(leader) = inputs.elected {
             let words = || format!("server {id} is told to follow server {leader}");
             run.input(words, Msg::Elected(leader));
         }
-        if orders.write {
+        if inputs.write {
             let words = || format!("a client asks leader {id} for a write");
             run.input(words, Msg::Propose(WRITE));
         }
@@ -274,14 +282,14 @@ impl FaultFree<'_> {
                 run.fire(timer);
             }
         }
-        let Run {
+        let RoundRunner {
             process,
             timers,
             sent,
             steps,
             ..
         } = run;
-        Turn {
+        ServerRound {
             after: self.model.intern_process(process),
             timers,
             sent: self.model.intern_envelopes(sent),
@@ -298,22 +306,23 @@ impl FaultFree<'_> {
     }
 
     /// What the world tells each server in the next round.
-    fn orders(&self, schedule: Schedule, calm: &Calm) -> SmallVec<[Orders; 3]> {
+    fn inputs(&self, schedule: Schedule, ensemble: &RoundState) -> SmallVec<[Inputs; 3]> {
         let elected = match self.model.zab.config.elections {
             Elections::Held => None,
-            Elections::External => self.elect(calm),
+            Elections::External => self.elect(ensemble),
         };
-        let writer = calm
+        let writer = ensemble
             .up()
             .filter(|(_, state)| state.next_zxid().is_some())
             .max_by_key(|(_, state)| state.epoch())
             .filter(|(_, state)| !has_write(state))
             .map(|(id, _)| id);
-        let up: ServerSet = calm.up().map(|(id, _)| id).collect();
-        calm.servers()
+        let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
+        ensemble
+            .servers()
             .map(|(id, process)| {
                 let looking = |state: &State<Writes>| matches!(state.role(), Role::Looking(_));
-                Orders {
+                Inputs {
                     start: process.state.is_none() && schedule.restart,
                     elected: elected.filter(|_| process.state.as_ref().is_some_and(looking)),
                     write: writer == Some(id),
@@ -329,9 +338,9 @@ impl FaultFree<'_> {
 
     /// Whom a fair election would name to those who look for a leader: one who leads already, an
     /// established one first; or, if a quorum is looking, the one with the most recent history.
-    pub fn elect(&self, calm: &Calm) -> Option<ServerId> {
+    pub fn elect(&self, ensemble: &RoundState) -> Option<ServerId> {
         let leads = |established: bool| {
-            let leaders = calm.up().filter(|(_, state)| match state.role() {
+            let leaders = ensemble.up().filter(|(_, state)| match state.role() {
                 Role::Leading(leader) => leader.established() == established,
                 Role::Looking(_) | Role::Following(_) => false,
             });
@@ -340,7 +349,8 @@ impl FaultFree<'_> {
                 .map(|(id, _)| id)
         };
         let looking = || {
-            calm.up()
+            ensemble
+                .up()
                 .filter(|(_, state)| matches!(state.role(), Role::Looking(_)))
         };
         let together: ServerSet = looking().map(|(id, _)| id).collect();
@@ -372,20 +382,20 @@ fn senders(ids: impl Iterator<Item = ServerId>, schedule: Schedule) -> SmallVec<
 }
 
 /// A server in the middle of its turn.
-struct Run<'a> {
+struct RoundRunner<'a> {
     environment: &'a Environment,
     id: ServerId,
     process: Process,
     timers: Timers,
     sent: SmallVec<[Envelope; 8]>,
     steps: u16,
-    tell: Option<&'a mut (dyn FnMut(String) + 'a)>,
+    log: Option<&'a mut (dyn FnMut(String) + 'a)>,
 }
 
-impl Run<'_> {
+impl RoundRunner<'_> {
     fn take(&mut self, words: impl FnOnce() -> String, step: Step) {
-        if let Some(tell) = &mut self.tell {
-            tell(words());
+        if let Some(log) = &mut self.log {
+            log(words());
         }
         self.steps += 1;
         self.timers.follow(&step);

@@ -1,10 +1,10 @@
 //! The protocol gets to work, protocols that never do are noticed, and everything is asked about that faults can leave behind.
 
-use super::super::bounds::Bounds;
-use super::super::model::spec;
 use super::report::SERVES;
-use super::{Live, Moment, Nodes, Remembered, Report, check};
+use super::{Live, LiveCache, LiveState, Nodes, Report, check};
 use crate::unbounded::Unbounded;
+use crate::unbounded::bounds::Bounds;
+use crate::unbounded::model::spec;
 use crate::zab::bounds as budgets;
 use crate::zab::state::World;
 use search::engine::{self, Expand, Limits, Progress};
@@ -18,7 +18,7 @@ const LIMITS: Limits = Limits::none_in_tests(2);
 
 /// Without transactions.
 fn model(variant: Variant) -> Unbounded {
-    Unbounded::to_live(Bounds::new(3, 0), variant)
+    Unbounded::for_liveness(Bounds::new(3, 0), variant)
 }
 
 fn report(variant: Variant, max_states: Option<usize>) -> Report {
@@ -69,7 +69,7 @@ fn protocols_that_never_get_to_work_are_noticed() {
 
 /// With the election that the servers hold, and one epoch at a time as long as the faults go on.
 fn with_elections(variant: Variant, max_states: Option<usize>) -> Report {
-    let model = Unbounded::to_live(Bounds::ELECTION.with_epochs(1), variant);
+    let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), variant);
     check(
         &model,
         Limits {
@@ -133,10 +133,10 @@ fn what_is_left_on_the_disks_is_asked_about() {
     let live = Live::new(&model, true);
     let explored = live.explore(all(&model).iter(), LIMITS);
     let known: HashSet<u64> = explored.states.iter().map(engine::fingerprint).collect();
-    let mut remembered = Remembered::default();
-    Live::make_room(&mut remembered);
+    let mut cache = LiveCache::default();
+    Live::make_room(&mut cache);
     let mut compared = 0;
-    for world in all(&spec(model.bounds).faithful(budgets::Bounds::new(3, 0, 2, 0))) {
+    for world in all(&spec(model.bounds).unmodified(budgets::Bounds::new(3, 0, 2, 0))) {
         let disks = || world.ids().map(|id| &world.server(id).get().process.disk);
         let begun = disks().map(|disk| disk.current_epoch).max();
         // A promise that lies before an epoch that has begun keeps nobody from anything.
@@ -152,13 +152,13 @@ fn what_is_left_on_the_disks_is_asked_about() {
             live.node(id, model.environment.intern_process(step.process))
         };
         let nodes: Nodes = world.ids().zip(disks()).map(started).collect();
-        let (nodes, _) = live.settled(&remembered.memory, &nodes);
+        let (nodes, _) = live.canonical(&cache.memory, &nodes);
         for leader in world.ids() {
-            let mut images = live.images(&remembered, leader, &nodes);
+            let mut images = live.images(&cache, leader, &nodes);
             let is_known = |nodes| {
-                known.contains(&engine::fingerprint(&Moment::Peace {
+                known.contains(&engine::fingerprint(&LiveState::Suffix {
                     leader: ServerId(1),
-                    outcast: None,
+                    faulty: None,
                     nodes,
                 }))
             };
