@@ -85,7 +85,7 @@ fn what_cannot_be_simulated_is_an_error_that_says_what_can() {
         ),
         (
             "simulate service --mutant no_trunc",
-            "there are answer_before_events",
+            "there are reply_before_events",
         ),
         ("simulate --mutant no_trunc", "needs a model"),
         ("simulate zab --shard 4/3", "with I from 1 to N"),

@@ -18,7 +18,7 @@ use types::ServerId;
 use znode::SessionId;
 
 /// The invariants that say how these runs must end.
-pub const IDS: [&str; 2] = ["requests_answered", "gone_forgotten"];
+pub const IDS: [&str; 2] = ["requests_complete", "no_session_leaks"];
 
 /// After so many rounds there must be nothing left to do.
 const LIMIT: usize = 50;
@@ -244,10 +244,10 @@ impl Model {
                     "server {id} keeps {kept} connections for ever, and has {there} clients"
                 ));
             }
-            if service.opening_count() > 0 {
+            if service.pending_session_count() > 0 {
                 return Some(format!("server {id} keeps a note of a session that is not being opened"));
             }
-            let (noted, open) = (service.noted_sessions(), live.len());
+            let (noted, open) = (service.tracked_sessions(), live.len());
             if noted > open {
                 return Some(format!(
                     "server {id}, which leads, has notes of {noted} sessions for ever, and {open} are open"

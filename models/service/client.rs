@@ -15,7 +15,7 @@ use super::script::{Op, Scenario};
 use super::state::{Client, Waiting, Watch, WatchKind};
 use jute::{EventType, Reply, Response, WatchEvent};
 use service::ClientOutput;
-use service::watch::NO_ZXID;
+use service::watches::NO_ZXID;
 use types::Zxid;
 use znode::{ErrorCode, Identities};
 
@@ -71,7 +71,7 @@ impl Hearing<'_> {
                 }
             }
             ClientOutput::Reply { reply, .. } => self.on_reply(reply),
-            ClientOutput::Later(read) => self.on_reply(&read.answer()),
+            ClientOutput::LongRead(read) => self.on_reply(&read.answer()),
             ClientOutput::Event(event) => self.on_event(event),
             ClientOutput::Close => self.lose_connection(),
         }
@@ -88,7 +88,7 @@ impl Hearing<'_> {
         self.client.watches.clear();
         let session = self.client.session;
         if !self.past.is_over(session) {
-            self.breach("ephemerals_end", |_| {
+            self.breach("ephemerals_have_session", |_| {
                 format!("is told that its session {session} is over; nothing committed ends it")
             });
         }
@@ -124,7 +124,7 @@ impl Hearing<'_> {
             return self.on_refusal(reply, waiting);
         }
         if reply.zxid < self.client.seen {
-            self.breach("session_reads_forward", |hearing| {
+            self.breach("session_reads_monotonic", |hearing| {
                 let (zxid, seen) = (reply.zxid, hearing.client.seen);
                 format!("has seen the state at {seen}, and reads an answer of the state at {zxid}")
             });
@@ -172,8 +172,8 @@ impl Hearing<'_> {
         let of_tree = !matches!(op, Op::Unwatch(..));
         if of_tree && shown.as_ref() != Some(&reply.result) {
             let invariant = match shown {
-                Some(Err(ErrorCode::NoAuth)) => "acl_kept",
-                _ => "session_reads_forward",
+                Some(Err(ErrorCode::NoAuth)) => "watch_respects_acl",
+                _ => "session_reads_monotonic",
             };
             self.breach(invariant, |_| {
                 let (zxid, read) = (reply.zxid, describe_result(&reply.result));
@@ -237,7 +237,7 @@ impl Hearing<'_> {
             let Watch { path, since, kind } = missed.clone();
             let invariant = match kind.stays() {
                 true => "persistent_watch_kept",
-                false => "watch_told_first",
+                false => "watch_event_before_data",
             };
             self.breach(invariant, |_| {
                 format!(
@@ -273,7 +273,7 @@ impl Hearing<'_> {
             .iter()
             .find_map(|output| match output.get() {
                 ClientOutput::Reply { reply, .. } => Some(reply.zxid),
-                ClientOutput::Later(read) => Some(read.zxid),
+                ClientOutput::LongRead(read) => Some(read.zxid),
                 ClientOutput::Connected(_) | ClientOutput::Event(_) | ClientOutput::Close => None,
             })
     }
@@ -321,7 +321,7 @@ impl Hearing<'_> {
         let (past, identities) = (self.past, self.identities());
         let found_at = found.then(|| self.shown_next()).flatten();
         if past.is_secret(event, found_at, identities) {
-            self.breach("acl_kept", |_| {
+            self.breach("watch_respects_acl", |_| {
                 let (path, kind) = (&event.path, describe_change(event.kind));
                 format!("is told that {path} {kind}, and may not read it")
             });
@@ -337,7 +337,7 @@ impl Hearing<'_> {
             let stays = |watch: &Watch| watch.kind.stays() && concerns(watch);
             let invariant = match self.client.watches.iter().any(stays) {
                 true => "persistent_watch_kept",
-                false => "watch_told_once",
+                false => "watch_fires_once",
             };
             self.breach(invariant, |hearing| {
                 let (path, kind, at) = (&event.path, describe_change(event.kind), until);

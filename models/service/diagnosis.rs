@@ -101,7 +101,7 @@ pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
     })
 }
 
-pub fn ephemerals_end(_: &Model, world: &World) -> Option<String> {
+pub fn ephemerals_have_session(_: &Model, world: &World) -> Option<String> {
     let mut all = trees(world);
     all.find_map(|(id, _, tree)| {
         let (path, node) = tree.walk().find(|(_, node)| owner_is_gone(tree, node))?;
@@ -162,7 +162,7 @@ pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
     })
 }
 
-pub fn multi_whole(model: &Model, world: &World) -> Option<String> {
+pub fn multi_atomic(model: &Model, world: &World) -> Option<String> {
     let together = model.scenario().together;
     let mut all = trees(world);
     all.find_map(|(id, zxid, tree)| {

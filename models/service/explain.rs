@@ -6,7 +6,7 @@ use super::state::{Client, Envelope, Server, Waiting, WatchKind, World};
 use super::{Action, Model};
 use explore::trace::Line;
 use jute::{CreateMode, EventType, MultiResult, Response};
-use service::watch::NO_ZXID;
+use service::watches::NO_ZXID;
 use service::{ClientOutput, PeerMsg};
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -183,7 +183,7 @@ pub fn describe_output(output: &ClientOutput) -> String {
             let result = describe_result(&reply.result);
             format!("the answer to {}: {result}, at {}", reply.xid, reply.zxid)
         }
-        ClientOutput::Later(read) => {
+        ClientOutput::LongRead(read) => {
             format!(
                 "that the answer to {} will come, at {}",
                 read.xid, read.zxid
@@ -259,19 +259,19 @@ pub fn describe_message(message: &PeerMsg) -> String {
                 format!("request {xid} of {}", write.session)
             });
             let writes: Vec<_> = writes.collect();
-            let (term, first) = (forward.stream.term, forward.first);
+            let (term, first) = (forward.stream.period, forward.first);
             format!(
                 "Forward(stream {term}, from {first}: {})",
                 writes.join(", ")
             )
         }
         PeerMsg::Accepted { stream, through } => {
-            format!("Accepted(stream {}, through {through})", stream.term)
+            format!("Accepted(stream {}, through {through})", stream.period)
         }
-        PeerMsg::Refused { stream, .. } => format!("Refused(stream {})", stream.term),
-        PeerMsg::Differs { zxid } => format!("Differs(since {zxid})"),
+        PeerMsg::StreamRejected { stream, .. } => format!("Refused(stream {})", stream.period),
+        PeerMsg::DigestMismatch { zxid } => format!("Differs(since {zxid})"),
         PeerMsg::Touch { .. } => "Touch".to_owned(),
-        PeerMsg::StandAside { .. } => "StandAside".to_owned(),
+        PeerMsg::DeclineLeadership { .. } => "StandAside".to_owned(),
     }
 }
 

@@ -35,7 +35,7 @@ pub const ALL: &[Invariant] = &[
         explain: diagnosis::writes_linearizable,
     },
     Invariant {
-        id: "session_reads_forward",
+        id: "session_reads_monotonic",
         holds: |_, _| true,
         witness_id: "read_after_reconnect",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.read_elsewhere),
@@ -51,19 +51,19 @@ pub const ALL: &[Invariant] = &[
     Invariant {
         id: "requests_in_order",
         holds: in_order,
-        witness_id: "answered_before_another",
-        witness: answered_before_another,
+        witness_id: "write_completed_before_another",
+        witness: write_completed_before_another,
         explain: diagnosis::requests_in_order,
     },
     Invariant {
-        id: "watch_told_first",
+        id: "watch_event_before_data",
         holds: |_, _| true,
-        witness_id: "event_heard",
+        witness_id: "event_received",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.event),
         explain: diagnosis::by_hearing,
     },
     Invariant {
-        id: "watch_told_once",
+        id: "watch_fires_once",
         holds: |_, _| true,
         witness_id: "event_caught_up",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.event_caught_up),
@@ -72,12 +72,12 @@ pub const ALL: &[Invariant] = &[
     Invariant {
         id: "persistent_watch_kept",
         holds: |_, _| true,
-        witness_id: "kept_watch_told_elsewhere",
+        witness_id: "persistent_event_after_reconnect",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.kept_elsewhere),
         explain: diagnosis::by_hearing,
     },
     Invariant {
-        id: "acl_kept",
+        id: "watch_respects_acl",
         holds: |_, _| true,
         witness_id: "change_hidden",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.uninformed),
@@ -86,16 +86,16 @@ pub const ALL: &[Invariant] = &[
     Invariant {
         id: "unused_deleted",
         holds: |model, world| model.past(world.log).deletions().all(Result::is_ok),
-        witness_id: "unused_gone",
+        witness_id: "unused_znode_removed",
         witness: |model, world| model.past(world.log).deletions().next().is_some(),
         explain: diagnosis::unused_deleted,
     },
     Invariant {
-        id: "ephemerals_end",
+        id: "ephemerals_have_session",
         holds: |_, world| trees(world).all(|(_, _, tree)| owners_are_open(tree)),
         witness_id: "ephemerals_deleted",
         witness: ephemerals_deleted,
-        explain: diagnosis::ephemerals_end,
+        explain: diagnosis::ephemerals_have_session,
     },
     Invariant {
         id: "local_owns_nothing",
@@ -132,7 +132,7 @@ pub const ALL: &[Invariant] = &[
         explain: diagnosis::conditional_once,
     },
     Invariant {
-        id: "multi_whole",
+        id: "multi_atomic",
         holds: |model, world| {
             let together = model.scenario().together;
             trees(world).all(|(_, _, tree)| {
@@ -145,7 +145,7 @@ pub const ALL: &[Invariant] = &[
             let together = model.scenario().together;
             trees(world).any(|(_, _, tree)| together.iter().any(|path| tree.contains(path)))
         },
-        explain: diagnosis::multi_whole,
+        explain: diagnosis::multi_atomic,
     },
     Invariant {
         id: "same_tree",
@@ -155,7 +155,7 @@ pub const ALL: &[Invariant] = &[
         explain: diagnosis::same_tree,
     },
     Invariant {
-        id: "requests_answered",
+        id: "requests_complete",
         holds: |model, world| model.ending(world).answered,
         witness_id: "waits_after_a_fault",
         witness: |model, world| {
@@ -169,7 +169,7 @@ pub const ALL: &[Invariant] = &[
         explain: Model::waits_for_ever,
     },
     Invariant {
-        id: "gone_forgotten",
+        id: "no_session_leaks",
         holds: |model, world| model.ending(world).cleared,
         witness_id: "session_without_client",
         witness: |_, world| {
@@ -269,7 +269,7 @@ pub fn fits(entry: &Transaction, (xid, seen): (i32, Zxid)) -> bool {
     }
 }
 
-fn answered_before_another(_: &Model, world: &World) -> bool {
+fn write_completed_before_another(_: &Model, world: &World) -> bool {
     world.clients.iter().any(|client| {
         let connection = client.connection.as_ref();
         let first = connection.and_then(|connection| connection.waiting.first());

@@ -38,7 +38,7 @@ use search::intern::Images;
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::ClientOutput;
-use service::secret;
+use service::sessions::secret;
 use service::variant::Variant;
 use smallvec::SmallVec;
 use state::{Budget, Client, Envelope, Ghost, Server, World};
@@ -165,7 +165,7 @@ pub const BOUNDS: &[Bounds] = &[
     bounds("secrets", 0, 0, 1, 0),
     Bounds {
         servers: 2,
-        ..bounds("amnesty", 0, 0, 1, 0)
+        ..bounds("reopened", 0, 0, 1, 0)
     },
     bounds("pipelined", 1, 0, 0, 0),
     bounds("pipelined", 0, 0, 1, 0),
@@ -178,7 +178,7 @@ pub const BOUNDS: &[Bounds] = &[
     },
     bounds("subtrees", 1, 0, 0, 0),
     bounds("subtrees", 0, 0, 1, 0),
-    bounds("lenient", 0, 0, 0, 0),
+    bounds("idempotent", 0, 0, 0, 0),
 ];
 
 const fn bounds(

@@ -6,7 +6,7 @@
 //! amount. What it must never do: promise the service more than that.
 
 use service::ZooKeeper;
-use service::reconfig::Ensemble;
+use service::reconfig::EnsembleStatus;
 use service::replication::Replication;
 use std::sync::Arc;
 use types::persistent::Vector;
@@ -113,8 +113,8 @@ impl Replication for Below<'_> {
     }
 
     /// No scenario replaces members: what that takes is checked in the models of the protocol.
-    fn ensemble(&self) -> Ensemble {
-        Ensemble::default()
+    fn ensemble(&self) -> EnsembleStatus {
+        EnsembleStatus::default()
     }
 
     fn propose(&mut self, txn: Txn) {

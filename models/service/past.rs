@@ -3,7 +3,7 @@
 use super::oracle::{Log, Transaction};
 use super::state::{Watch, WatchKind};
 use jute::{EventType, Response, WatchEvent};
-use service::leader::NO_TICKET;
+use service::leader::NO_CXID;
 use types::Zxid;
 use znode::{
     ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, TreeEvent, TreeEventKind,
@@ -197,7 +197,7 @@ fn may_read(node: &Node<'_>, client: &Identities) -> bool {
 
 /// The path of the znode that a transaction deletes because nobody uses it.
 pub fn deletes_unused(entry: &Transaction) -> Option<&str> {
-    let by_leader = entry.txn.session == SessionId::default() && entry.txn.cxid == NO_TICKET;
+    let by_leader = entry.txn.session == SessionId::default() && entry.txn.cxid == NO_CXID;
     match &entry.txn.body {
         TxnBody::Delete { path } if by_leader => Some(path),
         _ => None,

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 const MANY: usize = 100_000;
 
 /// The witness that is a state between two messages which a client that will not come back reads at once.
-const BETWEEN_MESSAGES: &str = "answered_before_another";
+const BETWEEN_MESSAGES: &str = "write_completed_before_another";
 
 /// Small bounds with each kind of event.
 fn small() -> [Bounds; 9] {

@@ -495,7 +495,7 @@ pub const ALL: &[Scenario] = &[
         ..EMPTY
     },
     Scenario {
-        name: "amnesty",
+        name: "reopened",
         about: "a znode that is closed to a client that waits for it changes, is opened, and changes again",
         clients: &[
             script(2, 1, &[Children("/a", true), Exists("/a", false)]),
@@ -581,7 +581,7 @@ pub const ALL: &[Scenario] = &[
         ..EMPTY
     },
     Scenario {
-        name: "lenient",
+        name: "idempotent",
         about: "two clients see to it that a znode is there, and that it is not",
         clients: &[
             script(2, 1, &[CreateMissing("/b"), TryDelete("/b", 0)]),

@@ -14,8 +14,8 @@ use super::transition::{Input, LocalStep};
 use super::{ADDRESS, Action, CONNECTIONS, Model, SWEEP_MS};
 use jute::{ConnectRequest, Request, SetWatches};
 use search::intern::Interned;
-use service::leader::NO_TICKET;
-use service::secret;
+use service::leader::NO_CXID;
+use service::sessions::secret;
 use service::{ClientInput, PeerMsg};
 use smallvec::SmallVec;
 use stateright::actor::Id;
@@ -139,15 +139,15 @@ impl Model {
                 };
                 !awaits(*src, *dst, forward.stream) && (!self.leads(world, *dst) || taken())
             }
-            PeerMsg::Refused { stream, .. } => !awaits(*dst, *src, *stream),
+            PeerMsg::StreamRejected { stream, .. } => !awaits(*dst, *src, *stream),
             // Without it a write is sent again, which is nothing new here.
             PeerMsg::Accepted { stream, .. } => !self.has_streams() || !awaits(*dst, *src, *stream),
             // Sessions expire although their clients are heard of: Touch may be lost.
             // No tree differs but in a mutant.
             // Who leads next is the oracle's choice.
             PeerMsg::Touch { .. }
-            | PeerMsg::Differs { .. }
-            | PeerMsg::StandAside { .. }
+            | PeerMsg::DigestMismatch { .. }
+            | PeerMsg::DeclineLeadership { .. }
             | PeerMsg::Zab(_) => true,
         }
     }
@@ -254,7 +254,7 @@ impl Model {
             session,
             password: match session == SessionId::default() {
                 true => vec![0; 16].into(),
-                false => secret::password(&[0; secret::LENGTH], session),
+                false => secret::password(&[0; secret::SECRET_BYTES], session),
             },
             read_only: None,
         };
@@ -440,7 +440,7 @@ impl Model {
         self.input(world, leader, &input);
         let ends = |entry: &Transaction| {
             let closes = matches!(entry.txn.body, TxnBody::CloseSession { .. });
-            entry.txn.session == session && entry.txn.cxid == NO_TICKET && closes
+            entry.txn.session == session && entry.txn.cxid == NO_CXID && closes
         };
         if world.log.in_flight.iter().any(ends) {
             let mut record = world.record.get().clone();

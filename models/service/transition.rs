@@ -58,7 +58,7 @@ pub struct LocalStep {
 }
 
 /// The incarnation of a server at first. They are random, and have no order; here each is smaller than the one before. The
-/// first tickets of the first one are those of [`Variant::TicketReused`].
+/// first tickets of the first one are those of [`Variant::ConnectCxidReused`].
 const FIRST_INCARNATION: u64 = 1 << 22;
 /// The difference of two: larger than what a server counts from there.
 const APART: u64 = 100;
@@ -249,7 +249,7 @@ fn on_client(service: &mut Service, env: &mut Env, id: Id, input: &ClientInput) 
     let viewed = match input {
         ClientInput::Request { xid, request } if env.config.variant == Variant::Faithful => {
             let view = service.view(env.config);
-            view.and_then(|view| view.sight(id)?.answer(*xid, request))
+            view.and_then(|view| view.session_view(id)?.answer(*xid, request))
         }
         _ => None,
     };

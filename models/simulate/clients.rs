@@ -90,11 +90,11 @@ impl Walked for Model {
             Action::Deliver(envelope) => match envelope.message {
                 PeerMsg::Forward(_) => Name::Forward,
                 PeerMsg::Accepted { .. } => Name::Accepted,
-                PeerMsg::Refused { .. } => Name::Refused,
+                PeerMsg::StreamRejected { .. } => Name::Refused,
                 // No tree differs but in a mutant, and nobody asks for another leader.
-                PeerMsg::Touch { .. } | PeerMsg::Differs { .. } | PeerMsg::StandAside { .. } => {
-                    Name::Touch
-                }
+                PeerMsg::Touch { .. }
+                | PeerMsg::DigestMismatch { .. }
+                | PeerMsg::DeclineLeadership { .. } => Name::Touch,
                 PeerMsg::Zab(_) => Name::Zab,
             },
             Action::Commit(_) => Name::Commit,

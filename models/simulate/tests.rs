@@ -88,7 +88,7 @@ const FOUND: &[(&str, &str, &str)] = &[
     ("zab", "zk4643", "initial_history"),
     ("ensemble", "serve_before_quorum", "committed_survives"),
     ("election", "zxid_only", "strongest_elected"),
-    ("service", "half_a_multi", "multi_whole"),
+    ("service", "partial_multi", "multi_atomic"),
     ("service", "persistent_fires_once", "persistent_watch_kept"),
     ("service", "forwards_unnumbered", "requests_in_order"),
 ];
@@ -119,7 +119,7 @@ fn an_invariant_can_be_asked_alone() {
     let one = find("zab", Some("zk4643"), Some("durable_before_said")).expect("it is asked there");
     // Seed 3 breaks another one.
     assert_eq!(one.batch(1..1 + SOON, 1000, &|| false).fell, None);
-    let error = find("zab", None, Some("watch_told_once")).err();
+    let error = find("zab", None, Some("watch_fires_once")).err();
     assert!(error.is_some_and(|error| error.contains("there are leadership1")));
 }
 

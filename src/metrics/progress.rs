@@ -6,7 +6,7 @@
 //! their clocks do.
 
 use super::{Sizes, Spread};
-use service::leader::NO_TICKET;
+use service::leader::NO_CXID;
 use service::replica::State;
 use service::{PeerMsg, Replica, ZooKeeper};
 use std::collections::{BTreeMap, VecDeque};
@@ -258,7 +258,7 @@ impl Progress {
                     seen.proposed += 1;
                     seen.proposals.add(txn.body.weight() as u64);
                     let is_end = matches!(txn.body, TxnBody::CloseSession { .. });
-                    seen.expired_sessions += u64::from(is_end && txn.cxid == NO_TICKET);
+                    seen.expired_sessions += u64::from(is_end && txn.cxid == NO_CXID);
                 }
                 // An observer hears of what is committed alone.
                 Part::Observing => {}
@@ -310,10 +310,10 @@ impl Progress {
             PeerMsg::Zab(_)
             | PeerMsg::Forward(_)
             | PeerMsg::Accepted { .. }
-            | PeerMsg::Refused { .. }
-            | PeerMsg::Differs { .. }
+            | PeerMsg::StreamRejected { .. }
+            | PeerMsg::DigestMismatch { .. }
             | PeerMsg::Touch { .. }
-            | PeerMsg::StandAside { .. } => return,
+            | PeerMsg::DeclineLeadership { .. } => return,
         };
         let known = self.learners.get(&to);
         if known.is_some_and(|(known, _)| *known == epoch) {

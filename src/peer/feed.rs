@@ -45,10 +45,10 @@ impl Feed {
             PeerMsg::Zab(message) => message,
             PeerMsg::Forward(_) => return transport.has_room(to) && !is_on_its_way(),
             PeerMsg::Accepted { .. }
-            | PeerMsg::Refused { .. }
+            | PeerMsg::StreamRejected { .. }
             | PeerMsg::Touch { .. }
-            | PeerMsg::StandAside { .. }
-            | PeerMsg::Differs { .. } => return true,
+            | PeerMsg::DeclineLeadership { .. }
+            | PeerMsg::DigestMismatch { .. } => return true,
         };
         match message {
             Message::Propose { entry, .. } | Message::Inform { entry, .. } => {
@@ -167,10 +167,10 @@ pub fn tag(message: &PeerMsg) -> Option<u64> {
         PeerMsg::Zab(message) => zxid(message).map(|zxid| zxid.0),
         PeerMsg::Forward(_)
         | PeerMsg::Accepted { .. }
-        | PeerMsg::Refused { .. }
+        | PeerMsg::StreamRejected { .. }
         | PeerMsg::Touch { .. }
-        | PeerMsg::StandAside { .. }
-        | PeerMsg::Differs { .. } => None,
+        | PeerMsg::DeclineLeadership { .. }
+        | PeerMsg::DigestMismatch { .. } => None,
     }
 }
 

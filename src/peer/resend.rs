@@ -6,7 +6,7 @@
 //! wait for an answer that may not come.
 
 use crate::transport::Timing;
-use service::forward::StreamId;
+use service::requests::forward::StreamId;
 use std::time::{Duration, Instant};
 
 /// The leader repeats itself so often when something is missing. Datagrams may overtake each other, but not so far.
@@ -108,7 +108,7 @@ mod tests {
     fn at(first: u64, end: u64) -> Option<Unaccepted> {
         let stream = StreamId {
             incarnation: 1,
-            term: 1,
+            period: 1,
         };
         Some(Unaccepted { stream, first, end })
     }
@@ -188,7 +188,7 @@ mod tests {
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
         let mut next = at(2, 5).unwrap();
-        next.stream.term += 1;
+        next.stream.period += 1;
         assert_eq!(resend.on_set(now, Some(next)).as_millis(), 400);
         assert!(!resend.on_answer(now, Some(next)));
     }

@@ -76,7 +76,7 @@ impl Trail {
     /// The client brings something.
     pub fn on_input(&mut self, input: &ClientInput) {
         match input {
-            ClientInput::Proof { proved, .. } => self.add(proved),
+            ClientInput::Auth { proved, .. } => self.add(proved),
             ClientInput::Request { xid, request } => {
                 let changes = changes(request);
                 if !changes.is_empty() {

@@ -14,7 +14,7 @@ use members::PeerAddress;
 use metrics::Sizes;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Map, Value, json};
-use service::quorum::Standing;
+use service::quorum::ServerRole;
 use service::stats::Mode;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -365,10 +365,10 @@ async fn ephemerals(status: Status) -> Value {
 
 /// The server that leads, as far as this one knows.
 fn leader_of(status: &Status) -> Option<ServerId> {
-    match status.quorum.standing {
-        Standing::Looking { .. } => None,
-        Standing::Following { leader, .. } => Some(leader),
-        Standing::Leading { .. } => Some(status.quorum.sid),
+    match status.quorum.role {
+        ServerRole::Looking { .. } => None,
+        ServerRole::Following { leader, .. } => Some(leader),
+        ServerRole::Leading { .. } => Some(status.quorum.sid),
     }
 }
 
@@ -386,7 +386,8 @@ fn leader(status: &Status) -> Result<Value, String> {
 /// The observers that this leader has brought up to date.
 fn observers(status: &Status) -> Value {
     let learners = status.stats.synced_learners.iter();
-    let observers = learners.filter(|learner| status.quorum.now.observers.contains(**learner));
+    let observers =
+        learners.filter(|learner| status.quorum.membership.observers.contains(**learner));
     let shown = observers.map(|observer| {
         let address = status.servers.get(observer);
         let address = address.map(|server| endpoint(&server.peer().host, server.peer().port));
@@ -448,14 +449,14 @@ fn zab_state(status: &Status) -> Value {
         "quorum_address": {"all_addresses": peers},
         "election_address": {"all_addresses": elections},
         "client_address": client_address(own),
-        "voting": quorum.now.voters.contains(quorum.sid),
+        "voting": quorum.membership.voters.contains(quorum.sid),
         "last_zxid": format!("0x{:x}", zxid.0),
         "zab_epoch": zxid.0 >> 32,
         "zab_counter": zxid.0 as u32,
-        "zabstate": match &quorum.standing {
-            Standing::Looking { .. } => "election",
-            _ if quorum.is_there() => "broadcast",
-            Standing::Following { .. } | Standing::Leading { .. } => "synchronization",
+        "zabstate": match &quorum.role {
+            ServerRole::Looking { .. } => "election",
+            _ if quorum.has_quorum() => "broadcast",
+            ServerRole::Following { .. } | ServerRole::Leading { .. } => "synchronization",
         },
     })
 }

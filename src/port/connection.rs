@@ -338,7 +338,7 @@ impl Connection<'_> {
             Admitted::Proof { proved, result } => (proved, result),
         };
         let is_refused = result.is_err();
-        let proof = ClientInput::Proof {
+        let proof = ClientInput::Auth {
             xid,
             proved,
             result,

@@ -8,7 +8,7 @@
 use super::handle::{Handle, Message};
 use super::operation::Operation;
 use super::{ClientPort, ConnectionId};
-use service::view::{self, View};
+use service::requests::view::{self, View};
 use service::{ClientInput, ClientOutput};
 use std::time::{Duration, Instant};
 use znode::SessionId;
@@ -77,18 +77,18 @@ impl ClientPort {
         inputs: &mut Vec<ClientInput>,
         now: Instant,
     ) -> Option<usize> {
-        let only_looks = matches!(inputs.first()?, ClientInput::Request { request, .. } if view::only_looks(request));
+        let is_plain_read = matches!(inputs.first()?, ClientInput::Request { request, .. } if view::is_plain_read(request));
         // Then it stays so: only the caller brings requests of this connection.
-        if !only_looks || !self.turns.lock().is_answered(id) {
+        if !is_plain_read || !self.turns.lock().is_answered(id) {
             return None;
         }
         let answer = |published: &Published| {
-            let sight = published.view.sight(id.into());
-            let sight = sight.filter(|_| now < published.until)?;
+            let session_view = published.view.session_view(id.into());
+            let session_view = session_view.filter(|_| now < published.until)?;
             let (mut messages, mut size) = (Vec::with_capacity(inputs.len()), 0);
             while size < SHARE
                 && let Some(ClientInput::Request { xid, request }) = inputs.get(messages.len())
-                && let Some(message) = sight.answer(*xid, request).map(Message::of)
+                && let Some(message) = session_view.answer(*xid, request).map(Message::of)
             {
                 size += message.size();
                 messages.push(message);

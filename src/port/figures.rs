@@ -8,7 +8,7 @@ use super::{ClientPort, VERSION};
 use Value::{Counter, Decimal, Gauge, Percentiles, Summary, Text};
 use client::survey;
 use metrics::{Metric, Spread, Value, most_files, open_files};
-use service::quorum::{Quorum, Standing};
+use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
 use std::time::{Duration, Instant};
 
@@ -76,7 +76,7 @@ fn role(status: &Status) -> Vec<Metric> {
         Mode::Standalone => None,
     };
     if let Some(peer_state) = peer_state {
-        let voters = status.quorum.now.voters.len();
+        let voters = status.quorum.membership.voters.len();
         metrics.extend(list([
             ("peer_state", Text(peer_state.to_owned())),
             ("quorum_size", count(voters)),
@@ -238,7 +238,8 @@ fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
     }
     let [last, least, most] = status.seen.proposals.shown();
     let learners = stats.synced_learners.iter();
-    let observers = learners.filter(|learner| status.quorum.now.observers.contains(**learner));
+    let observers =
+        learners.filter(|learner| status.quorum.membership.observers.contains(**learner));
     let observers = observers.count();
     let others = stats.synced_learners.len() - observers;
     let mut metrics = list([
@@ -262,8 +263,8 @@ fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
 }
 
 /// How many transactions the last of those who follow has not acknowledged.
-fn greatest_lag(quorum: &Quorum) -> u64 {
-    let Standing::Leading { active, .. } = &quorum.standing else {
+fn greatest_lag(quorum: &QuorumStatus) -> u64 {
+    let ServerRole::Leading { active, .. } = &quorum.role else {
         return 0;
     };
     // Who has acknowledged nothing yet is being brought up to date.

@@ -32,7 +32,7 @@ impl Message {
             ClientOutput::Connected(response) => jute::encode_connect_response(response),
             ClientOutput::Reply { reply, .. } => jute::encode_reply(reply),
             ClientOutput::Event(event) => jute::encode_event(event),
-            ClientOutput::Later(_) | ClientOutput::Close => Vec::new(),
+            ClientOutput::LongRead(_) | ClientOutput::Close => Vec::new(),
         };
         Self { output, bytes }
     }
@@ -40,7 +40,7 @@ impl Message {
     /// How many bytes it has, or will have when it is made: there must be room for them.
     pub fn size(&self) -> usize {
         match &self.output {
-            ClientOutput::Later(read) => read.size(),
+            ClientOutput::LongRead(read) => read.size(),
             _ => self.bytes.len(),
         }
     }
@@ -122,7 +122,7 @@ impl Handle {
                     server.on_answered(length);
                     answers += 1;
                 }
-                ClientOutput::Later(read) => outbox.answers.push_later(read),
+                ClientOutput::LongRead(read) => outbox.answers.push_later(read),
                 ClientOutput::Event(event) => {
                     stats.on_event(server, &event);
                     server.bytes_of_events += length as u64;

@@ -4,7 +4,7 @@
 
 use jute::{Reply, Response};
 use service::LongRead;
-use service::long_read::ListVersion;
+use service::requests::long_read::ListVersion;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -29,7 +29,7 @@ impl Lists {
             message[LENGTH..header.len()].copy_from_slice(&header[LENGTH..]);
             return (message, bare);
         }
-        if let Some((version, message)) = version.zip(read.list_message()) {
+        if let Some((version, message)) = version.zip(read.encode_children()) {
             if message.len() <= BYTES {
                 self.keep(version, message.clone());
             }

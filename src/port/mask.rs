@@ -52,7 +52,7 @@ fn kind(input: &ClientInput) -> i64 {
             _ => REQUESTS,
         },
         ClientInput::Connect { .. } | ClientInput::Disconnected => SESSIONS,
-        ClientInput::Proof { .. } => REQUESTS,
+        ClientInput::Auth { .. } => REQUESTS,
     }
 }
 

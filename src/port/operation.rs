@@ -28,7 +28,7 @@ impl Operation {
     pub(super) fn of(input: &ClientInput) -> Self {
         let (kind, name, full) = match input {
             ClientInput::Connect { .. } => (Kind::Update, "SESS", "connect"),
-            ClientInput::Proof { .. } => (Kind::Read, "AUTH", "auth"),
+            ClientInput::Auth { .. } => (Kind::Read, "AUTH", "auth"),
             ClientInput::Disconnected => (Kind::Read, "NA", "disconnect"),
             ClientInput::Request { request, .. } => named(request),
         };

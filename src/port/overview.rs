@@ -8,7 +8,7 @@ use client::survey::{self, Known, Role, Server};
 use members::Endpoint;
 use metrics::Spread;
 use serde_json::{Value, json};
-use service::quorum::Standing;
+use service::quorum::ServerRole;
 use service::stats::Mode;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
@@ -110,10 +110,10 @@ impl ClientPort {
         let others = status.servers.iter().filter(|(id, _)| **id != quorum.sid);
         let others = others.map(|(id, server)| (*id, server.clone()));
         let usual_port = self.place.lock().as_ref().map_or(2181, |place| place.port);
-        let (leader, learners) = match &quorum.standing {
-            Standing::Leading { active, .. } => (None, Some((active.clone(), quorum.last))),
-            Standing::Following { leader, .. } => (Some(*leader), None),
-            Standing::Looking { .. } => (None, None),
+        let (leader, learners) = match &quorum.role {
+            ServerRole::Leading { active, .. } => (None, Some((active.clone(), quorum.last))),
+            ServerRole::Following { leader, .. } => (Some(*leader), None),
+            ServerRole::Looking { .. } => (None, None),
         };
         Some(Overview {
             own: self.own(&status),
@@ -124,7 +124,7 @@ impl ClientPort {
                 leader,
                 heard: status.links.keys().copied().collect(),
                 diverged: quorum.diverged.keys().copied().collect(),
-                observers: quorum.now.observers,
+                observers: quorum.membership.observers,
                 learners,
             },
         })

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: leave a server of the ensemble out.
 
-use service::quorum::{Quorum, Standing};
+use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use types::quorum::{Membership, ServerSet};
@@ -10,12 +10,12 @@ use types::{ServerId, Zxid};
 use zab::Memory;
 
 /// Lines of `name: value`. `links` says whom each server hears that this one hears.
-pub(super) fn quor(quorum: &Quorum, links: &BTreeMap<ServerId, ServerSet>) -> String {
+pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>) -> String {
     let mut text = format!(
         "Server: {}\nRole: {}\nQuorum: {}\n",
         quorum.sid,
-        role(&quorum.standing),
-        match quorum.is_there() {
+        role(&quorum.role),
+        match quorum.has_quorum() {
             true => "yes",
             false => "no",
         }
@@ -37,8 +37,8 @@ pub(super) fn quor(quorum: &Quorum, links: &BTreeMap<ServerId, ServerSet>) -> St
         Some(mismatch) => format!("{digest}, DIFFERS since 0x{:x}", mismatch.zxid.0),
     };
     line("Digest", &digest);
-    let now = Some((["Voters", "Group", "Observers"], &quorum.now));
-    let next = quorum.next.as_ref();
+    let now = Some((["Voters", "Group", "Observers"], &quorum.membership));
+    let next = quorum.next_membership.as_ref();
     let next = next.map(|next| (["Next voters", "Next group", "Next observers"], next));
     for ([voters, group, observers], membership) in now.into_iter().chain(next) {
         line(voters, &list(&membership.voters));
@@ -63,8 +63,8 @@ pub(super) fn quor(quorum: &Quorum, links: &BTreeMap<ServerId, ServerSet>) -> St
             &divergence.to_string(),
         );
     }
-    if let Standing::Leading { active, .. } = &quorum.standing {
-        let memberships = [Some(&quorum.now), quorum.next.as_ref()];
+    if let ServerRole::Leading { active, .. } = &quorum.role {
+        let memberships = [Some(&quorum.membership), quorum.next_membership.as_ref()];
         let members = memberships.into_iter().flatten().map(members);
         let guests = active.keys().copied().collect();
         let all = members.fold(guests, |all: ServerSet, some| all.union(&some));
@@ -84,17 +84,17 @@ pub(super) fn quor(quorum: &Quorum, links: &BTreeMap<ServerId, ServerSet>) -> St
     text
 }
 
-fn role(standing: &Standing) -> String {
-    match standing {
-        Standing::Looking {
+fn role(role: &ServerRole) -> String {
+    match role {
+        ServerRole::Looking {
             candidate,
             supporters,
         } => format!("LOOKING, votes for {candidate} with {}", list(supporters)),
-        Standing::Following { leader, serving } => match serving {
+        ServerRole::Following { leader, serving } => match serving {
             true => format!("FOLLOWING {leader}"),
             false => format!("FOLLOWING {leader}, not up to date"),
         },
-        Standing::Leading { established, .. } => match established {
+        ServerRole::Leading { established, .. } => match established {
             true => "LEADING".to_owned(),
             false => "LEADING, not established".to_owned(),
         },
@@ -124,9 +124,9 @@ mod tests {
         let [one, two, three] = [1, 2, 3].map(ServerId);
         let now = Membership::weighted([vec![(one, 3), (two, 1)], vec![(three, 1)]]);
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
-        let quorum = Quorum {
+        let quorum = QuorumStatus {
             sid: one,
-            standing: Standing::Leading {
+            role: ServerRole::Leading {
                 established: true,
                 active: active.into(),
             },
@@ -142,10 +142,10 @@ mod tests {
             mismatch: Some(Mismatch {
                 zxid: Zxid(5),
                 own: 1,
-                leaders: Some(2),
+                leader_digest: Some(2),
             }),
-            now,
-            next: Some(Membership::majority([one, two].into_iter().collect())),
+            membership: now,
+            next_membership: Some(Membership::majority([one, two].into_iter().collect())),
         };
         let expected = "\
 Server: 1

@@ -7,8 +7,8 @@ use members::PeerAddress;
 use metrics::{Seen, Spread};
 use peer::transport::Counters;
 use service::Stats;
-use service::quorum::Quorum;
-use service::watch::Watches;
+use service::quorum::QuorumStatus;
+use service::watches::Watches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::Loading;
@@ -37,7 +37,7 @@ pub struct Status {
     pub datagrams: Counters,
     /// Whom each server hears that this one hears.
     pub links: BTreeMap<ServerId, ServerSet>,
-    pub quorum: Quorum,
+    pub quorum: QuorumStatus,
     /// The members of the ensemble; empty if this server stands alone.
     pub servers: BTreeMap<ServerId, PeerAddress>,
     pub tree: Tree,

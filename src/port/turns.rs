@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Answers above this, in bytes, are made one at a time.
-pub const LARGE: usize = service::view::SMALL;
+pub const LARGE: usize = service::requests::view::MAX_RESPONSE_BYTES;
 /// Requests of one connection that may wait for an answer.
 const OUTSTANDING: usize = 500;
 /// A connection that has not taken so many bytes of its answers is not read.

@@ -168,7 +168,11 @@ impl Announcer {
 
 /// Words for a difference from the others.
 fn describe(mismatch: Mismatch) -> String {
-    let Mismatch { zxid, own, leaders } = mismatch;
+    let Mismatch {
+        zxid,
+        own,
+        leader_digest: leaders,
+    } = mismatch;
     let what = match leaders {
         Some(leaders) => format!("has the digest 0x{own:x} and the leader's 0x{leaders:x}"),
         None => format!("(digest 0x{own:x}) is not what most servers have, which follow this one"),

@@ -141,9 +141,9 @@ impl<S: Surroundings> EventLoop<S> {
     }
 
     /// The storage has found out what the history comes to with which the server has started: that need not be done again.
-    pub fn set_end(&mut self, end: Option<Snapshot<Tree>>) {
+    pub fn set_recovered_state(&mut self, end: Option<Snapshot<Tree>>) {
         if let (Some(state), Some(end)) = (&mut self.state, end) {
-            state.set_end(end);
+            state.set_recovered_state(end);
         }
     }
 
@@ -173,7 +173,7 @@ impl<S: Surroundings> EventLoop<S> {
             input,
             Input::Timeout(Timer::Zab(zab::Timer::Heartbeat) | Timer::Retransmit)
         );
-        let sentence = tracing::enabled!(Level::DEBUG).then(|| input.sentence(self.me));
+        let sentence = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
         input.run(&self.replica, &mut self.state, &mut out);
         if let (Some(journal), Some(record)) = (&mut self.journal, record) {
             journal.end(record, &out);
@@ -303,7 +303,7 @@ impl<S: Surroundings> EventLoop<S> {
 
     /// What the leader is not known to have of this server's clients.
     fn unaccepted(&self) -> Option<Unaccepted> {
-        let under_way = self.state().service().under_way();
+        let under_way = self.state().service().forwarded_in_flight();
         under_way.map(|(stream, first, end)| Unaccepted { stream, first, end })
     }
 

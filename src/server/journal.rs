@@ -8,9 +8,9 @@
 //! datagram, an answer. So whatever the world knows of a step, the journal holds that step, even after
 //! SIGKILL. Nothing is flushed to the disk: when the machine itself fails, the end may be missing.
 
+use journal::{ChainDigests, Header, OpenRecord, begin_record, end_record, push_start};
 use service::Input;
 use service::Replica;
-use service::journal::{Header, Open, Seal, begin_record, end_record, push_start};
 use stateright::actor::Out;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -28,7 +28,7 @@ pub struct Journal {
     file: Option<File>,
     /// Records that are not written yet.
     gathered: Vec<u8>,
-    seal: Seal,
+    digests: ChainDigests,
     scratch: Vec<u8>,
 }
 
@@ -56,7 +56,7 @@ impl Journal {
             path,
             file: Some(file),
             gathered,
-            seal: Seal::default(),
+            digests: ChainDigests::default(),
             scratch: Vec::new(),
         })
     }
@@ -67,14 +67,14 @@ impl Journal {
     }
 
     /// Begins the record of an input that the actor is about to be given, so long after the Unix epoch.
-    pub fn begin(&mut self, since_epoch: Duration, input: &Input) -> Open {
+    pub fn begin(&mut self, since_epoch: Duration, input: &Input) -> OpenRecord {
         begin_record(&mut self.gathered, since_epoch.as_nanos() as u64, input)
     }
 
     /// Ends the record with what the actor did.
-    pub fn end(&mut self, record: Open, out: &Out<Replica>) {
-        let (before, scratch) = (self.seal, &mut self.scratch);
-        self.seal = end_record(&mut self.gathered, record, before, out, scratch);
+    pub fn end(&mut self, record: OpenRecord, out: &Out<Replica>) {
+        let (before, scratch) = (self.digests, &mut self.scratch);
+        self.digests = end_record(&mut self.gathered, record, before, out, scratch);
     }
 
     /// Hands what was gathered to the operating system.

@@ -23,7 +23,7 @@ use port::{ClientPort, ConnectionId, Door, Held, Start, Status, StatusRequest, T
 use service::Input;
 use service::clock::Time;
 use service::replica::State;
-use service::secret::LENGTH;
+use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
@@ -188,7 +188,7 @@ async fn serve(
     };
     let seed = u64::from_ne_bytes(random()?);
     let mut server = Server::start(replica, journal, storage, transport, seed, machine);
-    server.set_end(end);
+    server.set_recovered_state(end);
     for door in doors {
         port.open(door);
     }
@@ -349,7 +349,7 @@ fn random<const N: usize>() -> std::io::Result<[u8; N]> {
 /// What the configuration tells the actor: the protocol, and the service.
 pub fn tell(
     config: &Config,
-    entropy: [u8; LENGTH],
+    entropy: [u8; SECRET_BYTES],
     incarnation: u64,
 ) -> (zab::Config, service::Config) {
     let zab = zab::Config {
@@ -502,7 +502,7 @@ fn on_requests(server: &mut Server) {
     let (mut before, mut last) = (start, None);
     while before - start < SLICE
         && let Some((connection, input)) =
-            port.next_request(last.take(), |input| answer_size(server, input))
+            port.next_request(last.take(), |input| response_size(server, input))
     {
         if let ClientInput::Connect { request, .. } = &input
             && server.state().service().is_behind(request)
@@ -521,10 +521,10 @@ fn on_requests(server: &mut Server) {
     }
 }
 
-fn answer_size(server: &Server, input: &ClientInput) -> usize {
+fn response_size(server: &Server, input: &ClientInput) -> usize {
     match input {
-        ClientInput::Request { request, .. } => server.state().service().answer_size(request),
-        ClientInput::Connect { .. } | ClientInput::Proof { .. } | ClientInput::Disconnected => 0,
+        ClientInput::Request { request, .. } => server.state().service().response_size(request),
+        ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
     }
 }
 
@@ -589,7 +589,7 @@ mod tests {
         );
         std::fs::write(&file, format!("{text}{dirs}")).unwrap();
         let config = Config::load(&file).unwrap();
-        let (zab, service) = tell(&config, [0; LENGTH], 1);
+        let (zab, service) = tell(&config, [0; SECRET_BYTES], 1);
         let timeouts = [zab.peer_timeout, zab.establish_timeout, zab.heartbeat];
         assert_eq!(timeouts.map(|time| time.as_millis()), [3000, 7000, 100]);
         let sessions = (

@@ -11,9 +11,9 @@
 //!
 //! Departs from ZooKeeper: D81 in `spec/deviations.toml`.
 
-use super::reconfig::Ensemble;
-use super::replication::Replication;
-use super::{Effect, Env, PeerMsg, Rank, Service};
+use crate::reconfig::EnsembleStatus;
+use crate::replication::Replication;
+use crate::{Effect, Env, PeerMsg, Rank, Service};
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
@@ -28,7 +28,7 @@ const SHOWN: usize = 1024;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Digests {
     /// The last transaction that was on the disk when the server started: these were judged then.
-    pub(super) recovered: Zxid,
+    pub(crate) recovered: Zxid,
     /// How many comparisons have failed.
     mismatches: u64,
     /// Since when this server's tree differs, if it does.
@@ -48,12 +48,12 @@ pub struct Mismatch {
     /// The digest of the server's tree.
     pub own: u64,
     /// The leader's; `None` if this is the leader, and most of the others differ from it.
-    pub leaders: Option<u64>,
+    pub leader_digest: Option<u64>,
 }
 
 impl Digests {
     /// Keeps the digest after a transaction, if it is one of those that are shown.
-    pub(super) fn keep(&mut self, zxid: Zxid, own: u64) {
+    pub(crate) fn keep(&mut self, zxid: Zxid, own: u64) {
         if zxid.0.is_multiple_of(SHOWN_EVERY) {
             self.shown.push_back((zxid, own));
             if self.shown.len() > SHOWN {
@@ -63,14 +63,15 @@ impl Digests {
     }
 
     /// A transaction was applied, and the tree has this digest.
-    pub(super) fn compare(&mut self, zxid: Zxid, txn: &Txn, own: u64) {
+    pub(crate) fn compare(&mut self, zxid: Zxid, txn: &Txn, own: u64) {
         let Some(digest) = txn.digest.filter(|_| zxid > self.recovered) else {
             return;
         };
         // What it has said itself as a leader proves nothing; nor does what an earlier leader said.
         let is_earlier = |mismatch: Mismatch| mismatch.zxid.epoch() < zxid.epoch();
         if digest == own {
-            let still = |mismatch: &Mismatch| mismatch.leaders.is_none() && !is_earlier(*mismatch);
+            let still =
+                |mismatch: &Mismatch| mismatch.leader_digest.is_none() && !is_earlier(*mismatch);
             self.differs = self.differs.filter(still);
             self.outvoted &= self.differs.is_some();
             return;
@@ -80,13 +81,13 @@ impl Digests {
             self.differs = Some(Mismatch {
                 zxid,
                 own,
-                leaders: Some(digest),
+                leader_digest: Some(digest),
             });
         }
     }
 
     /// The tree was replaced by the leader's.
-    pub(super) fn restore(&mut self) {
+    pub(crate) fn restore(&mut self) {
         self.differs = None;
         self.outvoted = false;
         self.shown = Vector::new();
@@ -116,24 +117,24 @@ impl Service {
     }
 
     /// Says to the leader, again and again, that this server's tree differs.
-    pub(super) fn tell_of_mismatch(&self, env: &mut Env) {
+    pub(crate) fn tell_of_mismatch(&self, env: &mut Env) {
         if let (Some(Mismatch { zxid, .. }), Some(leader)) =
             (self.digests.differs, self.digests.leader)
         {
-            let message = PeerMsg::Differs { zxid };
+            let message = PeerMsg::DigestMismatch { zxid };
             env.out.push(Effect::ToPeer(leader, message));
         }
     }
 
     /// Another server's tree differs from this leader's.
-    pub(super) fn on_differs(&mut self, from: ServerId, zxid: Zxid) {
+    pub(crate) fn on_differs(&mut self, from: ServerId, zxid: Zxid) {
         if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
             leading.on_differs(from, zxid);
         }
     }
 
     /// Under whom clients may be served: nobody, while this server's tree is not to be shown.
-    pub(super) fn leader_to_serve(
+    pub(crate) fn leader_to_serve(
         &mut self,
         me: ServerId,
         below: &impl Replication,
@@ -147,7 +148,7 @@ impl Service {
             self.digests.differs = Some(Mismatch {
                 zxid: self.applied,
                 own: self.tree.digest(),
-                leaders: None,
+                leader_digest: None,
             });
         }
         let Some(mismatch) = self.digests.differs else {
@@ -165,15 +166,15 @@ impl Service {
 
 /// Those that differ from a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Differing(ServerSet);
+pub(crate) struct Differing(ServerSet);
 
 impl Differing {
-    pub(super) fn insert(&mut self, server: ServerId) {
+    pub(crate) fn insert(&mut self, server: ServerId) {
         self.0 = self.0.union(&ServerSet::of(server));
     }
 
     /// Whether they are more than the half of those that are up to date.
-    pub(super) fn are_most(&self, ensemble: impl FnOnce() -> Ensemble) -> bool {
+    pub(crate) fn are_most(&self, ensemble: impl FnOnce() -> EnsembleStatus) -> bool {
         if self.0.is_empty() {
             return false;
         }

@@ -6,67 +6,47 @@
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
 
-pub mod answer;
 pub mod clock;
-pub mod connection;
 pub mod digest;
-pub mod features;
-pub mod forward;
-pub mod journal;
-pub mod keeper;
-pub mod lag;
 pub mod leader;
-pub mod local;
-pub mod long_read;
 pub mod message;
-pub mod prepare;
 pub mod quorum;
 pub mod reconfig;
 pub mod replica;
 pub mod replication;
-pub mod secret;
-pub mod session;
+pub mod requests;
+pub mod sessions;
 pub mod stats;
-pub mod unused;
 pub mod variant;
-pub mod view;
-pub mod visible;
-pub mod watch;
-pub mod write;
+pub mod watches;
 
-mod clients;
-mod committed;
-mod input;
-mod listing;
-mod queue;
-mod read_only;
-mod size;
-mod succession;
+mod keeper;
 
-pub use input::Input;
-pub use long_read::LongRead;
+pub use crate::replica::input::Input;
+pub use crate::requests::long_read::LongRead;
 pub use message::{ClientInput, ClientOutput, Msg, PeerMsg};
 pub use replica::{Replica, ZooKeeper};
 pub use stats::Stats;
 
-use clock::{Clock, Time};
-use connection::Connection;
-use digest::Digests;
-use forward::{Forward, Outbox, StreamId};
-use leader::{Leading, Receipt};
-use local::LocalSessions;
+use crate::clock::{Clock, Time};
+use crate::digest::Digests;
+use crate::leader::transfer::Aside;
+use crate::leader::{Leading, Receipt};
+use crate::reconfig::EnsembleStatus;
+use crate::requests::classify::{Submission, Write};
+use crate::requests::forward::{Forward, Outbox, StreamId};
+use crate::sessions::connection::Connection;
+use crate::sessions::local::LocalSessions;
+use crate::sessions::secret;
+use crate::variant::Variant;
+use crate::watches::Watches;
 use members::Members;
-use reconfig::Ensemble;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::sync::Arc;
 use std::time::Duration;
-use succession::Aside;
 use types::persistent::{OrdMap, OrdSet};
 use types::{Epoch, ServerId, Zxid};
-use variant::Variant;
-use watch::Watches;
-use write::{Submission, Write};
 use zab::{History, Snapshot};
 use znode::acl::Schemes;
 use znode::{ErrorCode, Outcome, SessionId, Tree, Txn};
@@ -88,7 +68,7 @@ pub struct Config {
     pub min_session_timeout_ms: i32,
     pub max_session_timeout_ms: i32,
     /// Random, and new at each start: what the secret of an ensemble that has none is made of.
-    pub entropy: [u8; secret::LENGTH],
+    pub entropy: [u8; secret::SECRET_BYTES],
     /// The schemes that access control lists may name beside those that every server knows.
     pub schemes: Schemes,
     /// Whether a server without a leader serves reads to those that ask for no more.
@@ -149,7 +129,7 @@ impl Config {
             retransmit: Duration::from_millis(100),
             min_session_timeout_ms: ticks(2),
             max_session_timeout_ms: ticks(20),
-            entropy: [0; secret::LENGTH],
+            entropy: [0; secret::SECRET_BYTES],
             schemes: Schemes::default(),
             read_only_mode: false,
             snap_count: 100_000,
@@ -214,7 +194,7 @@ pub struct Service {
     /// The last transaction that the tree includes.
     applied: Zxid,
     /// How many periods of serving there were.
-    terms: u64,
+    periods: u64,
     period: Option<Period>,
     connections: OrdMap<Id, Connection>,
     /// The connection of each session that is open here.
@@ -259,7 +239,7 @@ impl Service {
         Self {
             tree,
             applied,
-            terms: 0,
+            periods: 0,
             period: None,
             connections: OrdMap::new(),
             sessions: OrdMap::new(),
@@ -318,7 +298,7 @@ impl Service {
     }
 
     /// The writes that are on their way to the leader, if this server follows one: see [`Outbox::under_way`].
-    pub fn under_way(&self) -> Option<(StreamId, u64, u64)> {
+    pub fn forwarded_in_flight(&self) -> Option<(StreamId, u64, u64)> {
         match &self.period.as_ref()?.rank {
             Rank::Learner { outbox, .. } => {
                 let (first, end) = outbox.under_way();
@@ -378,7 +358,7 @@ impl Service {
         }
         leading.end_owners_without_session();
         for (&session, &timeout_ms) in self.tree.sessions() {
-            if env.config.variant == Variant::OldSessionsStay {
+            if env.config.variant == Variant::OldSessionsUntracked {
                 break;
             }
             leading.watch_over(env.config, session, timeout_ms);
@@ -390,7 +370,7 @@ impl Service {
 
     /// Clients are not served any more: every connection is closed. The sessions live on, but for local ones.
     pub fn end(&mut self, env: &mut Env) {
-        if env.config.variant == Variant::FailureAnswered {
+        if env.config.variant == Variant::InDoubtWriteFails {
             for id in self.connections.keys().copied().collect::<Vec<_>>() {
                 self.dismiss(env, id, ErrorCode::SessionMoved);
             }
@@ -418,16 +398,16 @@ impl Service {
         self.tree = tree;
         self.clock.restore(&self.tree);
         self.digests.restore();
-        if env.config.variant != Variant::RestoreMisdated {
+        if env.config.variant != Variant::RestoreKeepsZxid {
             self.applied = applied;
         }
     }
 
     fn next_stream(&mut self, config: &Config) -> StreamId {
-        self.terms += 1;
+        self.periods += 1;
         StreamId {
             incarnation: config.incarnation,
-            term: self.terms,
+            period: self.periods,
         }
     }
 
@@ -437,12 +417,12 @@ impl Service {
         &mut self,
         env: &mut Env,
         zxid: Zxid,
-        ensemble: &dyn Fn() -> Ensemble,
+        ensemble: &dyn Fn() -> EnsembleStatus,
     ) -> Option<Txn> {
         let Rank::Leader(leading) = &mut self.period.as_mut()?.rank else {
             return None;
         };
-        if env.config.variant == Variant::JudgeByCommitted {
+        if env.config.variant == Variant::ValidateAgainstCommitted {
             leading.judge_by(&self.tree);
         }
         leading.on_committed(self.applied);
@@ -485,13 +465,13 @@ impl Service {
                 leading.submit(env.config.sid, env.config.incarnation, submission);
             }
             Rank::Learner { leader, outbox } => {
-                if outbox.is_empty() && env.config.variant != Variant::NotSentAgain {
+                if outbox.is_empty() && env.config.variant != Variant::NoForwardRetransmit {
                     env.out.push(Effect::SetRetransmitTimer);
                 }
                 if let Some(message) = outbox.push(submission) {
                     env.tell_peer(*leader, PeerMsg::Forward(message));
                 }
-                if env.config.variant == Variant::AnswerWhenForwarded {
+                if env.config.variant == Variant::ReplyWhenForwarded {
                     self.answer_first(env, id, self.applied, cxid, Ok(Outcome::Deleted));
                 }
             }
@@ -503,13 +483,13 @@ impl Service {
         match message {
             PeerMsg::Forward(message) => self.on_forward(env, from, message),
             PeerMsg::Accepted { stream, through } => self.on_accepted(env, from, stream, through),
-            PeerMsg::Refused { stream } => self.on_refused(env, from, stream),
+            PeerMsg::StreamRejected { stream } => self.on_refused(env, from, stream),
             PeerMsg::Touch {
                 sessions,
                 ticks_ago,
             } => self.on_touch(sessions, ticks_ago),
-            PeerMsg::Differs { zxid } => self.on_differs(from, zxid),
-            PeerMsg::StandAside { epoch } => self.on_stand_aside(from, epoch),
+            PeerMsg::DigestMismatch { zxid } => self.on_differs(from, zxid),
+            PeerMsg::DeclineLeadership { epoch } => self.on_stand_aside(from, epoch),
             PeerMsg::Zab(_) => {}
         }
     }
@@ -523,7 +503,7 @@ impl Service {
         let stream = message.stream;
         let answer = match leading.on_forward(env.config, from, message) {
             Receipt::Accepted { through } => PeerMsg::Accepted { stream, through },
-            Receipt::Refused => PeerMsg::Refused { stream },
+            Receipt::Refused => PeerMsg::StreamRejected { stream },
         };
         env.tell_peer(from, answer);
     }

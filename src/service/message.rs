@@ -3,10 +3,10 @@
 //! Spec: the message table of `spec/5-service.md`. Only [`PeerMsg`] crosses the network between
 //! servers, which may lose, duplicate, delay and reorder it.
 
-use super::clock::Time;
-use super::forward::{Forward, StreamId};
-use super::long_read::LongRead;
-use super::replica::ZooKeeper;
+use crate::clock::Time;
+use crate::replica::ZooKeeper;
+use crate::requests::forward::{Forward, StreamId};
+use crate::requests::long_read::LongRead;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
@@ -47,16 +47,16 @@ pub enum PeerMsg {
     /// From the leader: every write of the stream up to this number has its place.
     Accepted { stream: StreamId, through: u64 },
     /// From the leader: it leads anew since the stream began, or another one has taken its place.
-    Refused { stream: StreamId },
+    StreamRejected { stream: StreamId },
     /// To the leader: since this transaction the sender's tree has another digest than the leader's.
-    Differs { zxid: Zxid },
+    DigestMismatch { zxid: Zxid },
     /// To the leader: the clients of these sessions were heard of, so many session ticks ago.
     Touch {
         sessions: Vec<SessionId>,
         ticks_ago: u32,
     },
     /// From the leader of this epoch: it gives up in a moment, and somebody else than the recipient is to lead.
-    StandAside { epoch: Epoch },
+    DeclineLeadership { epoch: Epoch },
 }
 
 impl Display for PeerMsg {
@@ -68,10 +68,12 @@ impl Display for PeerMsg {
                 count => write!(f, "Forward({count} writes from {} on)", forward.first),
             },
             Self::Accepted { through, .. } => write!(f, "Accepted(writes up to {through})"),
-            Self::Refused { .. } => f.write_str("Refused"),
-            Self::Differs { zxid } => write!(f, "Differs(since {zxid})"),
+            Self::StreamRejected { .. } => f.write_str("StreamRejected"),
+            Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
             Self::Touch { sessions, .. } => write!(f, "Touch({} sessions)", sessions.len()),
-            Self::StandAside { epoch } => write!(f, "StandAside(after epoch {epoch})"),
+            Self::DeclineLeadership { epoch } => {
+                write!(f, "DeclineLeadership(after epoch {epoch})")
+            }
         }
     }
 }
@@ -93,7 +95,7 @@ pub enum ClientInput {
     /// The client has said who it is, by auth or by SASL, or it asks for something and has not said
     /// what it must. The runtime has checked it: secrets and their like do not come here. After an error the connection is
     /// closed.
-    Proof {
+    Auth {
         xid: i32,
         /// What the client has proved to be with this.
         proved: Vec<AuthId>,
@@ -113,7 +115,7 @@ pub enum ClientOutput {
         reply: Reply,
     },
     /// The reply to this, which takes long to make. What is told after it waits for it.
-    Later(Box<LongRead>),
+    LongRead(Box<LongRead>),
     Event(WatchEvent),
     /// Close the connection after what was sent before.
     Close,

@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: format, which is the driver's.
 
-use super::Replica;
-use super::digest::Mismatch;
-use super::replica::State;
+use crate::Replica;
+use crate::digest::Mismatch;
+use crate::replica::State;
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
@@ -12,9 +12,9 @@ use zab::{Divergence, Memory, Role};
 
 /// What one server knows at one moment of who decides, and how far each has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Quorum {
+pub struct QuorumStatus {
     pub sid: ServerId,
-    pub standing: Standing,
+    pub role: ServerRole,
     /// The latest epoch that was promised, and the one whose leader's history this server has taken over.
     pub accepted_epoch: Epoch,
     pub current_epoch: Epoch,
@@ -32,13 +32,13 @@ pub struct Quorum {
     /// Since when that is not what others have.
     pub mismatch: Option<Mismatch>,
     /// Who votes, and who is to vote instead.
-    pub now: Membership,
-    pub next: Option<Membership>,
+    pub membership: Membership,
+    pub next_membership: Option<Membership>,
 }
 
 /// A server's part in the ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ServerRole {
     /// It votes for a candidate, and knows of others that do, itself among them.
     Looking {
         candidate: ServerId,
@@ -54,34 +54,34 @@ pub enum Standing {
     },
 }
 
-impl Quorum {
+impl QuorumStatus {
     /// Whether a quorum works together, as far as this server knows.
-    pub fn is_there(&self) -> bool {
-        match self.standing {
-            Standing::Looking { .. } => false,
-            Standing::Following { serving, .. } => serving,
-            Standing::Leading { established, .. } => established,
+    pub fn has_quorum(&self) -> bool {
+        match self.role {
+            ServerRole::Looking { .. } => false,
+            ServerRole::Following { serving, .. } => serving,
+            ServerRole::Leading { established, .. } => established,
         }
     }
 }
 
 impl Replica {
     /// What a server knows of the quorum.
-    pub fn quorum(&self, state: &State) -> Quorum {
+    pub fn quorum(&self, state: &State) -> QuorumStatus {
         let zab = state.zab();
         let electorate = self.zab().electorate(zab);
-        let standing = match zab.role() {
-            Role::Looking(election) => Standing::Looking {
+        let role = match zab.role() {
+            Role::Looking(election) => ServerRole::Looking {
                 candidate: election.vote.leader,
                 supporters: election.supporters,
             },
-            Role::Following(follower) => Standing::Following {
+            Role::Following(follower) => ServerRole::Following {
                 leader: follower.leader,
                 serving: state.serving(),
             },
             Role::Leading(leader) => {
                 let acked = |peer| zab.broadcast()?.acked.get(&peer).copied();
-                Standing::Leading {
+                ServerRole::Leading {
                     established: leader.serving,
                     active: leader
                         .active
@@ -91,9 +91,9 @@ impl Replica {
                 }
             }
         };
-        Quorum {
+        QuorumStatus {
             sid: self.config().sid,
-            standing,
+            role,
             accepted_epoch: zab.storage().accepted_epoch,
             current_epoch: zab.storage().current_epoch,
             last: zab.storage().history.last_zxid(),
@@ -108,8 +108,8 @@ impl Replica {
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),
-            now: electorate.now.clone(),
-            next: electorate.next.map(|(_, next)| next.clone()),
+            membership: electorate.now.clone(),
+            next_membership: electorate.next.map(|(_, next)| next.clone()),
         }
     }
 }

@@ -6,8 +6,8 @@
 //!
 //! Departs from ZooKeeper: D45 and D64 in `spec/deviations.toml`.
 
-use super::prepare::{self, Asker};
-use super::replica::ZooKeeper;
+use crate::replica::ZooKeeper;
+use crate::requests::prepare::{self, Asker};
 use jute::Reconfiguration;
 use members::{Members, MembersError, PeerAddress};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 
 /// What the leader's Zab knows of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ensemble {
+pub struct EnsembleStatus {
     /// Whether members are being replaced.
     pub is_changing: bool,
     /// The leader and the servers that it has brought up to date.
@@ -55,7 +55,7 @@ pub fn prepare(
     tree: &Tree,
     zxid: Zxid,
     asker: Asker,
-    ensemble: Ensemble,
+    ensemble: EnsembleStatus,
     asked: &Reconfiguration,
 ) -> Result<TxnBody, Refusal> {
     if !asker.config.reconfig {

@@ -4,9 +4,9 @@
 //! oracle is, which does whatever Zab may do. What this must never do: let the service see what is not
 //! committed, but for the leader's judgement of requests.
 
-use super::reconfig::Ensemble;
-use super::replica::ZooKeeper;
-use super::{Config, Env, Service};
+use crate::reconfig::EnsembleStatus;
+use crate::replica::ZooKeeper;
+use crate::{Config, Env, Service};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn, TxnBody};
@@ -33,7 +33,7 @@ pub trait Replication {
         self.committed()
     }
     /// Who is up to date with this leader, and whether members are being replaced.
-    fn ensemble(&self) -> Ensemble;
+    fn ensemble(&self) -> EnsembleStatus;
     /// Whether a server follows this leader that has acknowledged nothing yet. What it needs next is what comes after the last snapshot.
     fn synchronizes(&self) -> bool {
         false

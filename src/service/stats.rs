@@ -2,9 +2,9 @@
 //!
 //! What it must never do: format, which is the driver's.
 
-use super::connection::SessionStage;
-use super::watch::Watches;
-use super::{Rank, Service};
+use crate::sessions::connection::SessionStage;
+use crate::watches::Watches;
+use crate::{Rank, Service};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use types::{ServerId, Zxid};
@@ -86,14 +86,14 @@ impl Service {
     }
 
     /// How many openings of sessions are noted as under way.
-    pub fn opening_count(&self) -> usize {
+    pub fn pending_session_count(&self) -> usize {
         self.openings.len()
     }
 
     /// How many sessions this leader has notes of: who has them, or what time they have left. 0 for other servers.
-    pub fn noted_sessions(&self) -> usize {
+    pub fn tracked_sessions(&self) -> usize {
         match self.period.as_ref().map(|period| &period.rank) {
-            Some(Rank::Leader(leading)) => leading.noted_sessions(),
+            Some(Rank::Leader(leading)) => leading.tracked_sessions(),
             Some(Rank::Learner { .. }) | None => 0,
         }
     }

@@ -83,7 +83,7 @@ expect "LOOKING in round 0.1 for 2 with 2" "how the election stands"
 expect "+ s1 FOLLOWING 3 in epoch 1, serving" "what the last step has changed"
 expect "BROKEN: leader_undisturbed" "the invariant that the state breaks"
 
-look service mutants old_connection_taken
+look service mutants stale_connection_accepted
 expect "client 1 sends delete /a to server 2" "actions as sentences"
 expect "client 1</text>" "the diagram's line of each client"
 expect "c1 no connection" "the clients, a line each"

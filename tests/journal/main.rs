@@ -5,9 +5,11 @@
 mod ensemble;
 
 use ensemble::Ensemble;
+use journal::{
+    ChainDigests, FRAME_HEADER_BYTES, Frame, MAGIC, read_frame, read_header, read_record,
+};
 use service::Input;
 use service::PeerMsg;
-use service::journal::{FRAME, Frame, MAGIC, Seal, read_frame, read_header, read_record};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -53,7 +55,7 @@ fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut offset = MAGIC.len() + 4;
     while offset < bytes.len() {
-        let Frame::Whole { rest, .. } = read_frame(&bytes[offset..]) else {
+        let Frame::Complete { rest, .. } = read_frame(&bytes[offset..]) else {
             panic!("a frame at {offset}");
         };
         let end = bytes.len() - rest.len();
@@ -65,29 +67,29 @@ fn records(bytes: &[u8]) -> Vec<Range<usize>> {
 }
 
 /// Makes the checksum of a frame right again.
-fn seal(bytes: &mut [u8], frame: Range<usize>) {
-    let content = frame.start + FRAME..frame.end;
+fn digests(bytes: &mut [u8], frame: Range<usize>) {
+    let content = frame.start + FRAME_HEADER_BYTES..frame.end;
     let checksum = simd_adler32::adler32(&&bytes[content.clone()]).to_be_bytes();
     bytes[content.start - 4..content.start].copy_from_slice(&checksum);
 }
 
 /// Makes the digests of the inputs right again, from the first record on.
 fn forge_inputs(bytes: &mut [u8]) {
-    let mut before = Seal::default();
+    let mut before = ChainDigests::default();
     for frame in records(bytes) {
-        let content = frame.start + FRAME;
+        let content = frame.start + FRAME_HEADER_BYTES;
         let record = read_record(&bytes[content..frame.end]).unwrap();
         before = before.after_input(record.at, record.bytes);
         let inputs = before.inputs.to_be_bytes();
         bytes[content + 8..content + 16].copy_from_slice(&inputs);
-        seal(bytes, frame);
+        digests(bytes, frame);
     }
 }
 
 /// The first record of a file that holds a proposal with a znode in it, and where the name is.
 fn a_proposal(bytes: &[u8]) -> (usize, Range<usize>, usize) {
     let of_proposal = |(_, frame): &(usize, Range<usize>)| {
-        let record = read_record(&bytes[frame.start + FRAME..frame.end]).unwrap();
+        let record = read_record(&bytes[frame.start + FRAME_HEADER_BYTES..frame.end]).unwrap();
         let is_proposal = matches!(
             record.input,
             Input::Peer(_, PeerMsg::Zab(Message::Propose { .. }))
@@ -360,7 +362,7 @@ fn a_changed_input_is_refused_with_its_place(ensemble: &Ensemble, dirs: &[PathBu
         let (number, frame, name) = a_proposal(bytes);
         place = format!("record {number} at offset {}", frame.start);
         bytes[name] ^= 1;
-        seal(bytes, frame);
+        digests(bytes, frame);
     });
     let (passed, text) = replay(&dirs, &[]);
     let place = format!("{}: {place}: this input is not the one", file.display());
@@ -392,7 +394,7 @@ fn a_forged_input_is_refused_for_what_the_actor_does(
     let (dirs, file) = tampered(ensemble, dirs, server, "forged", |bytes| {
         let records = records(bytes);
         let is_save = |frame: &Range<usize>| {
-            let record = read_record(&bytes[frame.start + FRAME..frame.end]).unwrap();
+            let record = read_record(&bytes[frame.start + FRAME_HEADER_BYTES..frame.end]).unwrap();
             matches!(record.input, Input::Saved(1))
         };
         let index = records
@@ -401,7 +403,7 @@ fn a_forged_input_is_refused_for_what_the_actor_does(
             .expect("a save was durable");
         let frame = records[index].clone();
         bytes[frame.end - 1] = 0; // Saved(0)
-        seal(bytes, frame);
+        digests(bytes, frame);
         forge_inputs(bytes);
     });
     let (passed, text) = replay(&dirs, &[]);
@@ -426,19 +428,19 @@ fn what_was_durable_and_is_not_found_is_told(
     let copied = copy(&dirs[restarted - 1], &ensemble.dir.path().join("lost"));
     let second = copied.join("journal.00000002");
     let bytes = fs::read(&second).unwrap();
-    let Frame::Whole { content, .. } = read_frame(&bytes[MAGIC.len() + 4..]) else {
+    let Frame::Complete { content, .. } = read_frame(&bytes[MAGIC.len() + 4..]) else {
         panic!("a header");
     };
     let header = read_header(content).unwrap();
     // A server that starts with an empty disk, and nothing after that.
     let (replica, mut state, mut out) = (header.replica(), None, stateright::actor::Out::new());
     let mut file = Vec::new();
-    service::journal::push_start(&mut file, &header);
+    journal::push_start(&mut file, &header);
     let input = Input::Start(Box::default());
-    let record = service::journal::begin_record(&mut file, u64::MAX, &input);
+    let record = journal::begin_record(&mut file, u64::MAX, &input);
     input.run(&replica, &mut state, &mut out);
-    let before = Seal::default();
-    service::journal::end_record(&mut file, record, before, &out, &mut Vec::new());
+    let before = ChainDigests::default();
+    journal::end_record(&mut file, record, before, &out, &mut Vec::new());
     fs::write(&second, file).unwrap();
     dirs[restarted - 1] = copied;
     let (passed, text) = replay(&dirs, &[]);

@@ -220,7 +220,7 @@ impl Client {
                 assert_eq!(reply.xid, xid, "{asked:?} is not answered in its turn");
                 self.on_reply(asked, reply.result);
             }
-            ClientOutput::Later(read) => panic!("no long list was asked for: {read:?}"),
+            ClientOutput::LongRead(read) => panic!("no long list was asked for: {read:?}"),
             ClientOutput::Event(event) => panic!("no watch was set: {event:?}"),
             ClientOutput::Close => self.lose_connection(),
         }

@@ -64,7 +64,13 @@ fn an_observer_that_is_added_joins_and_is_a_member_after_every_restart() {
     };
     ask(&mut world, leader, client, Request::Reconfig(asked));
     let (replica, state) = world.server(leader);
-    assert!(replica.quorum(state).now.observers.contains(ServerId(4)));
+    assert!(
+        replica
+            .quorum(state)
+            .membership
+            .observers
+            .contains(ServerId(4))
+    );
     let joined = Members::parse(&format!(
         "{}\n{JOINING}\nversion=0",
         THREE.replace("\nversion=0", "")
@@ -100,8 +106,11 @@ fn an_observer_that_is_added_joins_and_is_a_member_after_every_restart() {
         assert_eq!(known(&world, sid), [1, 2, 3, 4], "server {sid}");
         let (replica, state) = world.server(sid);
         let quorum = replica.quorum(state);
-        assert!(state.serving() && quorum.is_there());
-        assert!(quorum.now.observers.contains(ServerId(4)), "server {sid}");
+        assert!(state.serving() && quorum.has_quorum());
+        assert!(
+            quorum.membership.observers.contains(ServerId(4)),
+            "server {sid}"
+        );
     }
     let (replica, state) = world.server(leader);
     assert_eq!(replica.stats(state).synced_followers, 2);
@@ -143,7 +152,7 @@ fn a_server_that_is_left_alone_says_that_it_serves_nobody_and_then_reads_alone()
     world.run(500);
     assert_eq!(mode(&world, left), Mode::Looking);
     let (replica, state) = world.server(left);
-    assert!(!state.serving() && !replica.quorum(state).is_there());
+    assert!(!state.serving() && !replica.quorum(state).has_quorum());
     world.run(1500);
     assert_eq!(mode(&world, left), Mode::ReadOnly);
 }

@@ -17,7 +17,7 @@ use server::event_loop::{EventLoop, Surroundings};
 use server::journal::Journal;
 use server::memory;
 use service::clock::Time;
-use service::secret::LENGTH;
+use service::sessions::secret::SECRET_BYTES;
 use service::{ClientOutput, Replica, ZooKeeper};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
@@ -299,7 +299,7 @@ impl Machine {
             tracing::warn!("{note}");
         }
         memory::settle(&config, &mut dir).map_err(refused)?;
-        let entropy = [chance.draw() as u8; LENGTH];
+        let entropy = [chance.draw() as u8; SECRET_BYTES];
         let (mut zab, service) = server::runtime::tell(&config, entropy, chance.draw());
         zab.variant = self.settings.variant;
         zab.max_counter = self.settings.max_counter;
@@ -330,7 +330,7 @@ impl Machine {
         let seed = chance.draw();
         let end = dir.take_end();
         let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, around);
-        event_loop.set_end(end);
+        event_loop.set_recovered_state(end);
         self.process = Some(Process {
             life: chance.draw(),
             event_loop,

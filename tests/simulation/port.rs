@@ -77,10 +77,8 @@ impl World {
         }
         let service = process.event_loop.state().service();
         let size = |input: &ClientInput| match input {
-            ClientInput::Request { request, .. } => service.answer_size(request),
-            ClientInput::Connect { .. } | ClientInput::Proof { .. } | ClientInput::Disconnected => {
-                0
-            }
+            ClientInput::Request { request, .. } => service.response_size(request),
+            ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
         };
         let Some((id, input)) = port.turns.next(size) else {
             return;

@@ -24,7 +24,7 @@ impl World {
         let message = match output {
             ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
             ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
-            ClientOutput::Later(read) => Some(jute::encode_reply(&read.answer())),
+            ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.answer())),
             ClientOutput::Event(event) => Some(jute::encode_event(&event)),
             ClientOutput::Close => None,
         };

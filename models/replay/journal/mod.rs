@@ -435,7 +435,7 @@ fn tell(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>
         number,
         at: record.at,
         server: server.0,
-        sentence: record.input.sentence(server),
+        sentence: record.input.describe(server),
         received,
         lines: Vec::new(),
         broken: Vec::new(),

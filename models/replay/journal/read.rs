@@ -3,8 +3,8 @@
 //! Spec: `spec/6-server.md`, "Journal". What it must never do: panic on what a file holds, or pass over a
 //! record that is not what was written. Only the last record of a file may be torn: it is cut, and noted.
 
-use service::journal::{
-    self, Frame, Header, MAGIC, Seal, VERSION, read_frame, read_header, read_record,
+use journal::{
+    self, ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record,
 };
 use service::{Input, ZooKeeper};
 use std::collections::VecDeque;
@@ -40,9 +40,9 @@ pub struct JournalRecord {
     pub at: u64,
     pub input: Input,
     /// The digests after the input, as the journal has been read; the actions' are those before it.
-    pub before: Seal,
+    pub before: ChainDigests,
     /// The digests after the step, as the journal says.
-    pub after: Seal,
+    pub after: ChainDigests,
     /// Whether the file ends with this record.
     pub is_last: bool,
 }
@@ -63,7 +63,7 @@ struct File {
     /// Where the next frame begins.
     offset: usize,
     record: u64,
-    seal: Seal,
+    digests: ChainDigests,
 }
 
 /// The folders that hold journals: this one, or else those in it and one below. If there are none, this one.
@@ -181,14 +181,14 @@ impl File {
             ));
         }
         let (content, rest) = match bytes.get(start.len()..).map(read_frame) {
-            Some(Frame::Whole { content, rest }) => (content, rest),
+            Some(Frame::Complete { content, rest }) => (content, rest),
             None | Some(Frame::Torn) => {
                 notes.push(format!(
                     "{name}: nothing was written before its server ended"
                 ));
                 return Ok(None);
             }
-            Some(Frame::Damaged(problem)) => {
+            Some(Frame::Corrupt(problem)) => {
                 return Err(format!(
                     "{name}: damaged at offset {}: {problem}",
                     start.len()
@@ -207,7 +207,7 @@ impl File {
             bytes,
             offset,
             record: 0,
-            seal: Seal::default(),
+            digests: ChainDigests::default(),
         };
         Ok(Some((file, header)))
     }
@@ -224,7 +224,7 @@ impl File {
             offset: self.offset,
         };
         let (content, rest) = match read_frame(bytes) {
-            Frame::Whole { content, rest } => (content, rest),
+            Frame::Complete { content, rest } => (content, rest),
             Frame::Torn => {
                 notes.push(format!(
                     "{place}: cut, for its server was interrupted while it was written"
@@ -232,20 +232,20 @@ impl File {
                 self.offset = self.bytes.len();
                 return Ok(None);
             }
-            Frame::Damaged(problem) => return Err(format!("{place} is damaged: {problem}")),
+            Frame::Corrupt(problem) => return Err(format!("{place} is damaged: {problem}")),
         };
         let journal::Record {
             at,
-            seal,
+            digests,
             bytes,
             input,
         } = read_record(content).map_err(|error| format!("{place} makes no sense: {error}"))?;
-        let before = self.seal.after_input(at, bytes);
-        if before.inputs != seal.inputs {
+        let before = self.digests.after_input(at, bytes);
+        if before.inputs != digests.inputs {
             return Err(format!(
                 "{place}: this input is not the one that was recorded here, or a record before it is \
                  missing: the digest of the inputs is {:016x} now, and the journal says {:016x}",
-                before.inputs, seal.inputs
+                before.inputs, digests.inputs
             ));
         }
         if matches!(input, Input::Start(_)) != (self.record == 1) {
@@ -260,14 +260,14 @@ impl File {
                 "{place}: the history with which the server starts is out of order"
             ));
         }
-        self.seal = seal;
+        self.digests = digests;
         self.offset = self.bytes.len() - rest.len();
         Ok(Some(JournalRecord {
             place,
             at,
             input,
             before,
-            after: seal,
+            after: digests,
             is_last: rest.is_empty(),
         }))
     }

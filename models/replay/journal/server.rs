@@ -4,8 +4,8 @@
 
 use super::read::{Journal, JournalRecord};
 use super::recovery;
+use journal::digest;
 use service::Input;
-use service::journal::digest;
 use service::replica::State;
 use service::{Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Out};

@@ -4,7 +4,7 @@
 
 use super::trace::clock;
 use display::table::grouped;
-use service::leader::NO_TICKET;
+use service::leader::NO_CXID;
 use service::replica::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -288,7 +288,7 @@ impl Story {
         for entry in entries {
             match &entry.txn.body {
                 TxnBody::CreateSession { .. } => self.sessions += 1,
-                TxnBody::CloseSession { ephemerals } if entry.txn.cxid == NO_TICKET => {
+                TxnBody::CloseSession { ephemerals } if entry.txn.cxid == NO_CXID => {
                     self.on_expired(told, ephemerals.len());
                 }
                 TxnBody::Create { .. }
@@ -297,7 +297,7 @@ impl Story {
                 | TxnBody::SetAcl { .. }
                 | TxnBody::Multi(_) => {
                     // The others are the leader's own.
-                    self.writes += u64::from(entry.txn.cxid != NO_TICKET);
+                    self.writes += u64::from(entry.txn.cxid != NO_CXID);
                 }
                 TxnBody::Reconfigure { .. } => {
                     let text = "the members of the ensemble are changed".to_owned();

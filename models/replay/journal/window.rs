@@ -17,8 +17,8 @@
 //!
 //! What this must never do: show two servers the same transaction in two ways.
 
+use journal::digest;
 use service::ZooKeeper;
-use service::journal::digest;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::Zxid;

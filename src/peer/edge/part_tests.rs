@@ -4,7 +4,7 @@ use super::scene::*;
 use super::*;
 use crate::transport::Request;
 use crate::transport::links::BEAT;
-use service::forward::{Forward, StreamId};
+use service::requests::forward::{Forward, StreamId};
 use types::quorum::Membership;
 use types::{Epoch, Zxid};
 use zab::{History, Snapshot, Stance, Vote};

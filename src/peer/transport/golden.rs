@@ -6,8 +6,8 @@
 use super::wire::{self, Ack, Datagram, Fragment, MessageId, Request, Whole};
 use super::{Hello, ServerId};
 use jute::{CreateMode, Reconfiguration};
-use service::forward::{Forward, StreamId};
-use service::write::{Operation, Submission, Write};
+use service::requests::classify::{Operation, Submission, Write};
+use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
 use std::sync::Arc;
 use types::{Epoch, EpochName, Round, Zxid};
@@ -248,7 +248,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
 fn messages() -> Vec<PeerMsg> {
     let stream = StreamId {
         incarnation: 5,
-        term: 1,
+        period: 1,
     };
     let forwards = writes().into_iter().map(|write| {
         let submission = Submission {
@@ -268,13 +268,13 @@ fn messages() -> Vec<PeerMsg> {
     });
     let others = [
         PeerMsg::Accepted { stream, through: 4 },
-        PeerMsg::Refused { stream },
-        PeerMsg::Differs { zxid: ZXID },
+        PeerMsg::StreamRejected { stream },
+        PeerMsg::DigestMismatch { zxid: ZXID },
         PeerMsg::Touch {
             sessions: vec![SessionId(0x10)],
             ticks_ago: 1,
         },
-        PeerMsg::StandAside { epoch: EPOCH },
+        PeerMsg::DeclineLeadership { epoch: EPOCH },
     ];
     let zab = zab_messages().into_iter().map(PeerMsg::Zab);
     zab.chain(forwards).chain(others).collect()

@@ -68,7 +68,7 @@ fn a_server_alone_serves_a_client() {
         "{told:?}"
     );
     let stats = replica.stats(state.as_ref().unwrap());
-    assert_eq!(stats.mode, stats::Mode::Standalone);
+    assert_eq!(stats.mode, crate::stats::Mode::Standalone);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn who_is_told_what_the_history_comes_to_is_where_it_is_who_applies_it() {
         Input::Start(Box::new(storage.clone())).run(&replica, &mut state, &mut out);
         assert_ne!(state.as_ref().unwrap().service().applied(), zxid);
         if let (Some(state), Some(tree)) = (&mut state, end) {
-            state.set_end(zab::Snapshot { zxid, state: tree });
+            state.set_recovered_state(zab::Snapshot { zxid, state: tree });
         }
         let is_save = |command: &&Command<_, _, _, _>| matches!(command, Command::Save(_));
         for _ in out.iter().filter(is_save) {

@@ -1,6 +1,6 @@
 //! Clocks that are wrong, jump or are put back, and starts that have the numbers of earlier ones.
 
-use super::mortals::{extended, is_there, later, with_ttl};
+use super::cleanup::{extended, is_there, later, with_ttl};
 use super::*;
 use znode::TxnBody;
 

@@ -1,6 +1,6 @@
 //! Servers whose trees differ.
 
-use super::keeping_up::Below;
+use super::replication::Below;
 use super::*;
 
 /// Under whom a server serves, when it is told that `leader` leads in an epoch.
@@ -80,7 +80,7 @@ fn a_server_that_differs_serves_nobody_until_it_has_the_leaders_tree() {
     let zxid = bench.log.last().unwrap().0;
     let mismatch = bench.service(3).mismatch().unwrap();
     assert_eq!((mismatch.zxid, bench.service(3).mismatches()), (zxid, 1));
-    assert_ne!(Some(mismatch.own), mismatch.leaders);
+    assert_ne!(Some(mismatch.own), mismatch.leader_digest);
     assert_eq!(serves_under(&mut bench, 3, LEADER, 1), None);
     // It says so, and the leader goes on: the others agree with it.
     bench.session_ticks(1);
@@ -121,7 +121,7 @@ fn a_leader_from_which_most_servers_differ_is_the_one_that_is_wrong() {
     bench.session_ticks(1);
     assert_eq!(serves_under(&mut bench, LEADER, LEADER, 1), None);
     let wrong = bench.service(1).mismatch().unwrap();
-    assert_eq!(wrong.leaders, None);
+    assert_eq!(wrong.leader_digest, None);
     // One of those that had the right tree leads next; the old leader does not serve under it.
     assert_eq!(serves_under(&mut bench, 2, 2, 2), Some(ServerId(2)));
     assert_eq!(serves_under(&mut bench, 1, 2, 2), None);
@@ -288,7 +288,7 @@ fn most_are_more_than_half_of_those_that_are_up_to_date() {
             .map(ServerId)
             .for_each(|server| differing.insert(server));
         differing.insert(ServerId(99)); // It is not up to date.
-        let ensemble = || Ensemble {
+        let ensemble = || EnsembleStatus {
             is_changing: false,
             synchronized: (1..=all).map(ServerId).collect(),
         };

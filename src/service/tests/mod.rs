@@ -2,13 +2,11 @@
 //! to. What is said between them arrives when the test lets it.
 
 mod actor;
+mod cleanup;
 mod clocks;
 mod digests;
-mod figures;
 mod keeper;
-mod keeping_up;
 mod local;
-mod mortals;
 mod order;
 mod pair;
 mod partitioned;
@@ -17,10 +15,12 @@ mod permissions;
 mod quotas;
 mod reads;
 mod reconfig;
+mod replication;
 mod requests;
 mod sessions;
 mod start;
-mod succession;
+mod stats;
+mod transfer;
 mod views;
 mod watches;
 
@@ -54,7 +54,7 @@ struct Bench {
     /// How often each server has asked for the timer that sends writes again.
     retransmit_timers: BTreeMap<u8, usize>,
     /// What Zab would know of the ensemble.
-    ensemble: Ensemble,
+    ensemble: EnsembleStatus,
 }
 
 impl Bench {
@@ -72,7 +72,7 @@ impl Bench {
             wrong_ms: BTreeMap::new(),
             warnings: Vec::new(),
             retransmit_timers: BTreeMap::new(),
-            ensemble: Ensemble::default(),
+            ensemble: EnsembleStatus::default(),
         };
         for sid in 1..=servers {
             let config = Config::new(ServerId(sid), 7, Duration::from_millis(2000));
@@ -195,7 +195,7 @@ impl Bench {
     fn prove(&mut self, id: Id, proved: Vec<AuthId>, result: Result<Response, ErrorCode>) {
         let sid = self.at[&id];
         let xid = -4;
-        let input = ClientInput::Proof {
+        let input = ClientInput::Auth {
             xid,
             proved,
             result,

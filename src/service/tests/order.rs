@@ -96,7 +96,7 @@ fn a_write_whose_message_is_lost_is_sent_again() {
     assert_eq!(bench.hear(client.id), []);
     // The first write of the stream has opened the session.
     let stream = bench.service(2).stream().unwrap();
-    assert_eq!(bench.service(2).under_way(), Some((stream, 2, 4)));
+    assert_eq!(bench.service(2).forwarded_in_flight(), Some((stream, 2, 4)));
     bench.at(2, |service, env| service.on_retransmit_timeout(env));
     bench.settle();
     assert_eq!(
@@ -165,7 +165,7 @@ fn the_time_until_writes_are_sent_again_counts_from_the_first_that_waits() {
 fn more_writes_than_may_be_under_way_need_no_timer() {
     let mut bench = Bench::new(2);
     let client = bench.connect(2, 1);
-    let count = forward::WINDOW as i32 + 10;
+    let count = crate::requests::forward::WINDOW as i32 + 10;
     for xid in 1..=count {
         bench.say(
             client.id,

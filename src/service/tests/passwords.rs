@@ -7,7 +7,7 @@ fn the_first_transaction_of_an_ensemble_is_its_secret() {
     let mut bench = Bench::new(2);
     for sid in [1, 2] {
         let (config, service) = bench.servers.get_mut(&sid).unwrap();
-        config.entropy = [sid; secret::LENGTH];
+        config.entropy = [sid; secret::SECRET_BYTES];
         *service = Service::new(Tree::default(), Zxid::ZERO);
     }
     bench.at(2, |service, env| {
@@ -29,7 +29,7 @@ fn the_first_transaction_of_an_ensemble_is_its_secret() {
     let client = bench.connect(2, 2);
     assert_eq!(bench.log.len(), 2, "the secret and the session");
     let tree = bench.service(2).tree();
-    let own = secret::password(&[LEADER; secret::LENGTH], client.session);
+    let own = secret::password(&[LEADER; secret::SECRET_BYTES], client.session);
     assert_eq!(client.password, own, "it is made of the leader's entropy");
     // A later leader keeps it.
     assert_eq!(secret::creation(tree, &bench.servers[&2].0), None);
@@ -98,7 +98,7 @@ fn nobody_reads_changes_or_sees_the_secret() {
 /// Clients keep their passwords when their servers are replaced by newer ones.
 #[test]
 fn a_password_is_the_same_in_every_version() {
-    let password = secret::password(&[7; secret::LENGTH], SessionId(0x0100_0000_0000_0001));
+    let password = secret::password(&[7; secret::SECRET_BYTES], SessionId(0x0100_0000_0000_0001));
     let known = [
         162, 186, 126, 146, 223, 98, 7, 252, 251, 62, 3, 190, 174, 43, 105, 72,
     ];

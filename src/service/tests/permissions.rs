@@ -69,7 +69,7 @@ fn set_watches_tells_nobody_of_what_he_may_not_read_and_goes_on_watching() {
     let gone = WatchEvent {
         kind: EventType::Deleted,
         path: "/gone".into(),
-        zxid: watch::NO_ZXID,
+        zxid: crate::watches::NO_ZXID,
     };
     // That a znode is not there is no secret: exists tells it to everybody.
     let heard = bench.hear(stranger.id);

@@ -97,7 +97,10 @@ fn all_znodes_below_one_are_counted_at_any_depth() {
         );
     }
     let hides_nothing = Tree::default();
-    assert_eq!(visible::descendants(&hides_nothing, "/"), Some(3));
+    assert_eq!(
+        crate::requests::visible::descendants(&hides_nothing, "/"),
+        Some(3)
+    );
     let asked = Request::GetAllChildrenNumber { path: "/no".into() };
     assert_eq!(bench.ask(&client, 6, asked), Err(ErrorCode::NoNode));
 }
@@ -144,7 +147,7 @@ fn a_list_of_thousands_is_made_later_and_says_what_it_would_have_said_in_its_tur
     bench.settle();
     let heard = bench.hear(client.id);
     let [
-        ClientOutput::Later(list),
+        ClientOutput::LongRead(list),
         ClientOutput::Event(event),
         ClientOutput::Reply { .. },
     ] = &heard[..]
@@ -322,7 +325,7 @@ fn how_large_an_answer_will_be_is_known_before() {
         let created = bench.ask(&client, i, create(&path, CreateMode::Persistent));
         assert!(created.is_ok());
     }
-    let size = |request| bench.service(1).answer_size(&request);
+    let size = |request| bench.service(1).response_size(&request);
     assert_eq!(size(get("/1", false)), 1);
     assert_eq!(size(get("/none", false)), 0);
     let listing = size(children("/", true));

@@ -67,10 +67,10 @@ fn a_reconfiguration_is_answered_with_the_new_members_and_watches_tell_of_it() {
     bench.settle();
     let zxid = bench.log.len() as u32;
     let heard = bench.hear(client.id);
-    let [event_heard, ClientOutput::Reply { reply, .. }] = &heard[..] else {
+    let [event_received, ClientOutput::Reply { reply, .. }] = &heard[..] else {
         panic!("{heard:?}");
     };
-    assert_eq!(*event_heard, event(EventType::DataChanged, CONFIG, zxid));
+    assert_eq!(*event_received, event(EventType::DataChanged, CONFIG, zxid));
     let Ok(Response::Data(data, stat)) = &reply.result else {
         panic!("{reply:?}");
     };

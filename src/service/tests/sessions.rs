@@ -439,7 +439,7 @@ fn a_leader_ends_at_once_what_owns_an_ephemeral_and_has_no_session() {
     while let Some(txn) = service.next_proposal(
         &mut env,
         Zxid::new(Epoch(2), proposed.len() as u32 + 1),
-        &Ensemble::default,
+        &EnsembleStatus::default,
     ) {
         proposed.push(txn);
     }
@@ -513,7 +513,7 @@ fn the_transactions_that_open_sessions_have_numbers_that_no_client_and_no_other_
     }
     // Clients count from 1, and have a few negative numbers for what is no request of theirs.
     let (first, last) = (numbers.first().unwrap(), numbers.last().unwrap());
-    assert!(*first > leader::NO_TICKET && *last < -1000);
+    assert!(*first > leader::NO_CXID && *last < -1000);
 }
 
 #[test]

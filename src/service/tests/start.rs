@@ -1,7 +1,7 @@
 //! What a server that starts takes over from its storage, which has applied the whole log already.
 
 use super::actor::hello;
-use super::keeping_up::Below;
+use super::replication::Below;
 use super::*;
 use std::sync::Arc;
 use zab::Snapshot;
@@ -60,7 +60,8 @@ impl Start {
     /// Hands the end over. Returns it if there may be use for it later, and how many transactions count towards the next snapshot.
     fn hand_over(&mut self) -> (Option<Snapshot<Tree>>, u64) {
         let (env, end, mut count) = (Env::new(&self.config), self.end.clone(), 0);
-        let left = replication::start_at_end(&mut self.service, &env, &self.below, &mut count, end);
+        let left =
+            crate::replication::start_at_end(&mut self.service, &env, &self.below, &mut count, end);
         (left, count)
     }
 }

@@ -1,7 +1,7 @@
 //! Views: what they answer makes no difference to the service.
 
 use super::*;
-use crate::view::SMALL;
+use crate::requests::view::MAX_RESPONSE_BYTES;
 use proptest::prelude::*;
 
 impl Bench {
@@ -11,7 +11,7 @@ impl Bench {
         self.hear(id);
         let (config, before) = self.servers[&self.at[&id]].clone();
         let view = before.view(&config);
-        let viewed = view.and_then(|view| view.sight(id)?.answer(xid, &request));
+        let viewed = view.and_then(|view| view.session_view(id)?.answer(xid, &request));
         self.say(id, xid, request);
         let Some(answer) = viewed else { return false };
         assert_eq!(self.hear(id), [answer]);
@@ -52,7 +52,10 @@ fn the_first_read_after_a_session_tick_is_for_the_service_which_prolongs_the_ses
 fn what_waits_or_watches_or_is_large_is_for_the_service() {
     let mut bench = Bench::new(2);
     let client = bench.connect(2, 1);
-    for (path, size) in [("/small", SMALL), ("/large", SMALL + 1)] {
+    for (path, size) in [
+        ("/small", MAX_RESPONSE_BYTES),
+        ("/large", MAX_RESPONSE_BYTES + 1),
+    ] {
         let request = with_data(create(path, CreateMode::Persistent), vec![0; size].into());
         bench.ask(&client, 1, request).unwrap();
     }

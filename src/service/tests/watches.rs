@@ -68,7 +68,7 @@ fn set_watches_tells_what_has_changed_and_sets_the_rest() {
     });
     bench.say(client.id, -8, request);
     let found = |kind, path: &str| {
-        let (path, zxid) = (path.into(), watch::NO_ZXID);
+        let (path, zxid) = (path.into(), crate::watches::NO_ZXID);
         ClientOutput::Event(WatchEvent { kind, path, zxid })
     };
     assert_eq!(
@@ -265,7 +265,7 @@ fn who_has_seen_nothing_is_told_of_everything_whatever_number_it_counts_from() {
         );
         let told = bench.hear(client.id);
         let event = |kind| {
-            let (path, zxid) = ("/a".to_owned(), watch::NO_ZXID);
+            let (path, zxid) = ("/a".to_owned(), crate::watches::NO_ZXID);
             ClientOutput::Event(WatchEvent { kind, path, zxid })
         };
         assert_eq!(

@@ -2,7 +2,7 @@
 
 use super::ensemble::SERVERS;
 use super::{BUFFERS, Door};
-use service::journal::{self, Frame, MAGIC, Seal};
+use journal::{Frame, MAGIC, ChainDigests};
 use stateright::actor::Out;
 
 /// What stands before the frames: the magic and the version.
@@ -20,7 +20,7 @@ pub const JOURNALS: Door = Door {
                 journal::end_record(
                     &mut file,
                     record,
-                    Seal::default(),
+                    ChainDigests::default(),
                     &Out::new(),
                     &mut Vec::new(),
                 );
@@ -34,7 +34,7 @@ pub const JOURNALS: Door = Door {
         let _ = journal::read_frame(&rest);
         while !rest.is_empty() {
             make_right(&mut rest);
-            let Frame::Whole {
+            let Frame::Complete {
                 content,
                 rest: after,
             } = journal::read_frame(&rest)
@@ -55,7 +55,7 @@ pub const JOURNALS: Door = Door {
 
 /// Gives the first frame the complement of its length, and the checksum.
 fn make_right(frames: &mut [u8]) {
-    let Some((head, rest)) = frames.split_first_chunk_mut::<{ journal::FRAME }>() else {
+    let Some((head, rest)) = frames.split_first_chunk_mut::<{ journal::FRAME_HEADER_BYTES }>() else {
         return;
     };
     let length = u64::from_be_bytes(head[..8].try_into().expect("8 bytes"));

@@ -1,0 +1,7 @@
+//! ClickHouse Keeper's extensions to the ZooKeeper protocol, enabled by `keeper.operations`.
+//!
+//! Spec: `spec/5-service.md`.
+
+pub(crate) mod features;
+pub(crate) mod listing;
+pub(crate) mod writes;

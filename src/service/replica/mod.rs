@@ -1,0 +1,471 @@
+//! The replica actor: Zab with the service around it. The runtime runs this.
+//!
+//! Spec: `spec/5-service.md`, "The replica". What it must never do: let the service see what is not
+//! committed, but for the leader's judgement of requests; or change what Zab says and saves.
+
+pub(crate) mod input;
+mod lag;
+
+use crate::leader::NO_CXID;
+use crate::reconfig::{self, EnsembleStatus};
+use crate::replica::lag::Lag;
+use crate::replication::{self, Replication};
+use crate::stats::{Mode, Stats};
+use crate::{ClientInput, Config, Effect, Env, Msg, PeerMsg, Service};
+use members::PeerAddress;
+use serde::{Deserialize, Serialize};
+use stateright::actor::{Actor, Command, Id, Out};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use types::quorum::Membership;
+use types::{Epoch, ServerId, Zxid};
+use zab::{Change, History, Payload, Reaction, Role, Snapshot, Storage, Zab};
+use znode::{SessionId, Tree, Txn, TxnBody};
+
+/// What Zab replicates in production.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ZooKeeper;
+
+impl Payload for ZooKeeper {
+    /// Shared, since each save keeps the end of the history, and what is added then copies a part of it.
+    type Txn = Arc<Txn>;
+    type Snapshot = Tree;
+
+    fn describe(txn: &Arc<Txn>) -> String {
+        txn.body.to_string()
+    }
+
+    fn weight(txn: &Arc<Txn>) -> usize {
+        txn.body.weight()
+    }
+
+    fn change(txn: &Arc<Txn>) -> Option<Change> {
+        reconfig::change(&txn.body)
+    }
+
+    fn activation() -> Option<Arc<Txn>> {
+        Some(Arc::new(Txn {
+            session: SessionId::default(),
+            cxid: NO_CXID,
+            time: 0,
+            body: TxnBody::Activate,
+            digest: None,
+        }))
+    }
+
+    fn nothing() -> Option<Arc<Txn>> {
+        Some(Arc::new(Txn {
+            session: SessionId::default(),
+            cxid: NO_CXID,
+            time: 0,
+            body: TxnBody::Error(None),
+            digest: None,
+        }))
+    }
+
+    fn membership(tree: &Tree) -> Option<Membership> {
+        Some(reconfig::agreed(tree)?.membership().clone())
+    }
+}
+
+/// One server: the actor.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    zab: Zab<ZooKeeper>,
+    config: Config,
+}
+
+/// The state of one server.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State {
+    /// Always owned: what Zab wants to change it changes in place.
+    zab: Cow<'static, zab::State<ZooKeeper>>,
+    service: Service,
+    /// How many transactions were applied since the last snapshot.
+    since_snapshot: u64,
+    /// How far it is behind the leader that it follows.
+    lag: Lag,
+    /// What the history comes to that the server started with, until that is committed.
+    end: Option<Snapshot<Tree>>,
+}
+
+/// The timers of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    Zab(zab::Timer),
+    /// A session tick.
+    Session,
+    /// Writes may have been lost on their way to the leader.
+    Retransmit,
+}
+
+impl State {
+    /// What Zab knows.
+    pub fn zab(&self) -> &zab::State<ZooKeeper> {
+        &self.zab
+    }
+
+    /// What the service knows.
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// The storage knows already what the history comes to that it has handed to [`Replica::on_start`]: so it need not be applied again.
+    pub fn set_recovered_state(&mut self, end: Snapshot<Tree>) {
+        self.end = Some(end);
+    }
+
+    /// Whether clients are served: Zab allows it, and this server is level with its leader.
+    pub fn serving(&self) -> bool {
+        self.zab().serving() && (self.zab().is_leading() || self.lag.is_level())
+    }
+}
+
+impl Replica {
+    /// The actor. The id that it runs under is that of `config.sid`.
+    pub fn new(zab: Zab<ZooKeeper>, config: Config) -> Self {
+        Self { zab, config }
+    }
+
+    /// The protocol beneath the service.
+    pub fn zab(&self) -> &Zab<ZooKeeper> {
+        &self.zab
+    }
+
+    /// The configuration of the service.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// How many session ticks a server may lag: together with the one in which that is noticed, syncLimit.
+    pub(crate) fn lag_limit(&self) -> u32 {
+        let ticks =
+            self.zab.config.peer_timeout.as_millis() / self.config.session_tick.as_millis().max(1);
+        u32::try_from(ticks).unwrap_or(u32::MAX).max(2) - 1
+    }
+
+    /// The figures of a server.
+    pub fn stats(&self, state: &State) -> Stats {
+        let Config { sid, .. } = self.config;
+        let zab = state.zab();
+        let electorate = self.zab.electorate(zab);
+        let (voters, observers) = (electorate.voters(), electorate.observers());
+        let alone = self.config.members.is_none();
+        let mode = match zab.role() {
+            _ if state.service.is_read_only() => Mode::ReadOnly,
+            _ if !state.serving() || state.service.mismatch().is_some() => Mode::Looking,
+            Role::Leading(_) if alone => Mode::Standalone,
+            Role::Leading(_) => Mode::Leader,
+            Role::Following(_) if observers.contains(sid) => Mode::Observer,
+            Role::Following(_) => Mode::Follower,
+            Role::Looking(_) => Mode::Looking,
+        };
+        let synced = zab.learners();
+        let followers = synced.intersection(&voters).len();
+        state
+            .service
+            .stats(mode, synced.iter().collect(), followers)
+    }
+
+    /// The members of the ensemble with their addresses, as far as this server knows: those that decide, and those
+    /// that are to replace them. Empty if it stands alone.
+    pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
+        let history = &state.zab().storage().history;
+        reconfig::servers(self.config.members.as_ref(), history)
+    }
+}
+
+impl Actor for Replica {
+    type Msg = Msg;
+    type Timer = Timer;
+    type State = State;
+    type Storage = Storage<ZooKeeper>;
+    type Random = ();
+
+    fn on_start(&self, id: Id, storage: &Option<Self::Storage>, o: &mut Out<Self>) -> State {
+        let mut said = Out::new();
+        let zab = self.zab.on_start(id, storage, &mut said);
+        translate(said, o);
+        o.set_timer(
+            Timer::Session,
+            self.config.session_tick..self.config.session_tick,
+        );
+        let service = Service::recover(&zab.storage().history);
+        let mut state = State {
+            zab: Cow::Owned(zab),
+            service,
+            since_snapshot: replication::head_start(&self.config),
+            lag: Lag::default(),
+            end: None,
+        };
+        ActorStep::new(self, id, &mut state, o).finish();
+        state
+    }
+
+    fn on_msg(&self, id: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
+        self.handle(id, state.to_mut(), src, msg, o);
+    }
+
+    fn on_timeout(&self, id: Id, state: &mut Cow<State>, timer: &Timer, o: &mut Out<Self>) {
+        self.handle_timeout(id, state.to_mut(), timer, o);
+    }
+
+    fn name(&self) -> String {
+        "replica".to_owned()
+    }
+}
+
+impl Replica {
+    /// Takes a message, as the actor does, and changes the state in place.
+    pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
+        if let Msg::Clock(time) = msg {
+            // Nothing but the time is new: each step before has ended when neither Zab nor the service had anything to say.
+            return state.service.on_clock(time);
+        }
+        let mut step = ActorStep::new(self, id, state, o);
+        match msg {
+            Msg::Peer(message) => step.on_peer(src, message),
+            Msg::Saved(count) => {
+                step.below.on_msg(src, zab::Msg::Saved(count));
+            }
+            Msg::Links(links) => {
+                step.below.on_msg(id, zab::Msg::Links(links));
+            }
+            Msg::Client(input) => step.on_client(src, input),
+            Msg::Clock(_) => {} // Taken above.
+            Msg::ToClient(_) | Msg::Warning(_) | Msg::Reaction(_) => {} // Go out only.
+        }
+        step.finish();
+    }
+
+    /// The same when a timer has fired.
+    pub fn handle_timeout(&self, id: Id, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
+        let mut step = ActorStep::new(self, id, state, o);
+        match timer {
+            Timer::Zab(timer) => step.below.on_timeout(timer),
+            Timer::Session => {
+                let tick = self.config.session_tick;
+                step.below.out.set_timer(Timer::Session, tick..tick);
+                let limit = self.lag_limit();
+                step.below.lag.on_tick(step.below.state.committed(), limit);
+                step.service.on_session_timeout(&mut step.env);
+            }
+            Timer::Retransmit => step.service.on_retransmit_timeout(&mut step.env),
+        }
+        step.finish();
+    }
+}
+
+/// One step of the actor.
+struct ActorStep<'a> {
+    service: &'a mut Service,
+    since_snapshot: &'a mut u64,
+    end: &'a mut Option<Snapshot<Tree>>,
+    env: Env<'a>,
+    below: Below<'a>,
+}
+
+/// Zab, as the service sees it.
+struct Below<'a> {
+    actor: &'a Zab<ZooKeeper>,
+    id: Id,
+    me: ServerId,
+    state: &'a mut Cow<'static, zab::State<ZooKeeper>>,
+    lag: &'a mut Lag,
+    out: &'a mut Out<Replica>,
+}
+
+impl Replication for Below<'_> {
+    fn committed(&self) -> Zxid {
+        self.state.committed()
+    }
+
+    fn leader(&self) -> Option<ServerId> {
+        let may_serve = self.state.is_leading() || self.lag.is_level();
+        let leader = self.state.leader(self.me);
+        leader.filter(|_| self.state.serving() && may_serve)
+    }
+
+    fn epoch(&self) -> Epoch {
+        self.state.storage().current_epoch
+    }
+
+    fn history(&self) -> &History<ZooKeeper> {
+        &self.state.storage().history
+    }
+
+    fn next_zxid(&self) -> Option<Zxid> {
+        self.state.next_zxid()
+    }
+
+    fn saved(&self) -> Zxid {
+        self.state.durable().last_zxid
+    }
+
+    fn ensemble(&self) -> EnsembleStatus {
+        EnsembleStatus {
+            is_changing: self.actor.electorate(self.state).next.is_some(),
+            synchronized: self.actor.up_to_date(self.state, self.me),
+        }
+    }
+
+    fn synchronizes(&self) -> bool {
+        match self.state.role() {
+            zab::Role::Leading(leader) => leader.active != self.state.learners(),
+            zab::Role::Looking(_) | zab::Role::Following(_) => false,
+        }
+    }
+
+    fn propose(&mut self, txn: Txn) {
+        self.on_msg(self.id, zab::Msg::Propose(Arc::new(txn)));
+    }
+
+    fn compact(&mut self, snapshot: Snapshot<Tree>) {
+        self.on_msg(self.id, zab::Msg::Snapshot(snapshot));
+    }
+}
+
+impl Below<'_> {
+    /// Whether Zab has made anything of it.
+    fn on_msg(&mut self, src: Id, msg: zab::Msg<ZooKeeper>) -> bool {
+        self.step(|zab, id, state, out| zab.handle(id, state, src, msg, out))
+    }
+
+    fn on_timeout(&mut self, timer: &zab::Timer) {
+        self.step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
+    }
+
+    fn stand_aside(&mut self, stands_aside: bool) {
+        let me = self.me;
+        self.step(|zab, _, state, out| zab.stand_aside(me, state, stands_aside, out));
+    }
+
+    /// Lets Zab do something, passes on what it wants done, and says why if nothing came of it.
+    fn step(
+        &mut self,
+        step: impl FnOnce(
+            &Zab<ZooKeeper>,
+            Id,
+            &mut Cow<'static, zab::State<ZooKeeper>>,
+            &mut Out<Zab<ZooKeeper>>,
+        ) -> Reaction,
+    ) -> bool {
+        let mut said = Out::new();
+        let reaction = step(self.actor, self.id, self.state, &mut said);
+        translate(said, self.out);
+        let is_handled = reaction == Reaction::Handled;
+        if !is_handled {
+            self.out.send(self.id, Msg::Reaction(reaction));
+        }
+        is_handled
+    }
+}
+
+impl<'a> ActorStep<'a> {
+    fn new(replica: &'a Replica, id: Id, state: &'a mut State, out: &'a mut Out<Replica>) -> Self {
+        let below = Below {
+            actor: &replica.zab,
+            id,
+            me: replica.config.sid,
+            state: &mut state.zab,
+            lag: &mut state.lag,
+            out,
+        };
+        Self {
+            service: &mut state.service,
+            since_snapshot: &mut state.since_snapshot,
+            end: &mut state.end,
+            env: Env::new(&replica.config),
+            below,
+        }
+    }
+
+    fn on_peer(&mut self, src: Id, message: PeerMsg) {
+        let Some(from) = ServerId::from_actor(src) else {
+            return; // A client cannot speak for a server.
+        };
+        match message {
+            PeerMsg::Zab(message) => {
+                let commit = match &message {
+                    zab::Message::Commit { zxid, .. } => Some(*zxid),
+                    _ => None,
+                };
+                // Zab takes it from the leader that it follows alone.
+                let is_taken = self.below.on_msg(src, zab::Msg::Peer(message));
+                if let Some(zxid) = commit.filter(|_| is_taken) {
+                    self.below.lag.on_commit(zxid);
+                }
+            }
+            PeerMsg::Forward(_)
+            | PeerMsg::Accepted { .. }
+            | PeerMsg::StreamRejected { .. }
+            | PeerMsg::DigestMismatch { .. }
+            | PeerMsg::Touch { .. }
+            | PeerMsg::DeclineLeadership { .. } => {
+                self.service.on_peer(&mut self.env, from, message)
+            }
+        }
+    }
+
+    fn on_client(&mut self, src: Id, input: ClientInput) {
+        self.service.on_client(&mut self.env, src, input);
+    }
+
+    /// Lets service and Zab keep up with each other, and says what the service has to say.
+    fn finish(mut self) {
+        let below = &mut self.below;
+        match below.state.following() {
+            Some(_) => below.lag.on_progress(below.state.committed()),
+            None => *below.lag = Lag::default(),
+        }
+        let (env, below) = (&mut self.env, &mut self.below);
+        if let Some(end) = self.end.take() {
+            *self.end =
+                replication::start_at_end(self.service, env, below, self.since_snapshot, end);
+        }
+        replication::settle(self.service, env, below, self.since_snapshot);
+        self.below.stand_aside(self.service.must_not_lead());
+        self.emit();
+    }
+
+    /// Hands the effects of the service to the runtime. What Zab has said in this step goes first: no
+    /// answer hurries ahead of what it tells of.
+    fn emit(&mut self) {
+        let out = &mut *self.below.out;
+        for effect in std::mem::take(&mut self.env.out) {
+            match effect {
+                Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
+                Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
+                Effect::Warn(words) => out.send(self.below.id, Msg::Warning(words)),
+                Effect::SetRetransmitTimer => {
+                    let period = self.env.config.retransmit;
+                    out.set_timer(Timer::Retransmit, period..period);
+                }
+            }
+        }
+    }
+}
+
+/// Passes on what Zab wants done.
+fn translate(said: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
+    for command in said {
+        match command {
+            Command::Send(to, zab::Msg::Peer(message)) => {
+                o.send(to, Msg::Peer(PeerMsg::Zab(message)));
+            }
+            Command::Send(
+                _,
+                zab::Msg::Saved(_)
+                | zab::Msg::Propose(_)
+                | zab::Msg::Snapshot(_)
+                | zab::Msg::Elected(_)
+                | zab::Msg::Links(_),
+            ) => {} // Inputs: Zab says none of them.
+            Command::SetTimer(timer, range) => o.set_timer(Timer::Zab(timer), range),
+            Command::CancelTimer(timer) => o.cancel_timer(Timer::Zab(timer)),
+            Command::Save(storage) => o.save(storage),
+            Command::ChooseRandom(..) => {} // Zab makes no choices.
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Request processing.
+//!
+//! [`classify`] separates reads from writes. The server that holds the client's connection (the
+//! *origin*) serves a read from its own tree. A write takes three steps:
+//!
+//! 1. The origin sends it to the leader ([`forward`]).
+//! 2. The leader validates it and turns it into a transaction (`prepare`).
+//! 3. Every server applies the committed transaction, and the origin responds (`commit`).
+//!
+//! Spec: `spec/5-service.md`.
+
+pub mod classify;
+pub mod forward;
+pub mod long_read;
+pub mod view;
+
+pub(crate) mod commit;
+pub(crate) mod prepare;
+pub(crate) mod response;
+pub(crate) mod size;
+pub(crate) mod visible;
