@@ -9,7 +9,7 @@ use std::path::Path;
 use support::root;
 use toml::Value;
 use zab::{Entry, Payload};
-use zab::{Variant, invariants};
+use zab::{Mutant, invariants};
 
 /// What the invariants are made for here: only their names count.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -109,7 +109,7 @@ fn snake_case(name: &str) -> String {
 
 /// The variants of the protocol but the faithful one, in snake case.
 fn variants() -> BTreeSet<String> {
-    let wrong = Variant::ALL.iter().filter(|v| **v != Variant::Faithful);
+    let wrong = Mutant::ALL.iter().filter(|v| **v != Mutant::Unmodified);
     let of_zab = wrong.map(|v| snake_case(&format!("{v:?}")));
     of_zab.chain(service_variants()).collect()
 }
@@ -118,15 +118,15 @@ fn variants() -> BTreeSet<String> {
 fn service_variants() -> BTreeSet<String> {
     let source = read("src/service/variant.rs");
     let (_, body) = source
-        .split_once("pub enum Variant {")
-        .expect("the enum Variant");
+        .split_once("pub enum Mutant {")
+        .expect("the enum Mutant");
     let (body, _) = body.split_once("\n}").expect("the end of the enum");
     let names = body
         .lines()
         .filter_map(|line| line.trim().strip_suffix(','));
     let names = names.filter(|name| name.chars().all(char::is_alphanumeric));
     names
-        .filter(|name| *name != "Faithful")
+        .filter(|name| *name != "Unmodified")
         .map(snake_case)
         .collect()
 }
@@ -228,7 +228,7 @@ fn bug_variants() -> BTreeSet<String> {
 /// The variants that a source names, in snake case.
 fn variants_in(source: &str) -> impl Iterator<Item = String> {
     let end = |letter: char| !letter.is_alphanumeric();
-    let names = source.split("Variant::").skip(1);
+    let names = source.split("Mutant::").skip(1);
     names.map(move |after| snake_case(after.split(end).next().unwrap_or_default()))
 }
 
@@ -255,7 +255,7 @@ fn every_invariant_has_the_mutants_that_check_shows_to_make_it_fall() {
         let [name, _, invariant] = words[..] else {
             panic!("a row that is not understood: {row}");
         };
-        let variant = row.split("Variant::").nth(1).expect("a variant");
+        let variant = row.split("Mutant::").nth(1).expect("a variant");
         let variant = variant.split(',').next().expect("split gives something");
         assert_eq!(
             name,

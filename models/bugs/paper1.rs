@@ -8,7 +8,7 @@
 //! The decision: whether a follower that becomes synchronized is sent the proposals before, or only those
 //! from then on.
 //!
-//! The invariant, `newcomer_told_everything`, is asked of each step of a leader and of what it sent in it:
+//! The invariant, `late_joiner_caught_up`, is asked of each step of a leader and of what it sent in it:
 //! a follower that it counts as synchronized was sent every proposal after what it has acknowledged.
 //!
 //! The bounds: one write, and a third server that joins late. No fault.
@@ -22,16 +22,16 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "paper1",
     title: "proposals go only to those who have acknowledged NEWLEADER",
     fate: Fate::Found(Case {
-        variant: Variant::NewcomerNotCaughtUp,
+        variant: Mutant::LateJoinerNotCaughtUp,
         model: "zab",
         bounds: Bounds::new(3, 1, 0, 0),
-        invariant: "newcomer_told_everything",
+        invariant: "late_joiner_caught_up",
     }),
     published: None,
 };

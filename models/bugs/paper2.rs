@@ -16,13 +16,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "paper2",
     title: "a proposal that comes twice is appended twice",
     fate: Fate::Found(Case {
-        variant: Variant::ProposalTwice,
+        variant: Mutant::ProposalTwice,
         model: "zab",
         bounds: Bounds::new(3, 1, 0, 0),
         invariant: "history_consistency",

@@ -8,7 +8,7 @@
 //! The decision: which zxid the first Commit to a newcomer names: the end of the initial history, or
 //! what the leader has committed.
 //!
-//! The invariant, `newcomer_told_everything`: a follower that is counted as synchronized by an established
+//! The invariant, `late_joiner_caught_up`: a follower that is counted as synchronized by an established
 //! leader is told how far transactions are committed, in the same step.
 //!
 //! The bounds: one write, committed by two servers before the third joins. No fault.
@@ -20,16 +20,16 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "paper3",
     title: "COMMIT-LD commits the initial history and no more",
     fate: Fate::Found(Case {
-        variant: Variant::NewcomerToldInitial,
+        variant: Mutant::LateJoinerStaleCommit,
         model: "zab",
         bounds: Bounds::new(3, 1, 0, 0),
-        invariant: "newcomer_told_everything",
+        invariant: "late_joiner_caught_up",
     }),
     published: None,
 };

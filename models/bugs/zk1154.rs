@@ -28,13 +28,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1154",
     title: "DIFF where TRUNC is needed",
     fate: Fate::Found(Case {
-        variant: Variant::DiffWithinRange,
+        variant: Mutant::DiffWithinRange,
         model: "zab",
         bounds: Bounds::new(3, 2, 1, 1),
         invariant: "prefix_consistency",

@@ -24,13 +24,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1264",
     title: "the current epoch set at UPTODATE, not before the ACK of NEWLEADER",
     fate: Fate::Found(Case {
-        variant: Variant::CurrentAtUpToDate,
+        variant: Mutant::CurrentAtUpToDate,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 1),
         invariant: "committed_survives",

@@ -22,13 +22,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1291",
     title: "the leader does not keep its own accepted epoch",
     fate: Fate::Found(Case {
-        variant: Variant::LeaderPromisesNothing,
+        variant: Mutant::LeaderPromisesNothing,
         model: "zab",
         bounds: Bounds::new(3, 1, 0, 1),
         invariant: "initial_history",

@@ -22,13 +22,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1319",
     title: "DIFF where SNAP is needed",
     fate: Fate::Found(Case {
-        variant: Variant::DiffForSnap,
+        variant: Mutant::DiffForSnap,
         model: "zab",
         bounds: Bounds {
             snapshots: 1,

@@ -9,13 +9,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1419",
     title: "votes cycle, and the election never settles",
     fate: Fate::Found(Case {
-        variant: Variant::VotesCycle,
+        variant: Mutant::VotesCycle,
         model: "election",
         bounds: Bounds::new(3, 0, 0, 0),
         invariant: "converges",

@@ -11,13 +11,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1514",
     title: "a joiner in another round never joins",
     fate: Fate::Found(Case {
-        variant: Variant::JoinInsistsOnRound,
+        variant: Mutant::JoinInsistsOnRound,
         model: "ensemble",
         bounds: Bounds::new(3, 0, 0, 0),
         invariant: "converges",

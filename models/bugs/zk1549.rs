@@ -24,13 +24,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk1549",
     title: "uncommitted state in a snapshot",
     fate: Fate::Found(Case {
-        variant: Variant::LogTakenForCommitted,
+        variant: Mutant::LogTakenForCommitted,
         model: "zab",
         bounds: Bounds::new(3, 2, 2, 0),
         invariant: "prefix_consistency",

@@ -20,13 +20,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk2845",
     title: "the database in memory is kept across an election",
     fate: Fate::Found(Case {
-        variant: Variant::MemoryKept,
+        variant: Mutant::MemoryKept,
         model: "zab",
         bounds: Bounds::new(3, 1, 2, 0),
         invariant: "history_consistency",

@@ -21,13 +21,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk3023",
     title: "a follower counts as up to date before it has committed what is pending",
     fate: Fate::Found(Case {
-        variant: Variant::ServeUndelivered,
+        variant: Mutant::ServeUndelivered,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 0),
         invariant: "up_to_date",

@@ -23,13 +23,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk3104",
     title: "NEWLEADER counts before the content of the snapshot is there",
     fate: Fate::Found(Case {
-        variant: Variant::NewLeaderBeforeSnap,
+        variant: Mutant::NewLeaderBeforeSnap,
         model: "zab",
         bounds: Bounds {
             snapshots: 1,

@@ -22,13 +22,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk335",
     title: "no epochs on disk but that of the last transaction",
     fate: Fate::Found(Case {
-        variant: Variant::EpochsFromLog,
+        variant: Mutant::EpochsFromLog,
         model: "zab",
         bounds: Bounds::new(3, 2, 0, 1),
         invariant: "history_identified",

@@ -27,13 +27,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk3642",
     title: "a snapshot half taken over, then DIFF",
     fate: Fate::Found(Case {
-        variant: Variant::SnapInParts,
+        variant: Mutant::SnapInParts,
         model: "zab",
         bounds: Bounds {
             snapshots: 1,

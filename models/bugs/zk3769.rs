@@ -10,13 +10,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk3769",
     title: "a malformed vote silences its receiver for ever",
     fate: Fate::Found(Case {
-        variant: Variant::MalformedVoteDeafens,
+        variant: Mutant::MalformedVoteHaltsElection,
         model: "ensemble",
         bounds: Bounds {
             malformed_votes: 1,

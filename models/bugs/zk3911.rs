@@ -19,13 +19,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk3911",
     title: "synchronized transactions are durable only after UPTODATE",
     fate: Fate::Found(Case {
-        variant: Variant::SaveAtUpToDate,
+        variant: Mutant::SaveAtUpToDate,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 1),
         invariant: "leader_completeness",

@@ -20,13 +20,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4394",
     title: "a commit matches nothing that the follower holds",
     fate: Fate::Found(Case {
-        variant: Variant::CommitUnheld,
+        variant: Mutant::CommitUnheld,
         model: "zab",
         bounds: Bounds::new(3, 1, 0, 0),
         invariant: "commit_held",

@@ -27,13 +27,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4643",
     title: "current epoch durable before the history",
     fate: Fate::Found(Case {
-        variant: Variant::EpochBeforeHistory,
+        variant: Mutant::EpochBeforeHistory,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 0).with_pending_saves(),
         invariant: "initial_history",

@@ -10,7 +10,7 @@
 //! The invariant, `initial_history_integrity`: what an epoch began with is part of what every later
 //! epoch begins with. In the counterexample epoch 2 begins with 1.1, acknowledged by a follower that has
 //! nothing of it on disk; it crashes, leads, and epoch 3 begins with nothing. That something is said too
-//! early, `durable_before_said`, falls much sooner: `check mutants ack_before_saved`.
+//! early, `durable_before_sent`, falls much sooner: `check mutants ack_before_saved`.
 //!
 //! The bounds: an epoch that begins with a transaction (a write and a new term), and the crash. With any
 //! of them left out, or with two servers, the invariant holds. One server's crash suffices where the
@@ -22,13 +22,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4646",
     title: "NEWLEADER is acknowledged before the history is flushed",
     fate: Fate::Found(Case {
-        variant: Variant::AckBeforeSaved,
+        variant: Mutant::AckBeforeSaved,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 1).with_pending_saves(),
         invariant: "initial_history_integrity",

@@ -21,13 +21,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4685",
     title: "a transaction is acknowledged before NEWLEADER is",
     fate: Fate::Found(Case {
-        variant: Variant::AckBeforeEpoch,
+        variant: Mutant::AckBeforeEpoch,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 0).with_pending_saves(),
         invariant: "acknowledged_is_held",

@@ -21,13 +21,13 @@
 use super::case::Case;
 use super::{Bug, Fate, Published};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4712",
     title: "a queue of writes outlives its phase, and the log grows after its end was read",
     fate: Fate::Found(Case {
-        variant: Variant::QueueKept,
+        variant: Mutant::QueueKept,
         model: "zab",
         bounds: Bounds::new(3, 1, 2, 0).with_pending_saves(),
         invariant: "history_consistency",

@@ -19,13 +19,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4785",
     title: "NEWLEADER acknowledged while the DIFF is still on its way to the disk",
     fate: Fate::Found(Case {
-        variant: Variant::AckNewLeaderBeforeSaved,
+        variant: Mutant::AckNewLeaderBeforeSaved,
         model: "zab",
         bounds: Bounds::new(3, 1, 1, 0).with_pending_saves(),
         invariant: "committed_survives",

@@ -19,13 +19,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4882",
     title: "committed in memory, missing on disk after an error",
     fate: Fate::Found(Case {
-        variant: Variant::DiskErrorIgnored,
+        variant: Mutant::DiskErrorIgnored,
         model: "zab",
         bounds: Bounds {
             disk_errors: 1,

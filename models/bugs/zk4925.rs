@@ -26,13 +26,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk4925",
     title: "what synchronization brought is not passed on",
     fate: Fate::Found(Case {
-        variant: Variant::DiffWithHole,
+        variant: Mutant::DiffWithHole,
         model: "zab",
         bounds: Bounds::new(3, 2, 1, 1),
         invariant: "prefix_consistency",

@@ -23,13 +23,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk790",
     title: "a prospective leader counts as one before a quorum follows",
     fate: Fate::Found(Case {
-        variant: Variant::CurrentWhenProposed,
+        variant: Mutant::CurrentWhenProposed,
         model: "zab",
         bounds: Bounds::new(3, 1, 2, 0),
         invariant: "committed_survives",

@@ -19,13 +19,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk962",
     title: "a hole between DIFF and the first proposal",
     fate: Fate::Found(Case {
-        variant: Variant::GapAccepted,
+        variant: Mutant::GapAccepted,
         model: "zab",
         bounds: Bounds::new(3, 2, 0, 0),
         invariant: "local_primary_order",

@@ -12,13 +12,13 @@
 use super::case::Case;
 use super::{Bug, Fate};
 use crate::zab::bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const BUG: Bug = Bug {
     name: "zk975",
     title: "a joiner goes LEADING in a live ensemble",
     fate: Fate::Found(Case {
-        variant: Variant::AnyWordSupports,
+        variant: Mutant::AnyNotificationSupports,
         model: "ensemble",
         bounds: Bounds::new(3, 0, 0, 0),
         invariant: "leader_undisturbed",

@@ -11,7 +11,7 @@ use display::unknown::unknown;
 use induction::{Options as Induction, Report, Universe};
 use search::engine::Limits;
 use std::time::Instant;
-use zab::Variant;
+use zab::Mutant;
 
 /// What is asked, and of which protocol.
 #[derive(Args)]
@@ -36,7 +36,7 @@ pub struct Options {
 /// `Ok(true)` if the induction holds; of a mutant if it does not.
 pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     let variant = match &options.mutant {
-        None => Variant::Faithful,
+        None => Mutant::Unmodified,
         Some(name) => {
             let mut all = cases::all();
             let names = || cases::all().map(|(name, _)| name);
@@ -60,7 +60,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     let report = induction::check(Induction {
         variant,
         threads: limits.threads,
-        finds_all: variant == Variant::Faithful,
+        finds_all: variant == Mutant::Unmodified,
         is_over: &is_over,
         ..Induction::of(universe)
     });
@@ -79,7 +79,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
         seconds(started.elapsed()),
     );
     let conclusion = match variant {
-        Variant::Faithful => of_faithful(&report, options),
+        Mutant::Unmodified => of_faithful(&report, options),
         _ => of_mutant(&report),
     };
     conclusion.print();

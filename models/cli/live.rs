@@ -16,7 +16,7 @@ use display::unknown::unknown;
 use explore::trace_file;
 use search::engine::Limits;
 use std::path::PathBuf;
-use zab::Variant;
+use zab::Mutant;
 
 /// What is asked, and of which protocol.
 #[derive(Args)]
@@ -50,7 +50,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     let (report, conclusion) = match &options.mutant {
         None => {
             let report =
-                fair_runs::check(&Unbounded::for_liveness(bounds, Variant::Faithful), limits);
+                fair_runs::check(&Unbounded::for_liveness(bounds, Mutant::Unmodified), limits);
             let conclusion = of_faithful(&report);
             (report, conclusion)
         }

@@ -11,7 +11,7 @@ use crate::zab::model::Environment;
 use clap::Parser;
 use explore::checked::Exploration;
 use explore::trace::{self, Trace};
-use zab::Variant;
+use zab::Mutant;
 
 /// The bounds of a trace, as the command line would read them.
 #[derive(Parser)]
@@ -76,8 +76,8 @@ fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment, 
 }
 
 /// The variant of the protocol that a trace is of.
-fn variant(trace: &Trace) -> Result<Variant, String> {
-    let mut variants = Variant::ALL.iter();
+fn variant(trace: &Trace) -> Result<Mutant, String> {
+    let mut variants = Mutant::ALL.iter();
     let variant = variants.find(|variant| format!("{variant:?}") == trace.variant);
     variant.copied().ok_or_else(|| unknown_variant(trace))
 }

@@ -15,7 +15,7 @@ use search::engine::fingerprint;
 use stateright::Model;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use zab::Variant;
+use zab::Mutant;
 
 pub const NAME: &str = "zab";
 
@@ -45,7 +45,7 @@ pub fn exploration() -> Box<dyn Exploration> {
     Box::new(Environment::new(
         spec.setting,
         BOUNDS,
-        Variant::Faithful,
+        Mutant::Unmodified,
         &ids,
         false,
     ))
@@ -117,7 +117,7 @@ fn model(bounds: Bounds) -> Environment {
         symmetry: false,
         ..spec.setting
     };
-    Environment::new(setting, bounds, Variant::Faithful, &[], false)
+    Environment::new(setting, bounds, Mutant::Unmodified, &[], false)
 }
 
 fn committed(world: &World, id: ServerId) -> Zxid {

@@ -19,7 +19,7 @@ pub struct Trace {
     pub model: String,
     /// Its bounds, as options of the command line.
     pub bounds: String,
-    /// The variant of the protocol or of the service: `Faithful`, or what is broken in it.
+    /// The variant of the protocol or of the service: `Unmodified`, or what is broken in it.
     pub variant: String,
     /// The invariant that the last state breaks, if it breaks one.
     pub invariant: Option<String>,
@@ -131,7 +131,7 @@ impl Trace {
 }
 
 /// The name of the variant that changes nothing.
-pub const FAITHFUL: &str = "Faithful";
+pub const FAITHFUL: &str = "Unmodified";
 
 impl Step {
     /// One step of a model.

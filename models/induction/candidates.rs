@@ -136,10 +136,10 @@ impl Candidates {
     ) {
         let step = &taken.step;
         if step.leaves_behind {
-            self.found(cache, "newcomer_told_everything", taken, None, report);
+            self.found(cache, "late_joiner_caught_up", taken, None, report);
         }
         if step.sends_too_early {
-            self.found(cache, "durable_before_said", taken, None, report);
+            self.found(cache, "durable_before_sent", taken, None, report);
         }
         let before = self.facts.ghost;
         let next = match step.after == taken.number {

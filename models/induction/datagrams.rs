@@ -7,8 +7,8 @@ use crate::facts::{Facts, KnownHistory};
 use crate::ghost::{EpochStart, SERVERS};
 use crate::lemmas;
 use crate::step::Datagram;
-use types::{Epoch, EpochName, ServerId, Zxid};
-use zab::{Difference, Entry, History, Memory, Message, Recency, Report};
+use types::{Epoch, EpochId, ServerId, Zxid};
+use zab::{Difference, DiskState, Entry, History, Message, Report, StateSummary};
 
 /// All that may be on its way.
 pub fn datagrams(facts: &Facts) -> Vec<Datagram> {
@@ -34,39 +34,43 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
     let latest = latest.max(Some(facts.universe.epochs)).unwrap_or_default();
     let taken = (0..=latest).map(Epoch);
     let mut all: Vec<_> = taken
-        .map(|accepted_epoch| Message::FollowerInfo { accepted_epoch })
+        .map(|accepted_epoch| Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }))
         .collect();
     for epoch in (0..=known.server_ghost(src).accepted.0).map(Epoch) {
         for had in had(facts, src, epoch) {
             let known_history = facts.known_history(had.last_zxid);
-            all.extend(known_history.map(|known_history| Message::NewEpoch {
-                epoch,
-                name: EpochName::NONE,
-                current_epoch: had.current_epoch,
-                last_zxid: had.last_zxid,
-                lineage: known_history.lineage.clone(),
+            all.extend(known_history.map(|known_history| {
+                Message::NewEpoch(zab::NewEpoch {
+                    epoch,
+                    id: EpochId::NONE,
+                    current_epoch: had.current_epoch,
+                    last_zxid: had.last_zxid,
+                    lineage: known_history.lineage.clone(),
+                })
             }));
         }
         let reports = reports(facts, src, dst, epoch).into_iter();
-        all.extend(reports.map(|report| Message::AckEpoch {
-            epoch,
-            current_epoch: report.current_epoch,
-            last_zxid: report.last_zxid,
-            promise: report.promised,
-            lineage: report.lineage,
-            memory: report.memory,
-            draw: report.draw,
-            newer: report.newer,
+        all.extend(reports.map(|report| {
+            Message::AckEpoch(zab::AckEpoch {
+                epoch,
+                current_epoch: report.current_epoch,
+                last_zxid: report.last_zxid,
+                promise: report.promised,
+                lineage: report.lineage,
+                disk_state: report.disk_state,
+                incarnation: report.incarnation,
+                newer: report.newer,
+            })
         }));
         if known.server_ghost(src).held(epoch).is_some() {
             all.extend(
                 facts
                     .known_histories()
                     .iter()
-                    .map(|known_history| Message::Ack {
+                    .map(|known_history| Message::Ack(zab::Ack {
                         epoch,
                         zxid: known_history.end,
-                    }),
+                    })),
             );
         }
         if known.beginning(epoch).is_some_and(|b| b.leader == src) {
@@ -91,44 +95,44 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
         };
         let cut = |to| Difference::Trunc { from: end, to };
         let cuts = known.back_from(begun.initial).chain([Zxid::ZERO]).map(cut);
-        all.extend(cuts.chain([diff]).map(|step| Message::Sync {
-            epoch,
-            step,
-            lineage: lineage.clone(),
+        all.extend(cuts.chain([diff]).map(|step| {
+            Message::Sync(zab::SyncStep {
+                epoch,
+                step,
+                lineage: lineage.clone(),
+            })
         }));
-        all.push(Message::Commit {
+        all.push(Message::Commit(zab::Commit {
             epoch,
             zxid: end,
             counts: true,
-        });
+        }));
         if end.epoch() == epoch {
-            all.push(Message::Propose {
+            all.push(Message::Propose(zab::Proposal {
                 epoch,
                 after: known.before(end),
                 entry: Entry {
                     zxid: end,
                     txn: known.txn(end),
                 },
-            });
+            }));
         }
     }
     for last_zxid in known.written(epoch) {
-        all.push(Message::NewLeader {
+        all.push(Message::NewLeader(zab::NewLeader {
             epoch,
             last_zxid,
             lineage: lineage.clone(),
             counts: true,
-        });
+        }));
     }
-    all.extend(
-        snapshots_of(facts, epoch)
-            .into_iter()
-            .map(|step| Message::Sync {
-                epoch,
-                step,
-                lineage: lineage.clone(),
-            }),
-    );
+    all.extend(snapshots_of(facts, epoch).into_iter().map(|step| {
+        Message::Sync(zab::SyncStep {
+            epoch,
+            step,
+            lineage: lineage.clone(),
+        })
+    }));
     all
 }
 
@@ -172,9 +176,9 @@ pub fn one_of_each_snapshot(
 }
 
 /// What a server may have had when it promised an epoch.
-pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<Recency> {
+pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<StateSummary> {
     let current_epoch = facts.ghost.server_ghost(id).before(epoch);
-    let had = facts.known_histories().iter().map(|known_history| Recency {
+    let had = facts.known_histories().iter().map(|known_history| StateSummary {
         current_epoch,
         last_zxid: known_history.end,
     });
@@ -213,8 +217,8 @@ pub fn reports(facts: &Facts, id: ServerId, leader: ServerId, epoch: Epoch) -> V
                     current_epoch,
                     last_zxid: known_history.end,
                     lineage: known_history.lineage.clone(),
-                    memory: Memory::Kept,
-                    draw: 0,
+                    disk_state: DiskState::Intact,
+                    incarnation: 0,
                     newer: newer.clone(),
                 });
             }

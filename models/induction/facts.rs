@@ -5,8 +5,8 @@ use crate::ghost::{Ghost, SERVERS};
 use crate::universe::Universe;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, Zxid};
-use zab::{Entry, History, Lineage, Snapshot, Term};
+use types::{Epoch, EpochId, Zxid};
+use zab::{Entry, EpochRecord, History, Lineage, Snapshot};
 
 pub struct Facts {
     pub universe: Universe,
@@ -68,7 +68,7 @@ impl Facts {
     pub fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
         let initial = self.ghost.beginning(epoch)?.initial;
         let known = &self.known_history(initial)?.lineage;
-        let mut terms = known.terms().to_vec();
+        let mut terms = known.records().to_vec();
         terms.push(term(epoch, initial));
         Some(Lineage::of(terms))
     }
@@ -114,10 +114,10 @@ fn lineage(ghost: &Ghost, end: Zxid) -> Lineage {
     Lineage::of(terms.collect())
 }
 
-fn term(epoch: Epoch, after: Zxid) -> Term {
-    Term {
+fn term(epoch: Epoch, after: Zxid) -> EpochRecord {
+    EpochRecord {
         epoch,
-        name: EpochName::NONE,
+        id: EpochId::NONE,
         after,
         voters: SERVERS.into_iter().collect::<ServerSet>(),
     }

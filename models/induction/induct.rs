@@ -12,7 +12,7 @@ use crate::step::{Outcome, actor, started};
 use crate::universe::{Universe, canonical};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
-use zab::{Storage, Variant};
+use zab::{Mutant, Storage};
 
 /// So many chronicles are shared out at once. After each such round a search for one counterexample may end.
 const BATCH_SIZE: usize = 256;
@@ -21,7 +21,7 @@ const BATCH_SIZE: usize = 256;
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
     pub universe: Universe,
-    pub variant: Variant,
+    pub variant: Mutant,
     pub threads: usize,
     /// Whether to go on when something was found.
     pub finds_all: bool,
@@ -36,7 +36,7 @@ impl Options<'_> {
     pub fn of(universe: Universe) -> Self {
         Self {
             universe,
-            variant: Variant::Faithful,
+            variant: Mutant::Unmodified,
             threads: 1,
             finds_all: true,
             is_over: &|| false,

@@ -11,7 +11,8 @@ use crate::saves;
 use crate::step::{Datagram, Server};
 use types::{Epoch, ServerId, Zxid};
 use zab::{
-    Broadcast, Difference, Leader, Lineage, Message, Recency, Report, Role, Stage, State, Storage,
+    Broadcast, Difference, Leader, Lineage, Message, Report, Role, Stage, State, StateSummary,
+    Storage,
 };
 
 /// Of the past alone.
@@ -277,7 +278,7 @@ fn had(known: &Ghost, server: &Server, epoch: Epoch) -> Option<Zxid> {
 }
 
 /// Whether a server may have had this when it promised an epoch, be it to itself.
-fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: Recency) -> bool {
+fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let known = &facts.ghost;
     known.server_ghost(id).before(epoch) == had.current_epoch
         && had.last_zxid.epoch() < epoch
@@ -286,7 +287,7 @@ fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: Recency) -> bool
 }
 
 /// Whether a server may have had this when it proposed an epoch.
-fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: Recency) -> bool {
+fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let proposal = facts.ghost.proposal(leader);
     let is_offer = || proposal.is_some_and(|proposal| proposal.end == had.last_zxid);
     may_have_had(facts, leader, epoch, had) && (facts.ghost.is_over(leader, epoch) || is_offer())
@@ -299,7 +300,7 @@ fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
     let known = &facts.ghost;
     let leader = follower.leader;
     match follower.epoch {
-        None => !follower.promised && follower.leader_has == Recency::default(),
+        None => !follower.promised && follower.leader_summary == StateSummary::default(),
         Some(epoch) => {
             let newest = server.state.storage();
             let is_in = newest.current_epoch == epoch;
@@ -308,11 +309,11 @@ fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
                 && epoch > Epoch(0)
                 && known.has_proposed(leader, epoch)
                 && (is_in
-                    || (may_have_offered(facts, leader, epoch, follower.leader_has)
+                    || (may_have_offered(facts, leader, epoch, follower.leader_summary)
                         // What its leader has sent to it, that leader has.
                         || known.has_begun(leader, epoch)
  && is_sync_target(facts, epoch, server.last())
-                            && follower.leader_has == server.state.recency())
+                            && follower.leader_summary == server.state.summary())
                         && (!follower.promised || !server.has_saved_promise() || is_recorded()))
         }
     }
@@ -340,8 +341,8 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
     let Leader {
         active,
         serving,
-        had,
-        had_lineage,
+        own_summary: had,
+        own_lineage,
         ..
     } = leader;
     let is_lineage = |of: &Lineage| {
@@ -359,8 +360,8 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
                     true => proposal.is_some_and(|proposal| proposal.end == server.last()),
                     false => reports.is_empty(),
                 }
-                && *had == server.state.recency()
-                && is_lineage(had_lineage)
+                && *had == server.state.summary()
+                && is_lineage(own_lineage)
                 && reports.len() <= 1
                 && reports.values().all(|report| !report.promised)
         }
@@ -373,7 +374,7 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
                 && facts.ghost.end(ours.epoch) == Some(server.last())
                 && *serving == ours.established
                 && may_have_had(facts, server.id, ours.epoch, *had)
-                && is_lineage(had_lineage)
+                && is_lineage(own_lineage)
                 && begun.is_some_and(|b| (b.leader, b.initial) == (server.id, ours.initial))
                 && (!ours.established || is_served)
         }
@@ -416,7 +417,7 @@ fn is_accurate(
     let Some(known_history) = facts.known_history(report.last_zxid) else {
         return false;
     };
-    let has = Recency {
+    let has = StateSummary {
         current_epoch: report.current_epoch,
         last_zxid: report.last_zxid,
     };
@@ -427,7 +428,7 @@ fn is_accurate(
     };
     let is_enough = known.is_over(leader, epoch)
         || known.proposal(leader).is_some_and(|proposal| {
-            let had = Recency {
+            let had = StateSummary {
                 current_epoch: known.server_ghost(leader).current(),
                 last_zxid: proposal.end,
             };
@@ -458,14 +459,14 @@ fn is_accurate(
 fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
     let (known, src) = (&facts.ghost, datagram.src);
     match &datagram.message {
-        Message::NewEpoch {
+        Message::NewEpoch(zab::NewEpoch {
             epoch,
             current_epoch,
             last_zxid,
             lineage,
             ..
-        } => {
-            let had = Recency {
+        }) => {
+            let had = StateSummary {
                 current_epoch: *current_epoch,
                 last_zxid: *last_zxid,
             };
@@ -480,16 +481,16 @@ fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
 
 fn report_is_true(facts: &Facts, datagram: &Datagram) -> bool {
     let Datagram { src, dst, message } = datagram;
-    let Message::AckEpoch {
+    let Message::AckEpoch(zab::AckEpoch {
         epoch,
         current_epoch,
         last_zxid,
         promise,
         lineage,
-        memory,
-        draw,
+        disk_state,
+        incarnation,
         newer,
-    } = message
+    }) = message
     else {
         return true;
     };
@@ -498,8 +499,8 @@ fn report_is_true(facts: &Facts, datagram: &Datagram) -> bool {
         current_epoch: *current_epoch,
         last_zxid: *last_zxid,
         lineage: lineage.clone(),
-        memory: *memory,
-        draw: *draw,
+        disk_state: *disk_state,
+        incarnation: *incarnation,
         newer: newer.clone(),
     };
     is_accurate(facts, *src, *dst, *epoch, &report)
@@ -522,11 +523,11 @@ fn begun_by(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
 }
 
 fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
-    let Message::Sync {
+    let Message::Sync(zab::SyncStep {
         epoch,
         step,
         lineage,
-    } = &datagram.message
+    }) = &datagram.message
     else {
         return true;
     };
@@ -567,12 +568,12 @@ fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
 }
 
 fn beginning_is_told(facts: &Facts, datagram: &Datagram) -> bool {
-    let Message::NewLeader {
+    let Message::NewLeader(zab::NewLeader {
         epoch,
         last_zxid,
         lineage,
         counts,
-    } = &datagram.message
+    }) = &datagram.message
     else {
         return true;
     };
@@ -584,11 +585,11 @@ fn beginning_is_told(facts: &Facts, datagram: &Datagram) -> bool {
 }
 
 fn transaction_is_told(facts: &Facts, datagram: &Datagram) -> bool {
-    let Message::Propose {
+    let Message::Propose(zab::Proposal {
         epoch,
         after,
         entry,
-    } = &datagram.message
+    }) = &datagram.message
     else {
         return true;
     };
@@ -602,17 +603,17 @@ fn transaction_is_told(facts: &Facts, datagram: &Datagram) -> bool {
 
 fn acknowledgement_is_true(facts: &Facts, datagram: &Datagram) -> bool {
     match datagram.message {
-        Message::Ack { epoch, zxid } => has_held(facts, datagram.src, epoch, zxid),
+        Message::Ack(zab::Ack { epoch, zxid }) => has_held(facts, datagram.src, epoch, zxid),
         _ => true,
     }
 }
 
 fn commit_is_true(facts: &Facts, datagram: &Datagram) -> bool {
-    let Message::Commit {
+    let Message::Commit(zab::Commit {
         epoch,
         zxid,
         counts,
-    } = datagram.message
+    }) = datagram.message
     else {
         return true;
     };
@@ -628,6 +629,6 @@ fn commit_is_true(facts: &Facts, datagram: &Datagram) -> bool {
 fn is_never_sent(message: &Message<Writes>) -> bool {
     matches!(
         message,
-        Message::Refuse { .. } | Message::Inform { .. } | Message::Notification(_)
+        Message::Reject(_) | Message::Inform(_) | Message::Notification(_)
     )
 }

@@ -12,7 +12,7 @@ use crate::universe::{Universe, canonical};
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use zab::{Storage, Variant};
+use zab::{Mutant, Storage};
 
 /// An observer of three servers that begin as new ones.
 pub struct Observer {
@@ -24,7 +24,7 @@ pub struct Observer {
 
 impl Observer {
     pub fn new(universe: Universe) -> Self {
-        let mut cache = StepCache::new(actor(Variant::Faithful), universe);
+        let mut cache = StepCache::new(actor(Mutant::Unmodified), universe);
         let all = universe.ghosts(&|| false);
         Self {
             universe,

@@ -12,7 +12,7 @@ use crate::step::{Server, plain, started};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
-use zab::{Broadcast, Follower, Leader, Lineage, Recency, Role, Stage, State, Storage, Zab};
+use zab::{Broadcast, Follower, Leader, Lineage, Role, Stage, State, StateSummary, Storage, Zab};
 
 /// Everything that a server may be.
 pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
@@ -60,7 +60,7 @@ fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Wr
             round: Round::default(),
             epoch: None,
             promised: false,
-            leader_has: Recency::default(),
+            leader_summary: StateSummary::default(),
             serving: false,
         };
         all.push(follower.clone());
@@ -73,18 +73,18 @@ fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Wr
             all.push(follower);
             continue;
         }
-        let own = Recency {
+        let own = StateSummary {
             current_epoch: disk.current_epoch,
             last_zxid: disk.history.last_zxid(),
         };
         let mut known = had(facts, leader, epoch);
         known.extend((!known.contains(&own)).then_some(own));
-        for leader_has in known {
+        for leader_summary in known {
             for (promised, serving) in [(false, false), (false, true), (true, false), (true, true)]
             {
                 all.push(Follower {
                     promised,
-                    leader_has,
+                    leader_summary,
                     serving,
                     ..follower.clone()
                 });
@@ -101,8 +101,8 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
         round: Round::default(),
         active: ServerSet::EMPTY,
         serving: false,
-        had: Recency::default(),
-        had_lineage: Lineage::default(),
+        own_summary: StateSummary::default(),
+        own_lineage: Lineage::default(),
         stage,
     };
     all.push(plain(Stage::Discovery { highest: epoch }));
@@ -121,11 +121,11 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
                 let reports = reports.clone();
                 all.push(Leader {
                     active,
-                    had: Recency {
+                    own_summary: StateSummary {
                         current_epoch: disk.current_epoch,
                         last_zxid,
                     },
-                    had_lineage: disk.known_lineage(),
+                    own_lineage: disk.known_lineage(),
                     ..plain(Stage::NewEpoch { epoch, reports })
                 });
             }
@@ -141,14 +141,14 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
                 };
                 all.push(Leader {
                     serving: established,
-                    had,
-                    had_lineage: known_history.lineage.clone(),
+                    own_summary: had,
+                    own_lineage: known_history.lineage.clone(),
                     ..plain(Stage::Broadcast(Broadcast {
                         epoch,
                         initial: begun.initial,
                         acked: acked.clone(),
-                        newcomers: BTreeMap::new(),
-                        draws: BTreeMap::new(),
+                        recovering: BTreeMap::new(),
+                        incarnations: BTreeMap::new(),
                         established,
                     }))
                 });

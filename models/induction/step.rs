@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use zab::torn;
-use zab::{Config, Elections, Message, Msg, Out, Role, Stage, State, Storage, Timer, Variant, Zab};
+use zab::{Config, Elections, Message, Msg, Mutant, Out, Role, Stage, State, Storage, Timer, Zab};
 
 /// A server that is up.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -103,7 +103,7 @@ impl Outcome {
     /// Epochs have no names here. So a server that has a snapshot of an epoch takes what the leader had before that for another
     /// history, if it hears of it again. It refuses to follow then, which is to nobody more than silence is.
     pub fn drop_refuse_messages(&mut self) {
-        let is_refuse_message = |sent: &Datagram| matches!(sent.message, Message::Refuse { .. });
+        let is_refuse_message = |sent: &Datagram| matches!(sent.message, Message::Reject(_));
         self.sent.retain(|sent| !is_refuse_message(sent));
         let Server {
             id,
@@ -119,7 +119,7 @@ impl Outcome {
 }
 
 /// The actor that all servers are.
-pub fn actor(variant: Variant) -> Zab<Writes> {
+pub fn actor(variant: Mutant) -> Zab<Writes> {
     Zab::new(Config {
         elections: Elections::External,
         retain: 0,
@@ -146,7 +146,7 @@ pub fn snapshots(server: &Server) -> Vec<Input<u32>> {
 }
 
 /// Every crash of a server that leaves something else.
-pub fn crashes(variant: Variant, server: &Server) -> Vec<CrashOutcome> {
+pub fn crashes(variant: Mutant, server: &Server) -> Vec<CrashOutcome> {
     let of = |(kept, before): (usize, &Storage<Writes>)| {
         let next = server.unsaved.get(kept);
         let torn = next.map_or(0, |next| torn::between(variant, before, next).len());
@@ -159,7 +159,7 @@ pub fn crashes(variant: Variant, server: &Server) -> Vec<CrashOutcome> {
 }
 
 /// What a server finds on its disk after a crash.
-fn found(variant: Variant, server: &Server, left: CrashOutcome) -> Option<Storage<Writes>> {
+fn found(variant: Mutant, server: &Server, left: CrashOutcome) -> Option<Storage<Writes>> {
     let mut saves = server.saves().skip(left.kept.into());
     let before = saves.next()?;
     match left.torn {
@@ -173,7 +173,7 @@ fn found(variant: Variant, server: &Server, left: CrashOutcome) -> Option<Storag
 
 /// What a server that has just started is.
 pub fn started(zab: &Zab<Writes>, id: ServerId, disk: Storage<Writes>) -> Option<Outcome> {
-    if disk.misses_beginning_of().is_some() {
+    if disk.incomplete_epoch().is_some() {
         return None;
     }
     let mut out = Out::new();

@@ -5,7 +5,7 @@ use crate::induct::{Options, check};
 use crate::lemmas::{DATAGRAM_LEMMAS, GHOST_LEMMAS, SERVER_LEMMAS};
 use crate::universe::Universe;
 use std::collections::BTreeSet;
-use zab::Variant;
+use zab::Mutant;
 
 const SMALL: Universe = Universe {
     epochs: 2,
@@ -29,12 +29,12 @@ const WITH_SNAPSHOTS: Universe = Universe {
 };
 
 /// Bugs of the past that the chapter names beside the mutants.
-const BUGS: [(&str, Variant); 5] = [
-    ("zk1154", Variant::DiffWithinRange),
-    ("zk1264", Variant::CurrentAtUpToDate),
-    ("zk1291", Variant::LeaderPromisesNothing),
-    ("zk1319", Variant::DiffForSnap),
-    ("zk3911", Variant::SaveAtUpToDate),
+const BUGS: [(&str, Mutant); 5] = [
+    ("zk1154", Mutant::DiffWithinRange),
+    ("zk1264", Mutant::CurrentAtUpToDate),
+    ("zk1291", Mutant::LeaderPromisesNothing),
+    ("zk1319", Mutant::DiffForSnap),
+    ("zk3911", Mutant::SaveAtUpToDate),
 ];
 
 fn context(options: Options<'_>) -> Report {
@@ -108,7 +108,7 @@ fn it_ends_early_if_that_is_asked_for() {
 }
 
 /// The lemmas that fall first with a variant.
-fn violated_by(variant: Variant, universe: Universe) -> BTreeSet<&'static str> {
+fn violated_by(variant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
     let report = context(Options {
         variant,
         finds_all: false,
@@ -118,14 +118,14 @@ fn violated_by(variant: Variant, universe: Universe) -> BTreeSet<&'static str> {
 }
 
 /// The variant with this name.
-fn variant(name: &str) -> Variant {
+fn variant(name: &str) -> Mutant {
     let letters = name.split('_').flat_map(|word| {
         let mut letters = word.chars();
         let first = letters.next().map(|first| first.to_ascii_uppercase());
         first.into_iter().chain(letters)
     });
     let letters: String = letters.collect();
-    let mut all = Variant::ALL.iter().copied();
+    let mut all = Mutant::ALL.iter().copied();
     let bug = BUGS.into_iter().find(|(bug, _)| *bug == name);
     let variant = all.find(|variant| format!("{variant:?}") == letters);
     variant.or(bug.map(|(_, variant)| variant)).expect(name)

@@ -21,7 +21,7 @@ use explore::run;
 use explore::trace::Trace;
 use search::engine::{End, Limits, Outcome};
 use std::fmt::Write as _;
-use zab::Variant;
+use zab::Mutant;
 
 /// The models and bounds in which `check` looks for convergence by default.
 pub const DEFAULT: &[(&str, Bounds)] = &[
@@ -83,7 +83,7 @@ struct Explored {
 }
 
 /// The model, asked for convergence alone.
-pub fn model(spec: &Spec, bounds: Bounds, variant: Variant) -> ConvergenceModel {
+pub fn model(spec: &Spec, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     let ids: &[&str] = match spec.setting {
         Setting {
             election_alone: true,
@@ -118,7 +118,7 @@ pub fn run_all(
     let table = lengths();
     outln!("\n{TABLE_INTRO}\n{}", table.header());
     for (spec, bounds) in runs {
-        let checked = model(spec, *bounds, Variant::Faithful);
+        let checked = model(spec, *bounds, Mutant::Unmodified);
         let title = format!("convergence of {} {bounds}", spec.setting.name);
         let look = |world: &World, depth| checked.scheduler().measure(world, depth);
         let outcome = run::explore(&title, &checked.model, limits, &look);

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::invariants::delivered;
-use zab::{History, Role, State, Variant};
+use zab::{History, Mutant, Role, State};
 
 /// A walk of so many rounds that has not come to work never will.
 pub const MAX_ROUNDS: usize = 250;
@@ -117,7 +117,7 @@ impl ConvergenceModel {
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
-    variant: Variant,
+    variant: Mutant,
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
@@ -225,7 +225,7 @@ impl Scheduler<'_> {
         let up: ServerSet = up.collect();
         let suffices = |history: &History<Writes>| {
             let configured = &self.model.zab.config.membership;
-            history.electorate(configured).is_quorum(&up)
+            history.voter_config(configured).is_quorum(&up)
         };
         let is_quorum = || {
             world.ids().all(|id| {
@@ -328,7 +328,7 @@ impl Scheduler<'_> {
         let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
         let circle = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
-            graph == LinkGraph::COMPLETE || self.model.zab.electorate(state).is_quorum(&circle(id))
+            graph == LinkGraph::COMPLETE || self.model.zab.voter_config(state).is_quorum(&circle(id))
         };
         let mut leaders = ensemble.up().filter(|(_, state)| state.is_leading());
         let Some((leader, leads)) = leaders.next() else {
@@ -426,7 +426,7 @@ impl Scheduler<'_> {
             .filter(|(id, s)| serves(*id, s))
             .map(|(id, _)| id)
             .collect();
-        let is_stable = self.model.zab.electorate(leads).is_quorum(&serving)
+        let is_stable = self.model.zab.voter_config(leads).is_quorum(&serving)
             && serving.len() < ensemble.members.len()
             && matches!(leads.role(), Role::Leading(leader) if leader.established())
             && ensemble

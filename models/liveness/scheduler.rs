@@ -119,7 +119,7 @@ impl RoundState {
         let mut down = self
             .servers()
             .filter(|(_, process)| process.state.is_none());
-        down.any(|(_, process)| process.disk.misses_beginning_of().is_some())
+        down.any(|(_, process)| process.disk.incomplete_epoch().is_some())
     }
 
     /// The servers that are up.
@@ -356,9 +356,9 @@ impl Scheduler<'_> {
         let together: ServerSet = looking().map(|(id, _)| id).collect();
         let best = || {
             let voters =
-                looking().filter(|(id, state)| self.model.zab.electorate(state).votes(*id));
-            let best = voters.max_by_key(|(id, state)| (state.recency(), *id));
-            best.filter(|(_, state)| self.model.zab.electorate(state).is_quorum(&together))
+                looking().filter(|(id, state)| self.model.zab.voter_config(state).votes(*id));
+            let best = voters.max_by_key(|(id, state)| (state.summary(), *id));
+            best.filter(|(_, state)| self.model.zab.voter_config(state).is_quorum(&together))
                 .map(|(id, _)| id)
         };
         leads(true).or_else(|| leads(false)).or_else(best)

@@ -12,12 +12,12 @@ use search::engine::{self, End, Limits, Progress};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId, Zxid};
-use zab::{History, Msg, Snapshot, Storage, Term, Variant, torn};
+use types::{Epoch, EpochId, ServerId, Zxid};
+use zab::{EpochRecord, History, Msg, Mutant, Snapshot, Storage, torn};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-fn checked(model: &str, bounds: Bounds, variant: Variant) -> ConvergenceModel {
+fn checked(model: &str, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     let spec = catalogue::find(model).expect("a model of the catalogue");
     converge::model(spec, bounds, variant)
 }
@@ -33,7 +33,7 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
         ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 27),
     ];
     for (model, bounds, most) in recorded {
-        let checked = checked(model, bounds, Variant::Faithful);
+        let checked = checked(model, bounds, Mutant::Unmodified);
         let look = |world: &World, depth| checked.scheduler().measure(world, depth);
         let progress = Progress::default();
         let outcome = engine::search_and_look(&checked.model, LIMITS, &progress, &look);
@@ -53,7 +53,7 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
 
 #[test]
 fn one_round_later_a_walk_is_one_round_shorter() {
-    let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Variant::Faithful);
+    let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let schedule = SCHEDULES[0];
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let mut ensemble = checked.scheduler().start_from(&world);
@@ -84,7 +84,7 @@ fn one_round_later_a_walk_is_one_round_shorter() {
 
 #[test]
 fn votes_cycle_only_where_the_epochs_differ() {
-    let checked = checked("election", Bounds::new(3, 0, 0, 0), Variant::VotesCycle);
+    let checked = checked("election", Bounds::new(3, 0, 0, 0), Mutant::VotesCycle);
     let stuck = Mutex::new(Vec::new());
     let look = |world: &World, _| {
         if !checked.scheduler().converges(world) {
@@ -142,7 +142,7 @@ fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
 
 /// What becomes of five servers in each graph, whoever has led before, and though it alone has the newest history: the longest walk,
 /// and in how many graphs there is a leader at the end. An error names a graph in which it is otherwise.
-fn lead_five(variant: Variant) -> Result<(u16, usize), String> {
+fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
     let checked = checked("links", Bounds::new(5, 0, 0, 0), variant);
     let scheduler = checked.scheduler();
     let world = stateright::Model::init_states(&checked.model).remove(0);
@@ -169,7 +169,7 @@ fn lead_five(variant: Variant) -> Result<(u16, usize), String> {
 
 #[test]
 fn five_servers_have_a_leader_in_each_graph_in_which_one_and_a_quorum_hear_each_other() {
-    let (rounds, led) = lead_five(Variant::Faithful).expect("it converges in each");
+    let (rounds, led) = lead_five(Mutant::Unmodified).expect("it converges in each");
     // Of 1,024 graphs, after each of five leaders.
     assert_eq!(led, 5 * LED, "after {rounds} rounds at most");
 }
@@ -179,7 +179,7 @@ const LED: usize = 1024 - 26;
 
 #[test]
 fn if_whoever_is_out_of_touch_stands_for_election_nobody_leads_a_star() {
-    let found = lead_five(Variant::StandsOutOfTouch);
+    let found = lead_five(Mutant::IsolatedCandidate);
     assert!(found.is_err_and(|index| index.contains("server 2 hears 1,")));
 }
 
@@ -187,7 +187,7 @@ fn if_whoever_is_out_of_touch_stands_for_election_nobody_leads_a_star() {
 #[test]
 fn who_votes_out_of_reach_follows_in_vain_and_keeps_nobody_from_leading() {
     assert_eq!(
-        lead_five(Variant::VotesOutOfReach).map(|(_, led)| led),
+        lead_five(Mutant::VotesForUnreachable).map(|(_, led)| led),
         Ok(5 * LED)
     );
 }
@@ -203,9 +203,9 @@ fn disk(epochs: &[u32]) -> Storage<Writes> {
 }
 
 fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
-    disk.lineage = disk.lineage.begin(Term {
+    disk.lineage = disk.lineage.begin(EpochRecord {
         epoch,
-        name: EpochName::NONE,
+        id: EpochId::NONE,
         after: disk.history.last_zxid(),
         voters: (1..=3).map(ServerId).collect(),
     });
@@ -214,12 +214,8 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 
 /// Whether three servers converge when the power comes back, whatever the cut has left of the save `after` on the disk of the
 /// first.
-fn converges_after_power_loss(
-    variant: Variant,
-    before: &Storage<Writes>,
-    after: &Storage<Writes>,
-) -> bool {
-    let checked = checked("zab", Bounds::new(3, 0, 0, 0), Variant::Faithful);
+fn converges_after_power_loss(variant: Mutant, before: &Storage<Writes>, after: &Storage<Writes>) -> bool {
+    let checked = checked("zab", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let scheduler = checked.scheduler();
     let world = stateright::Model::init_states(&checked.model).remove(0);
     let torn = torn::between(variant, before, after);
@@ -255,11 +251,11 @@ fn a_power_cut_while_a_history_is_cut_keeps_no_server_from_starting() {
         ..before.clone()
     };
     assert!(converges_after_power_loss(
-        Variant::Faithful,
+        Mutant::Unmodified,
         &before,
         &after
     ));
-    let broken = Variant::LineageAfterHistory;
+    let broken = Mutant::LineageAfterHistory;
     assert!(!converges_after_power_loss(broken, &before, &after));
 }
 
@@ -282,10 +278,10 @@ fn a_power_cut_while_a_history_is_replaced_keeps_no_server_out() {
     };
     after.history.append(Zxid::new(Epoch(3), 2), 9);
     assert!(converges_after_power_loss(
-        Variant::Faithful,
+        Mutant::Unmodified,
         &before,
         &after
     ));
-    let broken = Variant::LineageAfterHistory;
+    let broken = Mutant::LineageAfterHistory;
     assert!(!converges_after_power_loss(broken, &before, &after));
 }

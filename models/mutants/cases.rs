@@ -6,7 +6,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::{Environment, Setting};
 use explore::checked::{Exploration, Tried};
-use zab::Variant;
+use zab::Mutant;
 
 /// Every mutant and every bug that a variant brings back, each with where it is caught.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
@@ -19,7 +19,7 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
-    variant: Variant,
+    variant: Mutant,
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
@@ -59,7 +59,7 @@ impl Case {
     pub fn faithful(&self) -> Environment {
         let spec = catalogue::find(self.model).expect("a case names a model of the catalogue");
         if convergence::IDS.contains(&self.invariant) {
-            return converge::model(spec, self.bounds, Variant::Faithful).model;
+            return converge::model(spec, self.bounds, Mutant::Unmodified).model;
         }
         spec.unmodified(self.bounds)
     }

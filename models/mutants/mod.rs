@@ -11,28 +11,28 @@ use crate::bugs::{self, case::Case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
 use explore::checked::Tried;
-use zab::Variant;
+use zab::Mutant;
 
 /// A variant, and where it is caught.
-pub struct Mutant {
+pub struct NamedMutant {
     pub name: &'static str,
     pub case: Case,
 }
 
 const fn mutant(
     name: &'static str,
-    variant: Variant,
+    variant: Mutant,
     model: &'static str,
     bounds: Bounds,
     invariant: &'static str,
-) -> Mutant {
+) -> NamedMutant {
     let case = Case {
         variant,
         model,
         bounds,
         invariant,
     };
-    Mutant { name, case }
+    NamedMutant { name, case }
 }
 
 /// Two servers, whose first write makes the second and a third the voters.
@@ -43,7 +43,7 @@ const TWO_MOVE_ON: Bounds = Bounds {
 
 /// Every mutant with its case.
 pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
-    let boxed = |mutant: &Mutant| Box::new(mutant.case) as Box<dyn Tried>;
+    let boxed = |mutant: &NamedMutant| Box::new(mutant.case) as Box<dyn Tried>;
     ALL.iter().map(move |mutant| (mutant.name, boxed(mutant)))
 }
 
@@ -66,31 +66,31 @@ pub fn find(name: &str) -> Option<Box<dyn Tried>> {
 }
 
 /// Every mutant; each invariant stands in at least one row. Of the rows of a mutant the first shows most of the harm.
-pub const ALL: &[Mutant] = &[
+pub const ALL: &[NamedMutant] = &[
     mutant(
         "commit_without_quorum",
-        Variant::CommitWithoutQuorum,
+        Mutant::CommitWithoutQuorum,
         "zab",
         Bounds::new(3, 2, 1, 0),
         "agreement",
     ),
     mutant(
         "half_is_quorum",
-        Variant::HalfIsQuorum,
+        Mutant::HalfIsQuorum,
         "zab",
         Bounds::new(3, 0, 0, 0),
         "leadership1",
     ),
     mutant(
         "half_is_quorum",
-        Variant::HalfIsQuorum,
+        Mutant::HalfIsQuorum,
         "election",
         Bounds::new(3, 0, 0, 0),
-        "one_leader_a_round",
+        "one_leader_per_round",
     ),
     mutant(
         "weights_ignored",
-        Variant::WeightsIgnored,
+        Mutant::WeightsIgnored,
         "zab",
         Bounds {
             weights: Weights::of_three([3, 1, 1]),
@@ -100,35 +100,35 @@ pub const ALL: &[Mutant] = &[
     ),
     mutant(
         "reconfigured_by_old",
-        Variant::ReconfiguredByOld,
+        Mutant::ReconfiguredByOld,
         "zab",
         TWO_MOVE_ON,
         "reconfigured_by_both",
     ),
     mutant(
         "reconfigured_by_new",
-        Variant::ReconfiguredByNew,
+        Mutant::ReconfiguredByNew,
         "zab",
         TWO_MOVE_ON,
         "reconfigured_by_both",
     ),
     mutant(
         "acknowledged_by_old",
-        Variant::AcknowledgedByOld,
+        Mutant::AcknowledgedByOld,
         "zab",
         TWO_MOVE_ON,
         "committed_survives",
     ),
     mutant(
-        "in_force_when_proposed",
-        Variant::InForceWhenProposed,
+        "activated_when_proposed",
+        Mutant::ActivatedWhenProposed,
         "zab",
         TWO_MOVE_ON,
-        "in_force_once_committed",
+        "activated_after_commit",
     ),
     mutant(
         "elected_by_old",
-        Variant::ElectedByOld,
+        Mutant::ElectedByOld,
         "zab",
         Bounds {
             reconfigure: Some(Reconfiguration::of_range(1, 2, 2)),
@@ -138,147 +138,147 @@ pub const ALL: &[Mutant] = &[
     ),
     mutant(
         "no_new_epoch",
-        Variant::NoNewEpoch,
+        Mutant::NoNewEpoch,
         "zab",
         Bounds::new(3, 0, 1, 0),
         "leadership2",
     ),
     mutant(
         "no_new_epoch",
-        Variant::NoNewEpoch,
+        Mutant::NoNewEpoch,
         "zab",
         Bounds::new(3, 2, 1, 0),
         "history_identified",
     ),
     mutant(
         "epoch_before_history",
-        Variant::EpochBeforeHistory,
+        Mutant::EpochBeforeHistory,
         "zab",
         Bounds::new(3, 1, 1, 0).with_pending_saves(),
         "initial_history",
     ),
     mutant(
         "ack_before_saved",
-        Variant::AckBeforeSaved,
+        Mutant::AckBeforeSaved,
         "zab",
         Bounds::new(3, 1, 0, 0).with_pending_saves(),
         "committed_survives",
     ),
     mutant(
-        "stranger_believed",
-        Variant::StrangerBelieved,
+        "spoofed_sender_trusted",
+        Mutant::SpoofedSenderTrusted,
         "zab",
         Bounds::new(3, 1, 0, 0),
         "committed_survives",
     ),
     mutant(
         "ack_before_saved",
-        Variant::AckBeforeSaved,
+        Mutant::AckBeforeSaved,
         "zab",
         Bounds::new(3, 0, 0, 0).with_pending_saves(),
-        "durable_before_said",
+        "durable_before_sent",
     ),
     mutant(
         "promise_before_saved",
-        Variant::PromiseBeforeSaved,
+        Mutant::PromiseBeforeSaved,
         "zab",
         Bounds::new(3, 0, 0, 0).with_pending_saves(),
-        "durable_before_said",
+        "durable_before_sent",
     ),
     mutant(
         "no_trunc",
-        Variant::NoTrunc,
+        Mutant::NoTrunc,
         "zab",
         Bounds::new(3, 2, 2, 0),
         "prefix_consistency",
     ),
     mutant(
         "stale_epoch_accepted",
-        Variant::StaleEpochAccepted,
+        Mutant::StaleEpochAccepted,
         "zab",
         Bounds::new(3, 1, 2, 0),
         "committed_survives",
     ),
     mutant(
         "later_promise_ignored",
-        Variant::LaterPromiseIgnored,
+        Mutant::LaterPromiseIgnored,
         "zab",
         Bounds::new(3, 0, 2, 0),
         "converges",
     ),
     mutant(
         "serve_before_quorum",
-        Variant::ServeBeforeQuorum,
+        Mutant::ServeBeforeQuorum,
         "zab",
         Bounds::new(3, 1, 1, 0),
         "committed_survives",
     ),
     mutant(
         "zxid_only",
-        Variant::ZxidOnly,
+        Mutant::ZxidOnly,
         "election",
         Bounds::new(3, 0, 0, 0),
-        "strongest_elected",
+        "highest_vote_wins",
     ),
     mutant(
         "keep_own_history",
-        Variant::KeepOwnHistory,
+        Mutant::KeepOwnHistory,
         "zab",
         Bounds::new(3, 1, 1, 0),
         "committed_survives",
     ),
     mutant(
         "keep_own_history",
-        Variant::KeepOwnHistory,
+        Mutant::KeepOwnHistory,
         "zab",
         Bounds::new(3, 2, 1, 0),
         "primary_integrity",
     ),
     mutant(
         "gap_accepted",
-        Variant::GapAccepted,
+        Mutant::GapAccepted,
         "zab",
         Bounds::new(3, 2, 0, 0),
         "local_primary_order",
     ),
     mutant(
         "gap_accepted",
-        Variant::GapAccepted,
+        Mutant::GapAccepted,
         "zab",
         Bounds::new(3, 2, 0, 0),
         "total_order",
     ),
     mutant(
         "deliver_proposal",
-        Variant::DeliverProposal,
+        Mutant::DeliverProposal,
         "zab",
         Bounds::new(3, 1, 0, 0).with_pending_saves(),
         "committed_survives",
     ),
     mutant(
-        "follower_counts",
-        Variant::FollowerCounts,
+        "follower_assigns_zxids",
+        Mutant::FollowerAssignsZxids,
         "zab",
         Bounds::new(3, 3, 1, 0),
         "integrity",
     ),
     mutant(
         "stale_proposal_accepted",
-        Variant::StaleProposalAccepted,
+        Mutant::StaleProposalAccepted,
         "zab",
         Bounds::new(3, 2, 1, 0),
         "global_primary_order",
     ),
     mutant(
         "current_without_accepted",
-        Variant::CurrentWithoutAccepted,
+        Mutant::CurrentWithoutAccepted,
         "zab",
         Bounds::new(3, 0, 0, 0),
         "epochs_ordered",
     ),
     mutant(
         "disk_error_ignored",
-        Variant::DiskErrorIgnored,
+        Mutant::DiskErrorIgnored,
         "zab",
         Bounds {
             disk_errors: 1,
@@ -288,17 +288,17 @@ pub const ALL: &[Mutant] = &[
     ),
     mutant(
         "disk_error_ignored",
-        Variant::DiskErrorIgnored,
+        Mutant::DiskErrorIgnored,
         "zab",
         Bounds {
             disk_errors: 1,
             ..Bounds::new(3, 0, 0, 0).with_pending_saves()
         },
-        "durable_before_said",
+        "durable_before_sent",
     ),
     mutant(
         "empty_disks_vote",
-        Variant::EmptyDisksVote,
+        Mutant::EmptyDisksVote,
         "replaced",
         Bounds {
             wipes: 1,
@@ -307,8 +307,8 @@ pub const ALL: &[Mutant] = &[
         "leader_completeness",
     ),
     mutant(
-        "old_commit_believed",
-        Variant::OldCommitBelieved,
+        "stale_commit_readmits",
+        Mutant::StaleCommitReadmits,
         "replaced",
         Bounds {
             wipes: 1,
@@ -317,18 +317,18 @@ pub const ALL: &[Mutant] = &[
         "leader_completeness",
     ),
     mutant(
-        "names_ignored",
-        Variant::NamesIgnored,
+        "epoch_ids_ignored",
+        Mutant::EpochIdsIgnored,
         "alone",
         Bounds {
             wipes: 1,
             ..Bounds::new(3, 0, 0, 0)
         },
-        "decided_alone_stays",
+        "standalone_writes_kept",
     ),
     mutant(
-        "voter_forgets",
-        Variant::VoterForgets,
+        "voter_disk_wiped",
+        Mutant::VoterDiskWiped,
         "zab",
         Bounds {
             wipes: 1,
@@ -337,22 +337,22 @@ pub const ALL: &[Mutant] = &[
         "committed_survives",
     ),
     mutant(
-        "upset_by_links",
-        Variant::UpsetByLinks,
+        "link_change_steps_down",
+        Mutant::LinkChangeStepsDown,
         "links",
         Bounds::new(3, 0, 0, 0),
         "leader_undisturbed",
     ),
     mutant(
-        "cut_to_committed",
-        Variant::CutToCommitted,
+        "truncate_to_committed",
+        Mutant::TruncateToCommitted,
         "zab",
         Bounds::new(3, 1, 1, 0),
         "committed_survives",
     ),
     mutant(
         "removed_gives_no_support",
-        Variant::RemovedGivesNoSupport,
+        Mutant::RemovedGivesNoSupport,
         "ensemble",
         Bounds {
             reconfigure: Some(Reconfiguration::of_range(1, 1, 1)),
@@ -361,34 +361,34 @@ pub const ALL: &[Mutant] = &[
         "converges",
     ),
     mutant(
-        "report_counts",
-        Variant::ReportCounts,
+        "report_counts_as_ack",
+        Mutant::ReportCountsAsAck,
         "zab",
         Bounds::new(3, 0, 0, 0),
         "acknowledged_is_held",
     ),
     mutant(
-        "old_answer_counts",
-        Variant::OldAnswerCounts,
+        "stale_ack_counts",
+        Mutant::StaleAckCounts,
         "zab",
         Bounds::new(3, 0, 1, 0).without_reductions(),
         "acknowledged_is_held",
     ),
     mutant(
         "directory_not_flushed",
-        Variant::DirectoryNotFlushed,
+        Mutant::DirectoryNotFlushed,
         "zab",
         Bounds::new(3, 0, 0, 1),
         "leadership2",
     ),
     mutant(
-        "mark_outlives_cut",
-        Variant::MarkOutlivesCut,
+        "durable_mark_not_reset",
+        Mutant::DurableMarkNotReset,
         "zab",
         Bounds {
             weights: Weights::of_three([2, 1, 1]),
             ..Bounds::new(2, 2, 2, 0).with_pending_saves()
         },
-        "durable_before_said",
+        "durable_before_sent",
     ),
 ];

@@ -7,13 +7,13 @@ use crate::liveness::convergence;
 use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
 use explore::checked::{Exploration, Tried};
-use zab::Variant;
+use zab::Mutant;
 
 /// A mutant or a bug in the model without budgets.
 #[derive(Clone, Copy)]
 pub struct Case {
     pub name: &'static str,
-    variant: Variant,
+    variant: Mutant,
     pub bounds: Bounds,
     invariant: &'static str,
 }
@@ -25,14 +25,14 @@ pub fn cases() -> impl Iterator<Item = Case> {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.variant) {
             // Each server begins epochs by itself then. That search was not seen to end; the mutant has another case.
-            ("election", Variant::HalfIsQuorum) => return None,
+            ("election", Mutant::HalfIsQuorum) => return None,
             ("election", _) => Bounds::ELECTION,
             // They do what the order of epochs rests on never being done: go back to an earlier one, or report before all is saved.
             (
                 "zab",
-                Variant::StaleEpochAccepted | Variant::StaleProposalAccepted | Variant::QueueKept,
+                Mutant::StaleEpochAccepted | Mutant::StaleProposalAccepted | Mutant::QueueKept,
             ) => like.with_overlap().with_epochs(2),
-            ("zab", Variant::SnapInParts) => like.with_epochs(1), // To be done sooner.
+            ("zab", Mutant::SnapInParts) => like.with_epochs(1), // To be done sooner.
             ("zab", _) if like.is_in_order() => like,
             ("zab", _) => like.with_epochs(2),
             _ => return None,
@@ -99,7 +99,11 @@ mod tests {
         let names: Vec<_> = safety.map(|(name, _)| name).collect();
         assert_eq!(
             names,
-            ["empty_disks_vote", "old_commit_believed", "names_ignored"],
+            [
+                "empty_disks_vote",
+                "stale_commit_readmits",
+                "epoch_ids_ignored"
+            ],
             "disks with names have budgets"
         );
     }

@@ -10,7 +10,7 @@ use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::Environment;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
-use zab::Variant;
+use zab::Mutant;
 
 /// An ensemble that can be played with.
 pub struct Scene {
@@ -124,7 +124,7 @@ impl Scene {
         // Of a bug that one is asked that it is about: others may fall before, as a by-product.
         let (variant, ids) = match self.broken {
             Some((_, case)) => (case.variant, vec![case.invariant]),
-            None => (Variant::Faithful, spec.invariants()),
+            None => (Mutant::Unmodified, spec.invariants()),
         };
         cases::environment(spec.setting, bounds, variant, &ids, false)
     }

@@ -13,7 +13,7 @@ use explore::checked::Checked as _;
 use serde_json::{Value, json};
 use stateright::Model as _;
 use types::{ServerId, Zxid};
-use zab::{Message, Payload as _, Stance, State};
+use zab::{Message, Payload as _, PeerState, State};
 
 /// The ensemble after the first `at` steps of a run, and all of its steps in words.
 pub fn of(run: &Run, at: usize, invariants: &toml::Table) -> Value {
@@ -132,58 +132,58 @@ fn message(run: &Run, stage: &Stage, number: usize, letter: &Letter, has_effect:
 /// What a message is called in a few letters, and what it is for.
 fn name(message: &Message<Writes>) -> (String, &'static str) {
     match message {
-        Message::Notification(notification) => match notification.stance {
-            Stance::Looking(vote) => (
+        Message::Notification(notification) => match notification.peer_state {
+            PeerState::Looking(vote) => (
                 format!("Vote {}", vote.leader),
                 "An election is on: this is whom the sender wants as the leader.",
             ),
-            Stance::Asking => (
+            PeerState::Asking => (
                 "Who leads?".to_owned(),
                 "A server without a vote asks for the leader.",
             ),
-            Stance::Following(leader) => (
+            PeerState::Following(leader) => (
                 format!("Follows {leader}"),
                 "The sender has a leader already, and says whom.",
             ),
-            Stance::Leading { .. } => ("Leads".to_owned(), "The sender leads, or is about to."),
+            PeerState::Leading { .. } => ("Leads".to_owned(), "The sender leads, or is about to."),
         },
-        Message::FollowerInfo { .. } => (
+        Message::FollowerInfo(_) => (
             "FollowerInfo".to_owned(),
             "I follow you. The highest epoch that I have promised is this.",
         ),
-        Message::NewEpoch { epoch, .. } => (
+        Message::NewEpoch(zab::NewEpoch { epoch, .. }) => (
             format!("NewEpoch {epoch}"),
             "The leader wants to begin this epoch. Whoever promises it listens to no earlier one any more.",
         ),
-        Message::AckEpoch { epoch, .. } => (
+        Message::AckEpoch(zab::AckEpoch { epoch, .. }) => (
             format!("AckEpoch {epoch}"),
             "A follower promises the epoch, and says how recent its history is.",
         ),
-        Message::Refuse { .. } => (
-            "Refuse".to_owned(),
+        Message::Reject(_) => (
+            "Reject".to_owned(),
             "The histories of the two servers do not belong together.",
         ),
-        Message::Sync { .. } => (
+        Message::Sync(_) => (
             "Sync".to_owned(),
             "The leader brings the follower's history to its own.",
         ),
-        Message::NewLeader { epoch, .. } => (
+        Message::NewLeader(zab::NewLeader { epoch, .. }) => (
             format!("NewLeader {epoch}"),
             "The history with which the epoch begins is complete.",
         ),
-        Message::Propose { entry, .. } => (
+        Message::Propose(zab::Proposal { entry, .. }) => (
             format!("Propose {}", Writes::describe(&entry.txn)),
             "The leader asks the follower to write this down.",
         ),
-        Message::Ack { zxid, .. } => (
+        Message::Ack(zab::Ack { zxid, .. }) => (
             format!("Ack {zxid}"),
             "Everything up to here is on the follower's disk.",
         ),
-        Message::Commit { zxid, .. } => (
+        Message::Commit(zab::Commit { zxid, .. }) => (
             format!("Commit {zxid}"),
             "A quorum has everything up to here: it counts now, for ever.",
         ),
-        Message::Inform { entry, .. } => (
+        Message::Inform(zab::Inform { entry, .. }) => (
             format!("Inform {}", Writes::describe(&entry.txn)),
             "A server without a vote learns what was committed.",
         ),

@@ -197,12 +197,12 @@ pub fn faithful(bounds: Bounds) -> Model {
         .iter()
         .map(|invariant| invariant.id)
         .collect();
-    Model::new(bounds, Variant::Faithful, &ids, true)
+    Model::new(bounds, Variant::Unmodified, &ids, true)
 }
 
 /// The same, with the two invariants alone that ask what becomes of everybody once the faults end.
 pub fn converging(bounds: Bounds) -> Model {
-    Model::new(bounds, Variant::Faithful, &aftermath::IDS, true)
+    Model::new(bounds, Variant::Unmodified, &aftermath::IDS, true)
 }
 
 /// Interned values of one type, without renamings.
@@ -282,7 +282,7 @@ impl Model {
         let mut model = Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             bounds,
-            variant: Variant::Faithful,
+            variant: Variant::Unmodified,
             ids: ids.to_vec(),
             witnesses,
             doubts: false,

@@ -293,7 +293,7 @@ pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
 /// The variant with this name.
 pub fn variant(name: &str) -> Option<Variant> {
     let broken = ALL.iter().map(|mutant| mutant.variant);
-    let mut all = [Variant::Faithful].into_iter().chain(broken);
+    let mut all = [Variant::Unmodified].into_iter().chain(broken);
     all.find(|variant| format!("{variant:?}") == name)
 }
 

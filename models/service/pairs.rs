@@ -60,7 +60,7 @@ fn whatever_follows_a_write_sees_it_and_waits_for_it() {
         for second in WRITES.iter().chain(OTHERS) {
             let bounds = Bounds::new(scenario([*first, *second]));
             for bounds in [bounds.with(1, 0, 0, 0), bounds.with(0, 0, 1, 0)] {
-                let model = Model::new(bounds, Variant::Faithful, &ids, false);
+                let model = Model::new(bounds, Variant::Unmodified, &ids, false);
                 let limits = Limits::none_in_tests(2);
                 let outcome = engine::search(&model, limits, &Progress::default());
                 let fallen: Vec<_> = outcome.discoveries.iter().map(|d| d.property).collect();

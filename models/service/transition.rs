@@ -190,7 +190,7 @@ impl Model {
                 };
                 if self.scenario().zab_proposes
                     && copy.standing == BelievedRole::Leading
-                    && let Some(txn) = ZooKeeper::nothing()
+                    && let Some(txn) = ZooKeeper::noop()
                 {
                     Below { me: id, copy }.propose(Arc::unwrap_or_clone(txn));
                 }
@@ -247,7 +247,7 @@ impl Model {
 /// A server may answer a request from a view, without the service. That is no step of its own here, because it must make no difference.
 fn on_client(service: &mut Service, env: &mut Env, id: Id, input: &ClientInput) {
     let viewed = match input {
-        ClientInput::Request { xid, request } if env.config.variant == Variant::Faithful => {
+        ClientInput::Request { xid, request } if env.config.variant == Variant::Unmodified => {
             let view = service.view(env.config);
             view.and_then(|view| view.session_view(id)?.answer(*xid, request))
         }

@@ -10,7 +10,7 @@ use crate::zab::model::{Action, Disks, Environment, Setting};
 use crate::zab::state::World;
 use smallvec::smallvec;
 use types::ServerId;
-use zab::{Elections, Message, Role, Variant};
+use zab::{Elections, Message, Mutant, Role};
 
 kinds! {
     step Notification: "Notification arrives",
@@ -23,7 +23,7 @@ kinds! {
     step Ack: "Ack arrives",
     step Commit: "Commit arrives",
     step Inform: "Inform arrives",
-    step Refuse: "Refuse arrives",
+    step Reject: "Reject arrives",
     step Flush: "a save becomes durable",
     step Elect: "an election says whom to follow",
     step Finalize: "a server ends its election",
@@ -44,7 +44,7 @@ kinds! {
 /// A model of the catalogue, of a variant of the protocol.
 pub struct Protocol {
     pub spec: &'static Spec,
-    pub variant: Variant,
+    pub variant: Mutant,
     /// Those that are asked, by id.
     pub invariants: Vec<&'static str>,
 }
@@ -69,7 +69,7 @@ impl Swarm for Protocol {
         let of_election_alone = [Name::Timeout, Name::Crash, Name::Outage, Name::Restart];
         let is = |names: &[Name]| names.iter().any(|name| *name as usize == kind);
         match () {
-            () if is(&[Name::Refuse, Name::Alone]) => disks == Disks::UsedAlone,
+            () if is(&[Name::Reject, Name::Alone]) => disks == Disks::UsedAlone,
             () if is(&[Name::Links]) => self.spec.setting.links,
             () if is(&[Name::Silence]) => !self.spec.setting.links && !alone,
             () if is(&[Name::Inform]) => disks == Disks::Intact && !alone,
@@ -180,16 +180,16 @@ impl Walked for Environment {
         let name = match action {
             Action::Deliver(envelope) => match envelope.message {
                 Message::Notification(_) => Name::Notification,
-                Message::FollowerInfo { .. } => Name::FollowerInfo,
-                Message::NewEpoch { .. } => Name::NewEpoch,
-                Message::AckEpoch { .. } => Name::AckEpoch,
-                Message::Sync { .. } => Name::Sync,
-                Message::NewLeader { .. } => Name::NewLeader,
-                Message::Propose { .. } => Name::Propose,
-                Message::Ack { .. } => Name::Ack,
-                Message::Commit { .. } => Name::Commit,
-                Message::Inform { .. } => Name::Inform,
-                Message::Refuse { .. } => Name::Refuse,
+                Message::FollowerInfo(_) => Name::FollowerInfo,
+                Message::NewEpoch(_) => Name::NewEpoch,
+                Message::AckEpoch(_) => Name::AckEpoch,
+                Message::Sync(_) => Name::Sync,
+                Message::NewLeader(_) => Name::NewLeader,
+                Message::Propose(_) => Name::Propose,
+                Message::Ack(_) => Name::Ack,
+                Message::Commit(_) => Name::Commit,
+                Message::Inform(_) => Name::Inform,
+                Message::Reject(_) => Name::Reject,
             },
             Action::Flush(_) => Name::Flush,
             Action::Elect { .. } => Name::Elect,

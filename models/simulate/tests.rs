@@ -16,7 +16,7 @@ use service::variant::Variant as ServiceVariant;
 use smallvec::smallvec;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
-use zab::Variant;
+use zab::Mutant;
 
 #[test]
 fn every_seed_is_in_one_batch_alone() {
@@ -34,7 +34,7 @@ fn every_seed_is_in_one_batch_alone() {
 
 #[test]
 fn batches_add_up_to_the_whole() {
-    let simulation = protocol("zab", Variant::Faithful);
+    let simulation = protocol("zab", Mutant::Unmodified);
     let whole = simulation.batch(1..31, 300, &|| false);
     let mut sum = simulation.stats();
     for batch in batches(1..31, 7) {
@@ -44,7 +44,7 @@ fn batches_add_up_to_the_whole() {
     assert_eq!(whole.runs, 30);
 }
 
-fn protocol(model: &str, variant: Variant) -> Protocol {
+fn protocol(model: &str, variant: Mutant) -> Protocol {
     let spec = catalogue::find(model).expect("a model of the catalogue");
     Protocol {
         spec,
@@ -65,14 +65,14 @@ fn steps_of(swarm: &impl Swarm, seed: u64) -> Vec<String> {
 #[test]
 fn a_run_is_a_function_of_its_seed() {
     for model in ["election", "zab", "ensemble", "replaced", "alone"] {
-        let swarm = protocol(model, Variant::Faithful);
+        let swarm = protocol(model, Mutant::Unmodified);
         let first = steps_of(&swarm, 3);
         // Another run in between changes nothing.
         assert_ne!(steps_of(&swarm, 4), first);
         assert_eq!(steps_of(&swarm, 3), first);
     }
     let swarm = Clients {
-        variant: ServiceVariant::Faithful,
+        variant: ServiceVariant::Unmodified,
         invariants: vec!["same_tree"],
     };
     assert_eq!(steps_of(&swarm, 3), steps_of(&swarm, 3));
@@ -81,13 +81,13 @@ fn a_run_is_a_function_of_its_seed() {
 /// Broken variants that are found soon: the model, the name, and an invariant that falls.
 const FOUND: &[(&str, &str, &str)] = &[
     ("zab", "commit_without_quorum", "committed_survives"),
-    ("zab", "ack_before_saved", "durable_before_said"),
+    ("zab", "ack_before_saved", "durable_before_sent"),
     ("zab", "gap_accepted", "history_identified"),
-    ("zab", "follower_counts", "history_consistency"),
+    ("zab", "follower_assigns_zxids", "history_consistency"),
     ("zab", "deliver_proposal", "committed_survives"),
     ("zab", "zk4643", "initial_history"),
     ("ensemble", "serve_before_quorum", "committed_survives"),
-    ("election", "zxid_only", "strongest_elected"),
+    ("election", "zxid_only", "highest_vote_wins"),
     ("service", "partial_multi", "multi_atomic"),
     ("service", "persistent_fires_once", "persistent_watch_kept"),
     ("service", "forwards_unnumbered", "requests_in_order"),
@@ -116,7 +116,7 @@ fn broken_variants_are_found_soon() {
 
 #[test]
 fn an_invariant_can_be_asked_alone() {
-    let one = find("zab", Some("zk4643"), Some("durable_before_said")).expect("it is asked there");
+    let one = find("zab", Some("zk4643"), Some("durable_before_sent")).expect("it is asked there");
     // Seed 3 breaks another one.
     assert_eq!(one.batch(1..1 + SOON, 1000, &|| false).fell, None);
     let error = find("zab", None, Some("watch_fires_once")).err();
@@ -142,7 +142,7 @@ fn in_as_many_runs_nothing_falls_of_what_is_not_broken() {
 
 #[test]
 fn a_shrunk_walk_falls_as_the_walk_did_and_no_step_of_it_can_be_left_out() {
-    let swarm = protocol("zab", Variant::CommitWithoutQuorum);
+    let swarm = protocol("zab", Mutant::CommitWithoutQuorum);
     let walk = walk(&swarm, 1, 1000, &mut swarm.stats());
     let fall = walk.fall.clone().expect("seed 1 finds this mutant");
     let (path, _) = shrink::shrink(&walk, &fall);

@@ -16,7 +16,7 @@ use crate::zab::state::World;
 use search::engine::{self, End, Limits, Outcome, Progress};
 use stateright::{Checker, HasDiscoveries, Model};
 use std::collections::{BTreeSet, VecDeque};
-use zab::{State, Variant};
+use zab::{Mutant, State};
 
 fn limits(threads: usize) -> Limits {
     Limits::none_in_tests(threads)
@@ -37,7 +37,7 @@ fn zab_with(bounds: Bounds, change: impl FnOnce(&mut Setting)) -> Environment {
     Environment::new(
         setting,
         bounds,
-        Variant::Faithful,
+        Mutant::Unmodified,
         &zab().invariants(),
         true,
     )
@@ -278,16 +278,16 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
         (
             "election",
             Bounds::new(3, 0, 0, 1),
-            "leader_supported 6, somebody_elected 6",
+            "leader_supported 6, leader_elected 6",
         ),
         (
             "zab",
             Bounds::new(3, 2, 1, 0),
-            "leader_established 8, epoch_promised 9, leader_is_ahead 9, newcomer_lacks_proposals 9, \
+            "leader_established 8, epoch_promised 9, leader_is_ahead 9, late_joiner_behind 9, \
              histories_fork 11, transaction_acknowledged 11, follower_delivered 12, \
              two_of_one_epoch_delivered 13, two_have_delivered_two 14, \
-             serving_what_was_taken_over 15, two_epochs_led 15, two_have_delivered 15, \
-             history_taken_over 16, two_leaders_at_once 16, leader_after_delivery 17, \
+             serving_adopted_history 15, two_epochs_led 15, two_have_delivered 15, \
+             history_adopted 16, two_leaders_at_once 16, leader_after_delivery 17, \
              proposal_after_older_delivery 18, two_epochs_delivered 20",
         ),
         (
@@ -296,8 +296,8 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
                 reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
                 ..Bounds::new(2, 1, 0, 0)
             },
-            "leader_established 8, leader_is_ahead 9, newcomer_lacks_proposals 9, transaction_acknowledged 11, \
-             histories_fork 19, membership_in_force 19, reconfiguration_delivered 19, follower_delivered 20, \
+            "leader_established 8, leader_is_ahead 9, late_joiner_behind 9, transaction_acknowledged 11, \
+             histories_fork 19, membership_activated 19, reconfiguration_delivered 19, follower_delivered 20, \
              two_of_one_epoch_delivered 21, two_have_delivered 22, two_have_delivered_two 22",
         ),
     ];

@@ -18,7 +18,7 @@ use search::engine::{self, End, Expand as _, Limits, Progress};
 use search::intern::fingerprint;
 use stateright::Model as _;
 use std::collections::{BTreeSet, HashSet};
-use zab::{State, Variant};
+use zab::{Mutant, State};
 
 /// The settings of a model with one reduction less, and with none.
 fn fuller(reduced: Setting) -> [(&'static str, Setting); 4] {
@@ -73,7 +73,7 @@ const MANY: usize = 100_000;
 /// What is explored, whatever the reductions.
 struct Question<'a> {
     bounds: Bounds,
-    variant: Variant,
+    variant: Mutant,
     ids: &'a [&'static str],
     /// Whether to look for witnesses too.
     witnesses: bool,
@@ -172,7 +172,7 @@ fn no_reduction_changes_a_verdict_or_a_depth_of_the_protocol_as_it_should_be() {
         let spec = catalogue::find(model).expect("it is in the catalogue");
         let question = Question {
             bounds,
-            variant: Variant::Faithful,
+            variant: Mutant::Unmodified,
             ids: &spec.invariants(),
             witnesses: true,
             stop_at_first: false,
@@ -214,7 +214,7 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
     ] {
         let question = |bounds| Question {
             bounds,
-            variant: Variant::Faithful,
+            variant: Mutant::Unmodified,
             ids: &ids,
             witnesses: true,
             stop_at_first: false,
@@ -228,7 +228,7 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
 /// What the servers have written, whatever their names, and what is left of the budget.
 fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
-    let environment = environment(spec.setting, bounds, Variant::Faithful, &[], false);
+    let environment = environment(spec.setting, bounds, Mutant::Unmodified, &[], false);
     let mut memory = SuccessorCache::default();
     Environment::make_room(&mut memory);
     let mut next = environment.init_states();

@@ -248,7 +248,7 @@ fn a_file_whose_last_step_is_gone_breaks_nothing_and_is_refused() {
 
 #[test]
 fn a_file_of_the_protocol_as_it_should_be_does_not_fit_the_steps_of_a_mutant() {
-    let refused = refusal(|file| file["variant"] = json!("Faithful"));
+    let refused = refusal(|file| file["variant"] = json!("Unmodified"));
     assert!(refused.contains("step 10"), "{refused}");
 }
 
@@ -463,7 +463,7 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
     assert_eq!(run["end"], "complete");
     assert_eq!(run["counterexample"], Value::Null);
     let invariant = &report["invariants"][0];
-    assert_eq!(invariant["id"], "one_leader_a_round");
+    assert_eq!(invariant["id"], "one_leader_per_round");
     assert_eq!(invariant["verdict"], "holds");
     assert_eq!(invariant["witness"], "leader_supported");
     assert_eq!(invariant["witness_found_in"], json!(["election"]));

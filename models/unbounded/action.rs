@@ -113,7 +113,7 @@ impl Unbounded {
                 ways.retain(|lost| !lost.as_ref().is_some_and(is_crash));
             }
             let inbox = world.node(server).get().inbox.iter().copied();
-            let proposals = inbox.filter(|by| matches!(by.message, Message::NewEpoch { .. }));
+            let proposals = inbox.filter(|by| matches!(by.message, Message::NewEpoch(_)));
             for by in proposals.filter(|by| waiting.is_none_or(|leader| leader == by.src)) {
                 actions.extend(ways.iter().map(|lost| Action::Join { lost: *lost, by }));
             }
@@ -231,7 +231,7 @@ impl Unbounded {
         let loses = !process.unsaved.is_empty()
             || committed > Some(Zxid::ZERO)
             || !(looks(process) || steps_down())
-            || self.environment.zab.config.variant != zab::Variant::Faithful;
+            || self.environment.zab.config.variant != zab::Mutant::Unmodified;
         let role_losses = steps.iter().copied().filter(|step| match step {
             model::Action::Timeout(of) => *of == server,
             model::Action::Crash { server: of, .. } => *of == server && loses,

@@ -12,7 +12,7 @@ use explore::coverage::Tally;
 use explore::trace::Line;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
-use zab::Variant;
+use zab::Mutant;
 
 /// The name of the model.
 pub const NAME: &str = "unbounded";
@@ -27,7 +27,7 @@ impl Checked for Unbounded {
         let bounds = self.bounds;
         let about = About::faithful(NAME, bounds.to_string(), bounds.flags()).checking(named);
         match self.environment.zab.config.variant {
-            Variant::Faithful => about,
+            Mutant::Unmodified => about,
             variant => {
                 let variant = format!("{variant:?}");
                 about.broken(self.environment.mutant.unwrap_or(&variant), variant.clone())

@@ -102,7 +102,7 @@ mod tests {
                             envelope.src,
                             envelope.dst,
                             Round::first(repeated.round.epoch),
-                            repeated.stance,
+                            repeated.peer_state,
                         )),
                         _ => None,
                     });

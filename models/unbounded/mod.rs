@@ -25,7 +25,7 @@ pub use model::Unbounded;
 use crate::zab::bounds::Reconfiguration;
 use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
 use bounds::Bounds;
-use zab::Variant;
+use zab::Mutant;
 
 pub const ABOUT: &str = "the replication protocol with any number of crashes, timeouts, elections and writes, as long as only so much is alive at one moment";
 
@@ -64,11 +64,11 @@ pub const BOUNDS: &[Bounds] = &[
 ];
 
 /// What is asked where members are replaced.
-const RECONFIG_INVARIANTS: [&str; 2] = ["reconfigured_by_both", "in_force_once_committed"];
+const RECONFIG_INVARIANTS: [&str; 2] = ["reconfigured_by_both", "activated_after_commit"];
 
 /// The protocol as it should be.
 pub fn unmodified(bounds: Bounds) -> Unbounded {
-    Unbounded::new(bounds, Variant::Faithful, &invariants(bounds))
+    Unbounded::new(bounds, Mutant::Unmodified, &invariants(bounds))
 }
 
 /// The invariants that can be put to the test within `bounds`.

@@ -16,7 +16,7 @@ use search::engine::{self, Expand, Successor};
 use stateright::{Model, Property};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use types::{ServerId, Zxid};
-use zab::{Role, Variant};
+use zab::{Mutant, Role};
 
 /// An ensemble without budgets.
 pub struct Unbounded {
@@ -40,7 +40,7 @@ const MAX_LIVE_EPOCHS: u8 = 40;
 
 impl Unbounded {
     /// An ensemble of a variant of the protocol, checking the invariants with these ids.
-    pub fn new(bounds: Bounds, variant: Variant, ids: &[&str]) -> Self {
+    pub fn new(bounds: Bounds, variant: Mutant, ids: &[&str]) -> Self {
         let setting = Setting {
             keeps_obsolete: bounds.election,
             ..spec(bounds).setting
@@ -54,7 +54,7 @@ impl Unbounded {
     }
 
     /// An ensemble of which is asked whether it gets to work: from every state, so epochs overlap; and with an election there is more than that.
-    pub fn for_liveness(bounds: Bounds, variant: Variant) -> Self {
+    pub fn for_liveness(bounds: Bounds, variant: Mutant) -> Self {
         if !bounds.election {
             return Self::new(bounds.with_overlap(), variant, &[]);
         }

@@ -12,13 +12,13 @@ use crate::zab::state::{Envelope, Process, World};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, ServerId};
-use zab::{Message, Recency, Role, Stage, State};
+use zab::{Message, Role, Stage, State, StateSummary};
 
 /// What a server says of the epoch that it leads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LedEpoch {
     pub epoch: Epoch,
-    had: Recency,
+    had: StateSummary,
     /// Whether it has begun: a quorum has promised it.
     pub has_begun: bool,
 }
@@ -136,7 +136,7 @@ impl Unbounded {
             Some(Role::Following(follower)) => {
                 let led_epoch = active_epochs.of_epoch(follower.leader, follower.epoch);
                 if led_epoch.is_some_and(|led_epoch| led_epoch.has_begun) {
-                    follower.leader_has = Recency::default();
+                    follower.leader_summary = StateSummary::default();
                     follower.promised = true;
                 }
             }
@@ -188,11 +188,11 @@ impl Unbounded {
                 && step.is_none_or(|step| step.after == node.process)
         };
         match &envelope.message {
-            Message::NewEpoch {
+            Message::NewEpoch(zab::NewEpoch {
                 current_epoch,
                 last_zxid,
                 ..
-            } => match theirs {
+            }) => match theirs {
                 Some(LedEpoch { had, .. }) => {
                     (had.current_epoch, had.last_zxid) == (*current_epoch, *last_zxid)
                 }
@@ -203,11 +203,11 @@ impl Unbounded {
                 }
             },
             // Before its epoch has begun a leader gives up if it is promised nothing.
-            Message::AckEpoch { promise, .. } => {
+            Message::AckEpoch(zab::AckEpoch { promise, .. }) => {
                 own.is_some_and(|own| own.has_begun || *promise) && !is_handled()
             }
             // What it would be answered with, the leader says by itself.
-            Message::Ack { .. } => !is_handled(),
+            Message::Ack(_) => !is_handled(),
             _ => true,
         }
     }
@@ -215,7 +215,7 @@ impl Unbounded {
 
 /// Whether a datagram acknowledges what its recipient has yet to propose. No server says such a thing, but a stranger may.
 fn is_premature(process: &Process, envelope: &Envelope) -> bool {
-    let Message::Ack { epoch, zxid } = envelope.message else {
+    let Message::Ack(zab::Ack { epoch, zxid }) = envelope.message else {
         return false;
     };
     let storage = process.state.as_ref().map_or(&process.disk, State::storage);
@@ -243,11 +243,11 @@ fn has_leader_message(learner: &Node, leader: ServerId, of: Option<Epoch>) -> bo
         .iter()
         .filter(|envelope| envelope.src == leader);
     inbox.any(|envelope| match envelope.message {
-        Message::Sync { epoch, .. }
-        | Message::NewLeader { epoch, .. }
-        | Message::Propose { epoch, .. }
-        | Message::Commit { epoch, .. }
-        | Message::Inform { epoch, .. } => Some(epoch) == of,
+        Message::Sync(zab::SyncStep { epoch, .. })
+        | Message::NewLeader(zab::NewLeader { epoch, .. })
+        | Message::Propose(zab::Proposal { epoch, .. })
+        | Message::Commit(zab::Commit { epoch, .. })
+        | Message::Inform(zab::Inform { epoch, .. }) => Some(epoch) == of,
         _ => false,
     })
 }
@@ -256,7 +256,7 @@ fn led_epoch(process: &Process) -> Option<LedEpoch> {
     match process.state.as_ref()?.role() {
         Role::Leading(leader) => Some(LedEpoch {
             epoch: leader.epoch()?,
-            had: leader.had,
+            had: leader.own_summary,
             has_begun: matches!(leader.stage, Stage::Broadcast(_)),
         }),
         Role::Looking(_) | Role::Following(_) => None,

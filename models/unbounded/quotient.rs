@@ -298,7 +298,7 @@ impl Process {
             state: self
                 .state
                 .clone()
-                .map(|state| state.without_hearsay().with_plain_storage()),
+                .map(|state| state.without_hearsay().with_normalized_storage()),
         }
     }
 }
@@ -324,7 +324,7 @@ fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
         leader.active = others;
     }
     let inbox = node.inbox.iter().copied();
-    let inbox = inbox.filter(|envelope| !matches!(envelope.message, Message::FollowerInfo { .. }));
+    let inbox = inbox.filter(|envelope| !matches!(envelope.message, Message::FollowerInfo(_)));
     intern(environment, node, process, inbox.collect())
 }
 

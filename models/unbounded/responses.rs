@@ -10,7 +10,7 @@ use crate::zab::state::{Budget, Envelope, Process, Writes};
 use crate::zab::transition::{LocalStep, Step};
 use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Lineage, Memory, Message, State};
+use zab::{DiskState, Lineage, Message, State};
 
 /// The steps of a server that leave it as it is: by what is on its way to it, by what its followers may say at any time, and by a
 /// leader's heartbeat.
@@ -44,16 +44,16 @@ fn offer(environment: &Environment, node: &Node, to: ServerId) -> Option<&'stati
     if state.storage().history.snapshot().zxid == Zxid::ZERO {
         return None;
     }
-    let report = Message::AckEpoch {
+    let report = Message::AckEpoch(zab::AckEpoch {
         epoch,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise: true,
         lineage: Lineage::default(),
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         newer: None,
-    };
+    });
     let action = Action::Deliver(datagram(environment, to, node.id, report));
     let compacted = Process {
         state: Some(state.clone().compacted()),
@@ -76,7 +76,7 @@ pub fn follower_info(
     accepted_epoch: Epoch,
 ) -> Interned<Envelope> {
     let key = u64::from(accepted_epoch.0) << 16 | u64::from(src.0) << 8 | u64::from(dst.0);
-    let message = Message::FollowerInfo { accepted_epoch };
+    let message = Message::FollowerInfo(zab::FollowerInfo { accepted_epoch });
     let find = || datagram(environment, src, dst, message);
     parts.follower_info.get(key, find)
 }

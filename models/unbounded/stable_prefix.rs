@@ -21,20 +21,20 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
     }
     for envelope in &node.inbox {
         match &envelope.message {
-            Message::Sync { step, .. } => survive(&mut stable_prefix, step),
-            Message::AckEpoch {
+            Message::Sync(zab::SyncStep { step, .. }) => survive(&mut stable_prefix, step),
+            Message::AckEpoch(zab::AckEpoch {
                 newer: Some(step), ..
-            } => survive(&mut stable_prefix, step),
-            Message::NewLeader { last_zxid, .. } => end(&mut stable_prefix, *last_zxid),
+            }) => survive(&mut stable_prefix, step),
+            Message::NewLeader(zab::NewLeader { last_zxid, .. }) => end(&mut stable_prefix, *last_zxid),
             Message::Notification(_)
-            | Message::FollowerInfo { .. }
-            | Message::Refuse { .. }
-            | Message::NewEpoch { .. }
-            | Message::AckEpoch { newer: None, .. }
-            | Message::Propose { .. }
-            | Message::Ack { .. }
-            | Message::Commit { .. }
-            | Message::Inform { .. } => {}
+            | Message::FollowerInfo(_)
+            | Message::Reject(_)
+            | Message::NewEpoch(_)
+            | Message::AckEpoch(zab::AckEpoch { newer: None, .. })
+            | Message::Propose(_)
+            | Message::Ack(_)
+            | Message::Commit(_)
+            | Message::Inform(_) => {}
         }
     }
     // A leader that waits for more promises may still take over a history that it was told of.

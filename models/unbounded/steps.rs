@@ -171,14 +171,14 @@ impl Unbounded {
             world,
             leader,
             first,
-            &|message| matches!(message, Message::NewEpoch { epoch: of, .. } if *of == epoch),
+            &|message| matches!(message, Message::NewEpoch(zab::NewEpoch { epoch: of, .. }) if *of == epoch),
         )?;
         let promised = self.flushed(memory, self.joined(memory, world, by)?, first);
         let ack_epoch = find(
             &promised,
             first,
             leader,
-            &|message| matches!(message, Message::AckEpoch { epoch: of, promise: true, .. } if *of == epoch),
+            &|message| matches!(message, Message::AckEpoch(zab::AckEpoch { epoch: of, promise: true, .. }) if *of == epoch),
         )?;
         self.step(memory, &promised, model::Action::Deliver(ack_epoch))
     }

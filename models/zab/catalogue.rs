@@ -6,7 +6,7 @@ use super::features::{
 };
 use super::features::{WEIGHTS, WIPE, with_features};
 use super::model::{Disks, Environment, Setting};
-use zab::{Elections, Variant};
+use zab::{Elections, Mutant};
 
 /// A model and the bounds in which it is explored by default.
 pub struct Spec {
@@ -73,7 +73,7 @@ const LINKS: Setting = Setting {
     ..ENSEMBLE
 };
 
-const ELECTION_INVARIANTS: &[&str] = &["one_leader_a_round", "strongest_elected"];
+const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
 
 /// What one write suffices to ask.
 const SINGLE_WRITE_INVARIANTS: &[&str] = &[
@@ -83,13 +83,13 @@ const SINGLE_WRITE_INVARIANTS: &[&str] = &[
     "committed_survives",
     "initial_history",
     "epochs_ordered",
-    "durable_before_said",
+    "durable_before_sent",
     "history_consistency",
     "leader_completeness",
     "acknowledged_is_held",
     "commit_held",
     "up_to_date",
-    "newcomer_told_everything",
+    "late_joiner_caught_up",
 ];
 
 /// What it takes several writes, or changes of the members, to ask.
@@ -102,7 +102,7 @@ const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "primary_integrity",
     "history_identified",
     "reconfigured_by_both",
-    "in_force_once_committed",
+    "activated_after_commit",
 ];
 
 /// What holds whatever becomes of one disk at a time.
@@ -111,7 +111,7 @@ const DISK_FAULT_INVARIANTS: &[&str] = &[
     "agreement",
     "total_order",
     "epochs_ordered",
-    "durable_before_said",
+    "durable_before_sent",
     "leader_completeness",
 ];
 
@@ -119,7 +119,7 @@ const DISK_FAULT_INVARIANTS: &[&str] = &[
 const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "history_identified"];
 
 /// What holds when one server has run alone.
-const STANDALONE_INVARIANTS: &[&str] = &["decided_alone_stays"];
+const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 
 /// What it takes three epochs to ask.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
@@ -462,7 +462,7 @@ impl Spec {
         Environment::new(
             self.setting,
             bounds,
-            Variant::Faithful,
+            Mutant::Unmodified,
             &self.invariants(),
             true,
         )

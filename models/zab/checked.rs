@@ -14,7 +14,7 @@ use explore::trace::Line;
 use serde_json::{Value, json};
 use types::ServerId;
 use zab::invariants::{self, Inquiry, Invariant, Taken};
-use zab::{Message, Reaction, Variant};
+use zab::{Message, Mutant, StepOutcome};
 
 impl Checked for Environment {
     /// With symmetry, states are the same that differ only in the names of the servers.
@@ -31,7 +31,7 @@ impl Checked for Environment {
         let about = About::faithful(self.setting.name, bounds.to_string(), bounds.flags())
             .checking(self.invariants.iter().map(named));
         match self.zab.config.variant {
-            Variant::Faithful => about,
+            Mutant::Unmodified => about,
             // One variant may stand in several bounds, and a path is one of these.
             variant => {
                 let variant = format!("{variant:?}");
@@ -50,9 +50,9 @@ impl Checked for Environment {
         }
         let server = action.server();
         let reason = match self.reaction(before.server(server).get(), *action)? {
-            Reaction::Handled => return None,
-            Reaction::Ignored(why) => format!("ignored: {why}"),
-            Reaction::WentLooking(why) => format!("server {server} is LOOKING: {why}"),
+            StepOutcome::Handled => return None,
+            StepOutcome::Ignored(why) => format!("ignored: {why}"),
+            StepOutcome::StartedElection(why) => format!("server {server} is LOOKING: {why}"),
         };
         Some(reason)
     }

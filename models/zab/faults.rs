@@ -8,7 +8,7 @@ use super::state::{Budget, Process, World, Writes};
 use super::transition::Step;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Memory, Storage, Term, Variant, torn};
+use zab::{DiskState, EpochRecord, Mutant, Storage, torn};
 
 /// What a crash leaves of the pending saves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl CrashOutcome {
     }
 
     /// Everything that a crash of a server can leave.
-    fn all(variant: Variant, process: &Process) -> impl Iterator<Item = Self> + '_ {
+    fn all(variant: Mutant, process: &Process) -> impl Iterator<Item = Self> + '_ {
         (0..=process.unsaved.len()).flat_map(move |kept| {
             let before = on_disk(process, kept);
             let next = process.unsaved.get(kept);
@@ -77,7 +77,7 @@ impl OutageOutcome {
             .map(|(server, left)| Action::Crash { server, left })
     }
 
-    fn all(variant: Variant, world: &World) -> Vec<Self> {
+    fn all(variant: Mutant, world: &World) -> Vec<Self> {
         let mut all = vec![Self::ALL_DOWN];
         for server in world.ids() {
             let process = world.server(server);
@@ -133,7 +133,7 @@ pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
     let config = &model.zab.config;
     model.setting.disks != Disks::Intact
         || config.membership.observers.contains(server)
-        || config.variant == Variant::VoterForgets
+        || config.variant == Mutant::VoterDiskWiped
 }
 
 /// The disks that may be replaced by empty ones: one at a time, while all others remember what they have promised.
@@ -143,7 +143,7 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
     }
     let is_intact = |id: &ServerId| {
         let disk = &world.server(*id).get().process.disk;
-        disk.memory == Memory::Kept && disk.current_epoch > Epoch(0)
+        disk.disk_state == DiskState::Intact && disk.current_epoch > Epoch(0)
     };
     for server in model.zab.config.membership.voters.iter() {
         let mut others = world.ids().filter(|id| *id != server);
@@ -162,15 +162,15 @@ pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
     let Some(epoch) = disk.accepted_epoch.next() else {
         return disk;
     };
-    disk.draw += 1;
-    let term = Term {
+    disk.incarnation += 1;
+    let term = EpochRecord {
         epoch,
-        name: disk.epoch_name(server),
+        id: disk.epoch_id(server),
         after: disk.history.last_zxid(),
         voters: ServerSet::of(server),
     };
     disk.lineage = disk.lineage.begin(term);
-    disk.memory = Memory::Kept;
+    disk.disk_state = DiskState::Intact;
     disk.accepted_epoch = epoch;
     disk.current_epoch = epoch;
     disk.history.append(Zxid::new(epoch, 1), ALONE);
@@ -183,7 +183,7 @@ pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> 
     match model.setting.disks {
         Disks::Intact => new,
         Disks::Replaced | Disks::UsedAlone => Storage {
-            draw: disk.draw + 1,
+            incarnation: disk.incarnation + 1,
             ..new
         },
     }
@@ -238,7 +238,7 @@ pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutc
 }
 
 /// What is on the disk of a server after a crash.
-pub fn disk_after(variant: Variant, process: &Process, left: CrashOutcome) -> Storage<Writes> {
+pub fn disk_after(variant: Mutant, process: &Process, left: CrashOutcome) -> Storage<Writes> {
     let kept = usize::from(left.kept);
     let before = on_disk(process, kept);
     match left.torn {
@@ -286,7 +286,7 @@ mod tests {
             unsaved: vec![storage(&[1, 2]), storage(&[1, 2, 3, 4])],
             state: None,
         };
-        let variant = Variant::Faithful;
+        let variant = Mutant::Unmodified;
         let all: Vec<_> = CrashOutcome::all(variant, &process)
             .map(|left| disk_after(variant, &process, left))
             .collect();

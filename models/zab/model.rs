@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::invariants::{self, Invariant, Record};
-use zab::{Config, Elections, Message, Notification, Role, Stance, Storage};
-use zab::{Variant, Vote, Zab};
+use zab::{Config, Elections, Message, Notification, PeerState, Role, Storage};
+use zab::{Mutant, Vote, Zab};
 
 /// One thing that can happen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -121,8 +121,8 @@ impl Disks {
             Self::Intact => Storage::default(),
             // Epochs have names, and a disk knows that it is empty.
             Self::Replaced | Self::UsedAlone => Storage {
-                memory: zab::Memory::New,
-                draw: 1,
+                disk_state: zab::DiskState::New,
+                incarnation: 1,
                 ..Storage::default()
             },
         }
@@ -173,7 +173,7 @@ impl Environment {
     pub fn new(
         setting: Setting,
         bounds: Bounds,
-        variant: Variant,
+        variant: Mutant,
         ids: &[&str],
         witnesses: bool,
     ) -> Self {
@@ -301,15 +301,15 @@ impl Environment {
                 current_epoch: Epoch(0),
                 last_zxid: Zxid::ZERO,
                 change: Zxid::ZERO,
-                tells_members: false,
+                has_membership: false,
             };
-            let stance = Stance::Looking(vote);
+            let peer_state = PeerState::Looking(vote);
             Envelope {
                 src: ServerId(self.bounds.servers - i),
                 dst: ServerId(1 + i),
                 message: Message::Notification(Notification {
                     round: Round::first(Epoch(0)),
-                    stance,
+                    peer_state,
                 }),
             }
         };
@@ -319,14 +319,14 @@ impl Environment {
     /// What a stranger says in the name of the second server: that it has the first transaction of the first epoch. An encrypted channel
     /// lets none of that pass.
     fn forged(&self) -> Option<Envelope> {
-        let is_believed = self.zab.config.variant == Variant::StrangerBelieved;
+        let is_believed = self.zab.config.variant == Mutant::SpoofedSenderTrusted;
         is_believed.then_some(Envelope {
             src: ServerId(2),
             dst: ServerId(1),
-            message: Message::Ack {
+            message: Message::Ack(zab::Ack {
                 epoch: Epoch(1),
                 zxid: Zxid::new(Epoch(1), 1),
-            },
+            }),
         })
     }
 

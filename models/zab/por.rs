@@ -32,10 +32,8 @@ impl Timing {
                 let state = before.state.as_ref();
                 match envelope.message {
                     _ if before == after => true,
-                    Message::Commit { .. } => before.follows(),
-                    Message::FollowerInfo { .. } => {
-                        has_begun(state) && has_begun(after.state.as_ref())
-                    }
+                    Message::Commit(_) => before.follows(),
+                    Message::FollowerInfo(_) => has_begun(state) && has_begun(after.state.as_ref()),
                     _ => false,
                 }
             }

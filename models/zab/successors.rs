@@ -156,7 +156,7 @@ impl Environment {
                 record.alone.extend(alone.map(|entry| (step.server, entry)));
                 return self.intern_record(record);
             };
-            record.said_too_early |= step.said_too_early;
+            record.sent_before_durable |= step.sent_before_durable;
             record.left_behind |= step.left_behind;
             let others = |id| match id == step.server {
                 true => Some(state),

@@ -101,10 +101,10 @@ impl Environment {
         needed.push(Timer::Heartbeat);
         match state.role() {
             Role::Looking(election) => {
-                let electorate = self.zab.electorate(state);
+                let voter_config = self.zab.voter_config(state);
                 let decides = self.zab.config.elections == Elections::Held
                     && (election.vote.leader != id || self.zab.may_lead(id, state));
-                if decides && electorate.is_quorum(&election.supporters) {
+                if decides && voter_config.is_quorum(&election.supporters) {
                     needed.push(Timer::Finalize);
                 }
             }

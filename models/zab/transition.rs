@@ -20,7 +20,8 @@ use types::ServerId;
 use zab::invariants;
 use zab::obsolete::Peer;
 use zab::{
-    Entry, Message, Msg, Out, Reaction, Role, Snapshot, Stage, State, Storage, Timer, Variant, torn,
+    Entry, Message, Msg, Mutant, Out, Role, Snapshot, Stage, State, StepOutcome, Storage, Timer,
+    torn,
 };
 
 /// What a step does to one server, as the handlers bring it about.
@@ -30,7 +31,7 @@ pub struct Step {
     /// Timers that were set, with how long they run, or cancelled, in order. The search leaves them
     /// alone: there a timer may fire at any time. A fair schedule follows them.
     pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
-    pub said_too_early: bool,
+    pub sent_before_durable: bool,
     pub left_behind: bool,
     /// What the server has decided without the others.
     pub alone: Option<Entry<u8>>,
@@ -52,7 +53,7 @@ pub struct LocalStep {
     pub remote_effects: SmallVec<[RemoteEffect; 2]>,
     /// Whether it changes what is obsolete: see [`Zab::is_alike`](zab::Zab::is_alike).
     pub view_changes: bool,
-    pub said_too_early: bool,
+    pub sent_before_durable: bool,
     pub left_behind: bool,
     pub alone: Option<Entry<u8>>,
     /// Whether a LOOKING server becomes a leader.
@@ -68,7 +69,7 @@ impl Step {
             process,
             sent: SmallVec::new(),
             timers: SmallVec::new(),
-            said_too_early: false,
+            sent_before_durable: false,
             left_behind: false,
             alone: None,
         }
@@ -143,7 +144,7 @@ impl Environment {
                 match command {
                     Command::Send(dst, Msg::Peer(message)) => {
                         let dst = ServerId::from_actor(dst).expect("a server's id");
-                        step.said_too_early |=
+                        step.sent_before_durable |=
                             !invariants::is_durable(&step.process.disk, &message);
                         step.sent.push(Envelope {
                             src: id,
@@ -193,7 +194,7 @@ impl Environment {
 
     /// The start of a server; `None` if it is refused, because transactions are missing on its disk.
     pub fn start(&self, id: ServerId, disk: &Storage<Writes>) -> Option<Step> {
-        if disk.misses_beginning_of().is_some() {
+        if disk.incomplete_epoch().is_some() {
             return None;
         }
         let mut out = Out::new();
@@ -233,7 +234,7 @@ impl Environment {
                 let number = self.bounds.writes - budget.writes + 1;
                 let txn = match self.bounds.reconfigure {
                     Some(reconfiguration) if reconfiguration.write == number => {
-                        let now = self.zab.electorate(process.state.as_ref()?).now.voters;
+                        let now = self.zab.voter_config(process.state.as_ref()?).now.voters;
                         // Without budgets it happens again and again: back and forth.
                         transaction::proposing(match now == reconfiguration.voters() {
                             true => self.zab.config.membership.voters,
@@ -268,7 +269,7 @@ impl Environment {
             Action::Crash { left, .. } => {
                 fails(Input::Crash, faults::disk_after(variant, process, left))
             }
-            Action::DiskError { server, .. } if variant == Variant::DiskErrorIgnored => {
+            Action::DiskError { server, .. } if variant == Mutant::DiskErrorIgnored => {
                 let mut process = process.clone();
                 process.unsaved.remove(0);
                 self.saved(server, &process)
@@ -290,7 +291,7 @@ impl Environment {
     }
 
     /// How the actor of a server reacts to a message, or to silence.
-    pub fn reaction(&self, process: &Process, action: Action) -> Option<Reaction> {
+    pub fn reaction(&self, process: &Process, action: Action) -> Option<StepOutcome> {
         let state = process.state.as_ref()?;
         let id = Id::from(action.server());
         let (mut after, mut out) = (Cow::Borrowed(state), Out::new());
@@ -314,7 +315,7 @@ impl Environment {
         let reactions = timers
             .iter()
             .map(|timer| self.zab.handle_timeout(id, &mut after, timer, &mut out));
-        reactions.max_by_key(|reaction| matches!(reaction, Reaction::WentLooking(_)))
+        reactions.max_by_key(|reaction| matches!(reaction, StepOutcome::StartedElection(_)))
     }
 
     /// The server is told that its oldest pending save is durable.
@@ -343,7 +344,7 @@ impl Environment {
         let server = action.server();
         let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
         let is_leading = |state: Option<&State<Writes>>| state.is_some_and(State::is_leading);
-        let is_recorded = step.said_too_early || step.left_behind || changes_record(old, new);
+        let is_recorded = step.sent_before_durable || step.left_behind || changes_record(old, new);
         let (is_elected, updates_record) = (
             is_leading(new) && matches!(old.map(State::role), Some(Role::Looking(_))),
             is_recorded && new.is_some() || step.alone.is_some(),
@@ -385,7 +386,7 @@ impl Environment {
             after_number: after.number(),
             remote_effects: remote_effects.collect(),
             view_changes,
-            said_too_early: step.said_too_early,
+            sent_before_durable: step.sent_before_durable,
             left_behind: step.left_behind,
             alone: step.alone,
             is_elected,
@@ -413,7 +414,7 @@ fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> b
         ),
         Role::Following(_) | Role::Looking(_) => (false, false),
     };
-    let summary = |s: &State<Writes>| (s.is_leading(), stage(s), s.epoch(), s.recency());
+    let summary = |s: &State<Writes>| (s.is_leading(), stage(s), s.epoch(), s.summary());
     old.map(State::serving) != Some(new.serving())
         || old.map(State::committed) != Some(new.committed())
         || (new.is_leading() && old.map(summary) != Some(summary(new)))

@@ -127,14 +127,14 @@ impl<'a> Action<'a> {
         let number = |id: Id| usize::from(id) as u64;
         Some(match command {
             Command::Send(to, Msg::Peer(message)) => match message {
-                PeerMsg::Zab(Message::Sync { epoch, step, .. }) => {
+                PeerMsg::Zab(Message::Sync(zab::SyncStep { epoch, step, .. })) => {
                     Self::SendHistory(number(*to), *epoch, Outline::of(step))
                 }
-                PeerMsg::Zab(Message::AckEpoch {
+                PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch {
                     epoch,
                     newer: Some(step),
                     ..
-                }) => Self::SendHistory(number(*to), *epoch, Outline::of(step)),
+                })) => Self::SendHistory(number(*to), *epoch, Outline::of(step)),
                 message => Self::Send(number(*to), message),
             },
             Command::Send(to, Msg::ToClient(output)) => Self::Answer(number(*to), output),

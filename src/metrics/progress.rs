@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use types::{Epoch, ServerId, Zxid};
-use zab::{Difference, Entry, History, Message, Reaction, Role, WentLooking};
+use zab::{Difference, ElectionReason, Entry, History, Message, Role, StepOutcome};
 use znode::{Txn, TxnBody};
 
 /// What was seen so far.
@@ -210,7 +210,7 @@ impl Progress {
             Role::Leading(_) => Part::Leading,
             Role::Following(_) if self.part.serves() => self.part,
             Role::Following(_) => {
-                let observers = replica.zab().electorate(state.zab()).observers();
+                let observers = replica.zab().voter_config(state.zab()).observers();
                 match observers.contains(replica.config().sid) {
                     true => Part::Observing,
                     false => Part::Following,
@@ -300,13 +300,13 @@ impl Progress {
     /// This server says something to another one.
     pub fn on_said(&mut self, to: ServerId, message: &PeerMsg) {
         let (epoch, way) = match message {
-            PeerMsg::Zab(Message::Sync { epoch, step, .. }) => match step {
+            PeerMsg::Zab(Message::Sync(zab::SyncStep { epoch, step, .. })) => match step {
                 Difference::Diff { .. } => (*epoch, Way::Diff),
                 Difference::Trunc { .. } => (*epoch, Way::Trunc),
                 Difference::Snap { .. } => (*epoch, Way::Snap),
             },
             // Nothing is missing.
-            PeerMsg::Zab(Message::NewLeader { epoch, .. }) => (*epoch, Way::Diff),
+            PeerMsg::Zab(Message::NewLeader(zab::NewLeader { epoch, .. })) => (*epoch, Way::Diff),
             PeerMsg::Zab(_)
             | PeerMsg::Forward(_)
             | PeerMsg::Accepted { .. }
@@ -330,8 +330,11 @@ impl Progress {
     }
 
     /// The protocol says how it has reacted.
-    pub fn on_reaction(&mut self, reaction: Reaction) {
-        if matches!(reaction, Reaction::WentLooking(WentLooking::EpochPassed(_))) {
+    pub fn on_reaction(&mut self, reaction: StepOutcome) {
+        if matches!(
+            reaction,
+            StepOutcome::StartedElection(ElectionReason::HigherEpoch(_))
+        ) {
             self.seen.disloyal_voters += 1;
         }
     }

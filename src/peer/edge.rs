@@ -113,7 +113,9 @@ impl Edge {
         }
         let may_be_long = matches!(
             message,
-            PeerMsg::Zab(Message::Sync { .. } | Message::AckEpoch { newer: Some(_), .. })
+            PeerMsg::Zab(
+                Message::Sync(_) | Message::AckEpoch(zab::AckEpoch { newer: Some(_), .. })
+            )
         );
         if !may_be_long {
             return match self.encoder.encode(message) {
@@ -239,7 +241,7 @@ impl Edge {
     ) -> Option<ServerSet> {
         let own = ServerSet::of(self.transport.own());
         let links = &mut self.transport.links;
-        let others = zab.electorate(state).voters().difference(&own);
+        let others = zab.voter_config(state).voters().difference(&own);
         let are_known = are_known(links, state) || others.difference(&links.up()).is_empty();
         if !are_known {
             return None;

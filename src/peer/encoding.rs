@@ -39,7 +39,7 @@ impl Encoder {
             // What was needed for one long message is not kept.
             room.shrink_to(LONG);
             self.bytes = postcard::to_extend(message, room)?;
-            let is_proposal = matches!(message, PeerMsg::Zab(Message::Propose { .. }));
+            let is_proposal = matches!(message, PeerMsg::Zab(Message::Propose(_)));
             self.proposal = is_proposal.then(|| message.clone());
         }
         Ok(&self.bytes)
@@ -85,8 +85,8 @@ impl Encoding {
 pub fn at_once(message: &PeerMsg) -> postcard::Result<Option<Vec<u8>>> {
     // Before the first of a million siblings is written, all are sorted.
     let step = match message {
-        PeerMsg::Zab(Message::Sync { step, .. }) => Some(step),
-        PeerMsg::Zab(Message::AckEpoch { newer, .. }) => newer.as_deref(),
+        PeerMsg::Zab(Message::Sync(zab::SyncStep { step, .. })) => Some(step),
+        PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch { newer, .. })) => newer.as_deref(),
         _ => None,
     };
     if let Some(Difference::Snap { snapshot, .. }) = step
@@ -134,20 +134,20 @@ mod tests {
 
     #[test]
     fn what_is_said_to_several_is_what_each_alone_would_get() {
-        let txn = service::ZooKeeper::nothing().expect("there is one");
+        let txn = service::ZooKeeper::noop().expect("there is one");
         let epoch = Epoch(1);
         let propose = |counter| {
             let [after, zxid] = [counter, counter + 1].map(|counter| Zxid::new(epoch, counter));
             let txn = Arc::clone(&txn);
             let entry = Entry { zxid, txn };
-            PeerMsg::Zab(Message::Propose {
+            PeerMsg::Zab(Message::Propose(zab::Proposal {
                 epoch,
                 after,
                 entry,
-            })
+            }))
         };
         let zxid = Zxid::new(epoch, 1);
-        let ack = PeerMsg::Zab(Message::Ack { epoch, zxid });
+        let ack = PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }));
         let (one, next) = (propose(1), propose(2));
         let mut encoder = Encoder::default();
         for message in [&one, &one, &ack, &ack, &one, &next, &next] {

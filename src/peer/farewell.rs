@@ -14,7 +14,7 @@
 use service::{PeerMsg, ZooKeeper};
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId};
-use zab::{Message, Notification, Role, Stance, State, Zab};
+use zab::{Message, Notification, PeerState, Role, State, Zab};
 
 /// Whether this message says that the leader that this server follows looks for a leader itself, or has found another one.
 ///
@@ -27,13 +27,13 @@ pub fn is_said_by(state: &State<ZooKeeper>, peer: ServerId, message: &PeerMsg) -
         return false;
     };
     let is_of_the_epoch = |epoch| word.round >= Round::first(epoch);
-    let looks = match word.stance {
-        Stance::Looking(_) | Stance::Asking if word.round > follower.round => true,
-        Stance::Looking(_) => follower.epoch.is_some_and(is_of_the_epoch),
+    let looks = match word.peer_state {
+        PeerState::Looking(_) | PeerState::Asking if word.round > follower.round => true,
+        PeerState::Looking(_) => follower.epoch.is_some_and(is_of_the_epoch),
         // It may bear no round. Who serves has a leader that had a vote, and has none any more.
-        Stance::Asking => follower.serving,
-        Stance::Following(_) => word.round >= follower.round,
-        Stance::Leading { .. } => false,
+        PeerState::Asking => follower.serving,
+        PeerState::Following(_) => word.round >= follower.round,
+        PeerState::Leading { .. } => false,
     };
     follower.leader == peer && looks
 }
@@ -41,14 +41,14 @@ pub fn is_said_by(state: &State<ZooKeeper>, peer: ServerId, message: &PeerMsg) -
 /// What to answer a server that takes this one for its leader, although this one has found another: who starts last may be
 /// preferred by all but those who have agreed already.
 pub fn correction(state: &State<ZooKeeper>, message: &PeerMsg) -> Option<PeerMsg> {
-    let (Role::Following(follower), PeerMsg::Zab(Message::FollowerInfo { .. })) =
+    let (Role::Following(follower), PeerMsg::Zab(Message::FollowerInfo(_))) =
         (state.role(), message)
     else {
         return None;
     };
     Some(PeerMsg::Zab(Message::Notification(Notification {
         round: follower.round,
-        stance: Stance::Following(follower.leader),
+        peer_state: PeerState::Following(follower.leader),
     })))
 }
 
@@ -76,7 +76,7 @@ impl Ahead {
         else {
             return false;
         };
-        let looks = matches!(word.stance, Stance::Looking(_) | Stance::Asking);
+        let looks = matches!(word.peer_state, PeerState::Looking(_) | PeerState::Asking);
         if leader.serving || !looks || word.round <= leader.round {
             return false;
         }
@@ -87,19 +87,22 @@ impl Ahead {
             };
         }
         self.voters.insert(peer);
-        let electorate = zab.electorate(state);
-        let voters = electorate.voters();
+        let voter_config = zab.voter_config(state);
+        let voters = voter_config.voters();
         let within_reach = state
             .links()
             .map_or(voters, |links| voters.intersection(&links));
         let may_join = within_reach.difference(&self.voters);
-        !electorate.is_quorum(&may_join.union(&ServerSet::of(me)))
+        !voter_config.is_quorum(&may_join.union(&ServerSet::of(me)))
     }
 }
 
 /// The epoch that a learner's message belongs to, if this server has led it and does not any more.
 pub fn is_due(state: &State<ZooKeeper>, peer: ServerId, message: &PeerMsg) -> Option<Epoch> {
-    let PeerMsg::Zab(Message::Ack { epoch, .. } | Message::AckEpoch { epoch, .. }) = message else {
+    let PeerMsg::Zab(
+        Message::Ack(zab::Ack { epoch, .. }) | Message::AckEpoch(zab::AckEpoch { epoch, .. }),
+    ) = message
+    else {
         return None;
     };
     let goes_on = match state.role() {

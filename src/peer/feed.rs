@@ -51,40 +51,43 @@ impl Feed {
             | PeerMsg::DigestMismatch { .. } => return true,
         };
         match message {
-            Message::Propose { entry, .. } | Message::Inform { entry, .. } => {
+            Message::Propose(zab::Proposal { entry, .. })
+            | Message::Inform(zab::Inform { entry, .. }) => {
                 is_active(state, to)
                     && transport.has_room(to)
                     && !transport.carries(to, entry.zxid.0)
                     && !(repeats && (is_on_its_way() || self.gets_on(state, to)))
             }
-            Message::Commit { .. } => is_active(state, to),
+            Message::Commit(_) => is_active(state, to),
             // The actor repeats these until they have arrived: to encode them each time while they are on
             // their way would be all that this thread does.
-            Message::Sync { .. } | Message::AckEpoch { newer: Some(_), .. } => {
+            Message::Sync(_) | Message::AckEpoch(zab::AckEpoch { newer: Some(_), .. }) => {
                 transport.queued(to) <= BUSY
             }
             Message::Notification(_)
-            | Message::FollowerInfo { .. }
-            | Message::NewEpoch { .. }
-            | Message::Refuse { .. }
-            | Message::AckEpoch { newer: None, .. }
-            | Message::NewLeader { .. }
-            | Message::Ack { .. } => true,
+            | Message::FollowerInfo(_)
+            | Message::NewEpoch(_)
+            | Message::Reject(_)
+            | Message::AckEpoch(zab::AckEpoch { newer: None, .. })
+            | Message::NewLeader(_)
+            | Message::Ack(_) => true,
         }
     }
 
     /// A message has come from a peer.
     pub fn on_message(&mut self, state: &State<ZooKeeper>, peer: ServerId, message: &PeerMsg) {
         match message {
-            PeerMsg::Zab(Message::AckEpoch { epoch, .. }) if !is_active(state, peer) => {
+            PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch { epoch, .. }))
+                if !is_active(state, peer) =>
+            {
                 self.returned.insert(peer, *epoch);
             }
             // It is told of the epoch, and of those before it: that may be more than fits into a datagram.
-            PeerMsg::Zab(Message::FollowerInfo { .. }) if !is_active(state, peer) => {
+            PeerMsg::Zab(Message::FollowerInfo(_)) if !is_active(state, peer) => {
                 let epoch = state.broadcast().map(|ours| ours.epoch);
                 self.returned.extend(epoch.map(|epoch| (peer, epoch)));
             }
-            PeerMsg::Zab(Message::Ack { .. }) => {
+            PeerMsg::Zab(Message::Ack(_)) => {
                 self.returned.remove(&peer);
             }
             _ => {}
@@ -177,16 +180,17 @@ pub fn tag(message: &PeerMsg) -> Option<u64> {
 /// The zxid of the transaction that a message carries.
 fn zxid(message: &Message<ZooKeeper>) -> Option<Zxid> {
     match message {
-        Message::Propose { entry, .. } | Message::Inform { entry, .. } => Some(entry.zxid),
+        Message::Propose(zab::Proposal { entry, .. })
+        | Message::Inform(zab::Inform { entry, .. }) => Some(entry.zxid),
         Message::Notification(_)
-        | Message::FollowerInfo { .. }
-        | Message::NewEpoch { .. }
-        | Message::Refuse { .. }
-        | Message::AckEpoch { .. }
-        | Message::Sync { .. }
-        | Message::NewLeader { .. }
-        | Message::Ack { .. }
-        | Message::Commit { .. } => None,
+        | Message::FollowerInfo(_)
+        | Message::NewEpoch(_)
+        | Message::Reject(_)
+        | Message::AckEpoch(_)
+        | Message::Sync(_)
+        | Message::NewLeader(_)
+        | Message::Ack(_)
+        | Message::Commit(_) => None,
     }
 }
 

@@ -44,13 +44,13 @@ impl Patience {
                 ..Self::default()
             };
         }
-        if let Message::NewLeader { last_zxid, .. } = message
+        if let Message::NewLeader(zab::NewLeader { last_zxid, .. }) = message
             && *last_zxid != state.storage().history.last_zxid()
             && !self.has_come
         {
             self.announced = Some(now);
         }
-        self.has_come |= matches!(message, Message::Sync { .. });
+        self.has_come |= matches!(message, Message::Sync(_));
     }
 
     /// Until when the timer `Establish` is to wait; `None` if it is to fire now. Messages for some servers are being encoded.
@@ -66,21 +66,21 @@ impl Patience {
             Role::Looking(_) => None,
             Role::Following(follower) => transport.progress(follower.leader).max(self.announced),
             Role::Leading(leader) => {
-                let electorate = zab.electorate(state);
+                let voter_config = zab.voter_config(state);
                 let own = ServerSet::of(transport.own());
-                if electorate.is_quorum(&own) && state.pending_saves() > 0 {
+                if voter_config.is_quorum(&own) && state.pending_saves() > 0 {
                     // Nobody else could lead, and the next epoch would wait for the same disk, with more to write.
                     return Some(now + zab.config.peer_timeout);
                 }
                 let present = leader.active.union(&own);
-                if !electorate.is_quorum(&present) {
+                if !voter_config.is_quorum(&present) {
                     return None;
                 }
                 let progress = |peer| match encoding.contains(peer) {
                     true => Some(now),
                     false => transport.progress(peer),
                 };
-                let voters = present.intersection(&electorate.voters());
+                let voters = present.intersection(&voter_config.voters());
                 voters.iter().filter_map(progress).max()
             }
         };

@@ -125,24 +125,23 @@ impl Gap {
             return Some(message);
         }
         let (after, zxid) = match content {
-            Message::Propose { after, entry, .. } | Message::Inform { after, entry, .. } => {
-                (*after, entry.zxid)
-            }
-            Message::Commit { zxid, .. } => {
+            Message::Propose(zab::Proposal { after, entry, .. })
+            | Message::Inform(zab::Inform { after, entry, .. }) => (*after, entry.zxid),
+            Message::Commit(zab::Commit { zxid, .. }) => {
                 self.heard = self.heard.max(*zxid);
                 return Some(message);
             }
-            Message::Sync { .. } => {
+            Message::Sync(_) => {
                 self.asked = None; // That was for what is in it.
                 return Some(message);
             }
             Message::Notification(_)
-            | Message::FollowerInfo { .. }
-            | Message::NewEpoch { .. }
-            | Message::Refuse { .. }
-            | Message::AckEpoch { .. }
-            | Message::NewLeader { .. }
-            | Message::Ack { .. } => return Some(message),
+            | Message::FollowerInfo(_)
+            | Message::NewEpoch(_)
+            | Message::Reject(_)
+            | Message::AckEpoch(_)
+            | Message::NewLeader(_)
+            | Message::Ack(_) => return Some(message),
         };
         self.heard = self.heard.max(zxid);
         if after > standing.last {
@@ -306,14 +305,14 @@ mod tests {
             body: TxnBody::Error(None),
             digest: None,
         };
-        PeerMsg::Zab(Message::Propose {
+        PeerMsg::Zab(Message::Propose(zab::Proposal {
             epoch: Epoch(1),
             after: zxid(counter - 1),
             entry: Entry {
                 zxid: zxid(counter),
                 txn: Arc::new(txn),
             },
-        })
+        }))
     }
 
     #[test]
@@ -353,11 +352,11 @@ mod tests {
         // A step towards the leader's history comes in the place of an answer.
         let entries = Vec::new();
         let after = Zxid::ZERO;
-        let sync = PeerMsg::Zab(Message::Sync {
+        let sync = PeerMsg::Zab(Message::Sync(zab::SyncStep {
             epoch: Epoch(1),
             step: Difference::Diff { after, entries },
             lineage: Lineage::default(),
-        });
+        }));
         assert!(
             gap.on_message(later, in_epoch(1), leader, sync, 1000)
                 .is_some()
@@ -408,11 +407,11 @@ mod tests {
     /// The leader says up to where it has committed.
     fn commit(gap: &mut Gap, now: Instant, counter: u32) {
         let (epoch, zxid, counts) = (Epoch(1), Zxid::new(Epoch(1), counter), true);
-        let message = PeerMsg::Zab(Message::Commit {
+        let message = PeerMsg::Zab(Message::Commit(zab::Commit {
             epoch,
             zxid,
             counts,
-        });
+        }));
         gap.on_message(now, at(1), LEADER, message, 1);
     }
 

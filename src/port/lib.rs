@@ -68,7 +68,7 @@ use tokio::task::JoinHandle;
 use traces::Traces;
 use turns::Turns;
 use types::Zxid;
-use zab::Memory;
+use zab::DiskState;
 
 /// A client connection: never used twice while the server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -423,7 +423,7 @@ impl ClientPort {
     pub async fn standing(&self) -> Option<(bool, &'static str)> {
         let status = self.status().await?;
         let mode = status.stats.mode;
-        let is_ready = mode != Mode::Looking && status.quorum.memory != Memory::Forgot;
+        let is_ready = mode != Mode::Looking && status.quorum.disk_state != DiskState::Wiped;
         Some((is_ready, mode.name()))
     }
 

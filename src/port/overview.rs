@@ -13,7 +13,7 @@ use service::stats::Mode;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::Memory;
+use zab::DiskState;
 
 /// The requests that clients have made so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -132,12 +132,12 @@ impl ClientPort {
 
     fn own(&self, status: &Status) -> Server {
         let (quorum, stats) = (&status.quorum, self.stats.lock());
-        let note = match (quorum.mismatch, quorum.memory) {
+        let note = match (quorum.mismatch, quorum.disk_state) {
             (Some(_), _) => Some("its tree is not that of the others: see its log"),
-            (None, Memory::Forgot) => {
+            (None, DiskState::Wiped) => {
                 Some("disk: was empty: counts in no quorum until it is up to date")
             }
-            (None, Memory::Kept | Memory::New) => None,
+            (None, DiskState::Intact | DiskState::New) => None,
         };
         let mut own = Server {
             id: Some(quorum.sid.0),

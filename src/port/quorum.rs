@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
-use zab::Memory;
+use zab::DiskState;
 
 /// Lines of `name: value`. `links` says whom each server hears that this one hears.
 pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>) -> String {
@@ -49,10 +49,10 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
         }
         line(observers, &list(&membership.observers));
     }
-    match quorum.memory {
-        Memory::Kept => {}
-        Memory::New => line("Disk", "empty: counts only where nobody has data"),
-        Memory::Forgot => line(
+    match quorum.disk_state {
+        DiskState::Intact => {}
+        DiskState::New => line("Disk", "empty: counts only where nobody has data"),
+        DiskState::Wiped => line(
             "Disk",
             "was empty: counts in no quorum until it is up to date",
         ),
@@ -136,7 +136,7 @@ mod tests {
             durable: Zxid::new(Epoch(2), 1),
             committed: Zxid::ZERO,
             diverged: Default::default(),
-            memory: Memory::Kept,
+            disk_state: DiskState::Intact,
             applied: Zxid(7),
             digest: 0xabc,
             mismatch: Some(Mismatch {

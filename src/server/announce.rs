@@ -7,14 +7,14 @@ use service::replica::State;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::{Divergence, Reaction, Role, WentLooking};
+use zab::{Divergence, ElectionReason, Role, StepOutcome};
 
 /// Notes what the log has been told.
 pub struct Announcer {
     me: ServerId,
     standing: Option<Announced>,
     /// Why this server looks for a leader, until that is told.
-    why: Option<WentLooking>,
+    why: Option<ElectionReason>,
     /// The servers with other histories.
     diverged: BTreeMap<ServerId, Divergence>,
     /// The difference from the others.
@@ -101,11 +101,11 @@ impl Announcer {
     }
 
     /// Zab has ignored an input, which `input` describes, or has given up its role.
-    pub fn on_reaction(&mut self, reaction: Reaction, input: &str) {
+    pub fn on_reaction(&mut self, reaction: StepOutcome, input: &str) {
         match reaction {
-            Reaction::Handled => {}
-            Reaction::Ignored(why) => tracing::debug!("{input}: ignored, {why}"),
-            Reaction::WentLooking(why) => self.why = Some(why),
+            StepOutcome::Handled => {}
+            StepOutcome::Ignored(why) => tracing::debug!("{input}: ignored, {why}"),
+            StepOutcome::StartedElection(why) => self.why = Some(why),
         }
     }
 

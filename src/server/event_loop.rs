@@ -28,7 +28,7 @@ use storage::{Save, Saves};
 use tracing::Level;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{Reaction, Snapshot, Storage};
+use zab::{Snapshot, StepOutcome, Storage};
 use znode::Tree;
 
 /// What a server has around it.
@@ -54,7 +54,7 @@ pub trait Surroundings {
     /// From now on these are the servers to speak with.
     fn speak_with(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
     /// The actor says how it has reacted to an input. The log is told of that anyway.
-    fn on_reaction(&mut self, _: Reaction) {}
+    fn on_reaction(&mut self, _: StepOutcome) {}
     /// The actor says something to another server. Nothing has to be done for that.
     fn on_said(&mut self, _: ServerId, _: &PeerMsg) {}
     /// A turn ends in this state.

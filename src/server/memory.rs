@@ -7,7 +7,7 @@ use config::Config;
 use service::ZooKeeper;
 use storage::{DataDir, StorageError, ZooKeeperCodec};
 use types::Epoch;
-use zab::Memory;
+use zab::DiskState;
 
 /// The file beside `version-2` by which an operator says that a server is new.
 const INITIALIZE: &str = "initialize";
@@ -22,35 +22,35 @@ pub fn settle(
 ) -> Result<(), StorageError> {
     let file = config.data_dir.join(INITIALIZE);
     let told = file.exists();
-    let memory = match dir.storage().memory {
-        Memory::Kept => Memory::Kept,
+    let disk_state = match dir.storage().disk_state {
+        DiskState::Intact => DiskState::Intact,
         // Whoever decides alone has nobody who could know better.
-        Memory::New | Memory::Forgot if config.members.is_none() => Memory::Kept,
-        Memory::New | Memory::Forgot if told => {
+        DiskState::New | DiskState::Wiped if config.members.is_none() => DiskState::Intact,
+        DiskState::New | DiskState::Wiped if told => {
             tracing::info!("{}: this server is new, and counts at once", file.display());
-            Memory::Kept
+            DiskState::Intact
         }
         // It has been in an epoch, and is not empty any more.
-        Memory::New if dir.storage().current_epoch > Epoch(0) => Memory::New,
-        Memory::New if !config.db_autocreate => {
+        DiskState::New if dir.storage().current_epoch > Epoch(0) => DiskState::New,
+        DiskState::New if !config.db_autocreate => {
             tracing::warn!(
                 "the directory {} is empty, and db.autocreate=false: this server counts in no quorum until a leader has brought it \
                  up to date. If it is new, say so by an empty file {}",
                 config.data_dir.display(),
                 file.display()
             );
-            Memory::Forgot
+            DiskState::Wiped
         }
-        Memory::New => Memory::New,
-        Memory::Forgot => {
+        DiskState::New => DiskState::New,
+        DiskState::Wiped => {
             tracing::warn!(
                 "the directory of this server was empty when others had data: it counts in no quorum until a leader has brought it \
                  up to date"
             );
-            Memory::Forgot
+            DiskState::Wiped
         }
     };
-    dir.set_memory(memory)?;
+    dir.set_memory(disk_state)?;
     if told && let Err(error) = std::fs::remove_file(&file) {
         tracing::warn!(
             "{} cannot be removed: {error}; remove it, for it is not meant to last",

@@ -39,7 +39,7 @@ use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
 use traces::{Traces, Writes};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Reaction, Zab};
+use zab::{StepOutcome, Zab};
 use znode::acl::Schemes;
 
 /// How often a server repeats its status, at most; half a tick if that is shorter.
@@ -150,11 +150,11 @@ async fn serve(
         tracing::info!("what happens is written to {}", journal.path().display());
     }
 
-    let mut draw = [0; 8];
-    getrandom::fill(&mut draw).map_err(std::io::Error::from)?;
+    let mut incarnation = [0; 8];
+    getrandom::fill(&mut incarnation).map_err(std::io::Error::from)?;
     let storage = zab::Storage {
         // 0 would be no name.
-        draw: u64::from_le_bytes(draw).max(1),
+        incarnation: u64::from_le_bytes(incarnation).max(1),
         ..dir.storage().clone()
     };
     let start = Start {
@@ -452,7 +452,7 @@ impl Surroundings for Machine {
         self.log.save_all(saves);
     }
 
-    fn on_reaction(&mut self, reaction: Reaction) {
+    fn on_reaction(&mut self, reaction: StepOutcome) {
         self.progress.on_reaction(reaction);
     }
 

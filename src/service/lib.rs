@@ -148,7 +148,7 @@ impl Config {
             digests: true,
             snap_size: 4 << 30,
             keeper_operations: false,
-            variant: Variant::Faithful,
+            variant: Variant::Unmodified,
         }
     }
 }

@@ -13,7 +13,7 @@ use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 use types::quorum::ServerSet;
 use types::{Epoch, Zxid};
-use zab::Reaction;
+use zab::StepOutcome;
 use znode::{AuthId, ErrorCode, SessionId};
 
 /// A message of the replica actor. Only [`Msg::Peer`] ever crosses the network between servers.
@@ -32,7 +32,7 @@ pub enum Msg {
     /// To the runtime: words for the log of the process.
     Warning(String),
     /// To the runtime, for the log of the process: Zab has ignored the input, or given up its role.
-    Reaction(Reaction),
+    Reaction(StepOutcome),
     /// To a client connection. The recipient's actor id is the connection's.
     ToClient(ClientOutput),
 }

@@ -8,7 +8,7 @@ use crate::replica::State;
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{Divergence, Memory, Role};
+use zab::{DiskState, Divergence, Role};
 
 /// What one server knows at one moment of who decides, and how far each has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct QuorumStatus {
     /// Servers that are kept out because they have another history.
     pub diverged: BTreeMap<ServerId, Divergence>,
     /// Whether this server's disk remembers everything: otherwise it counts in no quorum yet.
-    pub memory: Memory,
+    pub disk_state: DiskState,
     /// What is applied, and the digest of the tree after that.
     pub applied: Zxid,
     pub digest: u64,
@@ -69,7 +69,7 @@ impl Replica {
     /// What a server knows of the quorum.
     pub fn quorum(&self, state: &State) -> QuorumStatus {
         let zab = state.zab();
-        let electorate = self.zab().electorate(zab);
+        let voter_config = self.zab().voter_config(zab);
         let role = match zab.role() {
             Role::Looking(election) => ServerRole::Looking {
                 candidate: election.vote.leader,
@@ -104,12 +104,12 @@ impl Replica {
                 .iter()
                 .map(|(sid, diverged)| (*sid, diverged.divergence))
                 .collect(),
-            memory: zab.storage().memory,
+            disk_state: zab.storage().disk_state,
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),
-            membership: electorate.now.clone(),
-            next_membership: electorate.next.map(|(_, next)| next.clone()),
+            membership: voter_config.now.clone(),
+            next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Variants of the service: each changes one decision, to show that the checker would notice.
 //!
-//! Spec: `spec/invariants.toml`, "mutants". Production runs [`Variant::Faithful`], which changes
+//! Spec: `spec/invariants.toml`, "mutants". Production runs [`Variant::Unmodified`], which changes
 //! nothing; every other one is wrong on purpose and is used by `check mutants` alone.
 
 /// One decision of the service, changed.
@@ -8,7 +8,7 @@
 pub enum Variant {
     /// The service as it should be.
     #[default]
-    Faithful,
+    Unmodified,
     /// The origin answers a write when it has handed it over, not when it has applied it.
     ReplyWhenForwarded,
     /// A read is answered at once, whatever its connection still waits for.

@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId, Zxid};
-use zab::{History, Lineage, Memory, Snapshot, Storage, Term};
+use types::{Epoch, EpochId, ServerId, Zxid};
+use zab::{DiskState, EpochRecord, History, Lineage, Snapshot, Storage};
 use znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
 
 /// How often a copy is tried while files come and go.
@@ -328,19 +328,19 @@ fn new_beginning(
             "the backup is of epoch {accepted}: --epoch must be later"
         ));
     }
-    let name = EpochName {
+    let name = EpochId {
         leader: OPERATOR,
         // Another one each time that the same backup is restored.
-        draw: tree.digest() ^ u64::from(epoch.0),
+        incarnation: tree.digest() ^ u64::from(epoch.0),
     };
     // Who has transactions of the last epoch by its old name has another history, whether or not it is known who had a vote.
-    let mut terms = found.lineage.up_to(last).terms().to_vec();
-    if let Some(term) = terms.last_mut().filter(|term| term.name != EpochName::NONE) {
-        term.name = name;
+    let mut terms = found.lineage.up_to(last).records().to_vec();
+    if let Some(term) = terms.last_mut().filter(|term| term.id != EpochId::NONE) {
+        term.id = name;
     }
-    let lineage = Lineage::of(terms).begin(Term {
+    let lineage = Lineage::of(terms).begin(EpochRecord {
         epoch,
-        name,
+        id: name,
         after: last,
         voters: ServerSet::of(OPERATOR),
     });
@@ -369,8 +369,8 @@ fn new_beginning(
         current_epoch: epoch,
         history: History::from_snapshot(Snapshot { zxid, state: tree }),
         lineage,
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
     };
     Ok((storage, restored))
 }

@@ -104,7 +104,7 @@ fn digests_of_which_none_agrees_are_passed_over_only_in_a_directory_of_zookeeper
     let codec = ZooKeeperCodec { digests: true };
     let mut opened: DataDir<ZooKeeper, _> = DataDir::open(layout(dir.path()), codec).unwrap();
     assert!(opened.notes()[0].contains("they are passed over"));
-    opened.set_memory(zab::Memory::Forgot).unwrap(); // Now it has the file of the lineage.
+    opened.set_memory(zab::DiskState::Wiped).unwrap(); // Now it has the file of the lineage.
     drop(opened);
     assert!(matches!(
         start(&dir, true),

@@ -10,7 +10,7 @@ use std::fs;
 use std::sync::Arc;
 use tempfile::TempDir;
 use types::Epoch;
-use zab::{Variant, torn};
+use zab::{Mutant, torn};
 
 /// Numbers that follow from a seed.
 fn choices(seed: u64) -> impl FnMut(usize) -> usize {
@@ -70,7 +70,7 @@ impl Run {
         let possible = &steps[self.reported..];
         let torn = possible
             .windows(2)
-            .flat_map(|pair| torn::between(Variant::Faithful, &pair[0], &pair[1]));
+            .flat_map(|pair| torn::between(Mutant::Unmodified, &pair[0], &pair[1]));
         possible
             .iter()
             .cloned()

@@ -85,7 +85,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use types::Zxid;
-use zab::{Lineage, Memory, Payload, Snapshot, Storage};
+use zab::{DiskState, Lineage, Payload, Snapshot, Storage};
 
 /// Why the data directory cannot be used (any more).
 #[derive(Debug, thiserror::Error)]
@@ -344,7 +344,7 @@ impl Layout {
             disk.create_dir(&dir)?;
             moved.push((dir, to));
         }
-        lineage::write(self, &disk, Memory::Forgot, &Lineage::default())?;
+        lineage::write(self, &disk, DiskState::Wiped, &Lineage::default())?;
         Ok(moved)
     }
 
@@ -470,8 +470,8 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn set_memory(&mut self, memory: Memory) -> Result<(), StorageError> {
-        self.store.set_memory(memory)
+    pub fn set_memory(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
+        self.store.set_memory(disk_state)
     }
 
     /// How long it took to read what was there.

@@ -14,10 +14,10 @@ use std::io;
 use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Lineage, Memory, Term};
+use zab::{DiskState, EpochRecord, Lineage};
 
 /// Reads the file, if there is one.
-pub(super) fn read(layout: &Layout) -> Result<Option<(Memory, Lineage)>, StorageError> {
+pub(super) fn read(layout: &Layout) -> Result<Option<(DiskState, Lineage)>, StorageError> {
     let file = layout.lineage();
     let bytes = match fs::read(&file) {
         Ok(bytes) => bytes,
@@ -38,27 +38,31 @@ pub(super) fn read(layout: &Layout) -> Result<Option<(Memory, Lineage)>, Storage
 pub(super) fn write(
     layout: &Layout,
     disk: &Disk,
-    memory: Memory,
+    disk_state: DiskState,
     lineage: &Lineage,
 ) -> Result<(), StorageError> {
-    disk.write_files(&[file(layout, memory, lineage)])
+    disk.write_files(&[file(layout, disk_state, lineage)])
 }
 
 /// The file, and what is to be in it.
-pub(super) fn file(layout: &Layout, memory: Memory, lineage: &Lineage) -> (PathBuf, Vec<u8>) {
-    let line = seal(&format(memory, lineage));
+pub(super) fn file(
+    layout: &Layout,
+    disk_state: DiskState,
+    lineage: &Lineage,
+) -> (PathBuf, Vec<u8>) {
+    let line = seal(&format(disk_state, lineage));
     (layout.lineage(), line.into_bytes())
 }
 
-pub(super) fn format(memory: Memory, lineage: &Lineage) -> String {
-    let mut line = match memory {
-        Memory::Kept => "kept",
-        Memory::New => "new",
-        Memory::Forgot => "forgot",
+pub(super) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
+    let mut line = match disk_state {
+        DiskState::Intact => "kept",
+        DiskState::New => "new",
+        DiskState::Wiped => "forgot",
     }
     .to_owned();
-    for term in lineage.terms() {
-        let (epoch, name, after) = (term.epoch, term.name, term.after.0);
+    for term in lineage.records() {
+        let (epoch, name, after) = (term.epoch, term.id, term.after.0);
         let _ = write!(line, " {epoch}/{name}/{after:x}/"); // A string takes everything.
         for (place, sid) in term.voters.iter().enumerate() {
             let comma = if place == 0 { "" } else { "," };
@@ -68,12 +72,12 @@ pub(super) fn format(memory: Memory, lineage: &Lineage) -> String {
     line
 }
 
-pub(super) fn parse(line: &str) -> Option<(Memory, Lineage)> {
+pub(super) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
     let mut words = line.split(' ');
-    let memory = match words.next()? {
-        "kept" => Memory::Kept,
-        "new" => Memory::New,
-        "forgot" => Memory::Forgot,
+    let disk_state = match words.next()? {
+        "kept" => DiskState::Intact,
+        "new" => DiskState::New,
+        "forgot" => DiskState::Wiped,
         _ => return None,
     };
     let terms: Option<Vec<_>> = words.map(term).collect();
@@ -81,18 +85,18 @@ pub(super) fn parse(line: &str) -> Option<(Memory, Lineage)> {
     let ordered = terms
         .windows(2)
         .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].after <= pair[1].after);
-    ordered.then(|| (memory, Lineage::of(terms)))
+    ordered.then(|| (disk_state, Lineage::of(terms)))
 }
 
-fn term(word: &str) -> Option<Term> {
+fn term(word: &str) -> Option<EpochRecord> {
     let mut parts = word.split('/');
     let (epoch, name) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let after = u64::from_str_radix(parts.next()?, 16).ok()?;
     let ids = parts.next()?.split(',').filter(|id| !id.is_empty());
     let voters: Option<ServerSet> = ids.map(|id| id.parse().ok().map(ServerId)).collect();
-    parts.next().is_none().then_some(Term {
+    parts.next().is_none().then_some(EpochRecord {
         epoch: Epoch(epoch),
-        name,
+        id: name,
         after: Zxid(after),
         voters: voters?,
     })
@@ -103,7 +107,7 @@ mod tests {
     use super::super::tests::{layout, open, scratch, write};
     use super::*;
     use proptest::prelude::*;
-    use types::EpochName;
+    use types::EpochId;
 
     fn lineages() -> impl Strategy<Value = Lineage> {
         let term = (
@@ -115,27 +119,29 @@ mod tests {
         );
         prop::collection::vec(term, 0..5).prop_map(|terms| {
             let (mut epoch, mut last) = (0, 0);
-            let terms = terms.into_iter().map(|(step, leader, draw, more, voters)| {
-                (epoch, last) = (epoch + step, last + more);
-                let name = EpochName {
-                    leader: ServerId(leader as u8),
-                    draw,
-                };
-                Term {
-                    epoch: Epoch(epoch),
-                    name,
-                    after: Zxid(last),
-                    voters: voters.into_iter().map(ServerId).collect(),
-                }
-            });
+            let terms = terms
+                .into_iter()
+                .map(|(step, leader, incarnation, more, voters)| {
+                    (epoch, last) = (epoch + step, last + more);
+                    let name = EpochId {
+                        leader: ServerId(leader as u8),
+                        incarnation,
+                    };
+                    EpochRecord {
+                        epoch: Epoch(epoch),
+                        id: name,
+                        after: Zxid(last),
+                        voters: voters.into_iter().map(ServerId).collect(),
+                    }
+                });
             Lineage::of(terms.collect())
         })
     }
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(lineage in lineages(), memory in prop_oneof![Just(Memory::Kept), Just(Memory::New), Just(Memory::Forgot)]) {
-            prop_assert_eq!(parse(&format(memory, &lineage)), Some((memory, lineage)));
+        fn what_is_written_is_read(lineage in lineages(), disk_state in prop_oneof![Just(DiskState::Intact), Just(DiskState::New), Just(DiskState::Wiped)]) {
+            prop_assert_eq!(parse(&format(disk_state, &lineage)), Some((disk_state, lineage)));
         }
 
         #[test]
@@ -149,19 +155,19 @@ mod tests {
         for epoch in 1..=3 {
             let mut opened = open(layout).unwrap();
             let mut save = opened.storage().clone();
-            let name = EpochName {
+            let name = EpochId {
                 leader: ServerId(1),
-                draw: 7,
+                incarnation: 7,
             };
-            save.lineage = save.lineage.begin(Term {
+            save.lineage = save.lineage.begin(EpochRecord {
                 epoch: Epoch(epoch),
-                name,
+                id: name,
                 after: save.history.last_zxid(),
                 voters: ServerSet::of(ServerId(1)),
             });
             save.accepted_epoch = Epoch(epoch);
             save.current_epoch = Epoch(epoch);
-            save.memory = Memory::Kept;
+            save.disk_state = DiskState::Intact;
             for counter in 1..=2 {
                 let zxid = Zxid::new(Epoch(epoch), counter);
                 save.history.append(zxid, u64::from(10 * epoch + counter));
@@ -174,19 +180,19 @@ mod tests {
     fn names_and_memory_are_found_again() {
         let dir = scratch();
         let layout = layout(&dir);
-        assert_eq!(open(&layout).unwrap().storage().memory, Memory::New);
+        assert_eq!(open(&layout).unwrap().storage().disk_state, DiskState::New);
         three_epochs(&layout);
         let opened = open(&layout).unwrap();
         let storage = opened.storage();
         let known: Vec<_> = storage
             .lineage
-            .terms()
+            .records()
             .iter()
             .map(|term| (term.epoch.0, term.after))
             .collect();
         let [first, second] = [1, 2].map(|epoch| Zxid::new(Epoch(epoch), 2));
         assert_eq!(known, [(1, Zxid::ZERO), (2, first), (3, second)]);
-        assert_eq!(storage.memory, Memory::Kept);
+        assert_eq!(storage.disk_state, DiskState::Intact);
     }
 
     #[test]
@@ -216,7 +222,7 @@ mod tests {
         let opened = open(&layout).unwrap();
         assert_eq!(opened.storage().history.entries().len(), 6);
         assert_eq!(opened.storage().lineage, Lineage::default());
-        assert_eq!(opened.storage().memory, Memory::Kept);
+        assert_eq!(opened.storage().disk_state, DiskState::Intact);
     }
 
     #[test]
@@ -231,7 +237,7 @@ mod tests {
         }
         let opened = open(&layout).unwrap();
         assert_eq!(opened.storage().history.last_zxid(), Zxid::ZERO);
-        assert_eq!(opened.storage().memory, Memory::Forgot);
+        assert_eq!(opened.storage().disk_state, DiskState::Wiped);
         assert!(layout.put_aside().is_err(), "a server runs on it");
     }
 

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::persistent::Vector;
 use types::{Epoch, Zxid};
-use zab::{Entry, History, Lineage, Memory, Payload, Snapshot, Storage, retained};
+use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
 
 /// How many transactions before the snapshot are kept in memory, to bring learners up to date
 /// without a whole snapshot (ZooKeeper's `commitLogCount`).
@@ -67,8 +67,8 @@ pub(super) fn recover<P: Payload, C: Codec<P>>(
             Mend::Remove(path) => disk.remove(&path)?,
             Mend::Rewrite(path, content) => files.push((path, content)),
             Mend::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
-            Mend::WriteLineage(memory) => {
-                files.push(lineage::file(layout, memory, &Lineage::default()));
+            Mend::WriteLineage(disk_state) => {
+                files.push(lineage::file(layout, disk_state, &Lineage::default()));
             }
             Mend::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
@@ -108,7 +108,7 @@ pub(super) enum Mend {
     /// An epoch that has no file yet, or one without a checksum.
     WriteEpoch(PathBuf, Epoch),
     /// That the directory was empty.
-    WriteLineage(Memory),
+    WriteLineage(DiskState),
     /// The empty state: ZooKeeper refuses a log without any snapshot.
     FirstSnapshot,
 }
@@ -129,7 +129,7 @@ pub(super) fn examine<P: Payload, C: Codec<P>>(
         mends.push(Mend::FirstSnapshot);
     }
     let known = lineage::read(layout)?;
-    let (memory, lineage) = known.clone().unwrap_or_default();
+    let (disk_state, lineage) = known.clone().unwrap_or_default();
     let history = read_logs(layout, codec, snapshot, &lineage, &mut mends, &mut notes)?;
     let loading = Loading {
         snapshot: with_snapshot - begin,
@@ -160,20 +160,20 @@ pub(super) fn examine<P: Payload, C: Codec<P>>(
     reached.check(layout, holder, accepted_epoch, last)?;
     let is_new = last == Zxid::ZERO && current_epoch == Epoch(0) && known.is_none();
     if is_new {
-        mends.push(Mend::WriteLineage(Memory::New));
+        mends.push(Mend::WriteLineage(DiskState::New));
     }
     let storage = Storage {
         accepted_epoch,
         current_epoch,
         history,
         lineage,
-        memory: match is_new {
-            true => Memory::New,
-            false => memory,
+        disk_state: match is_new {
+            true => DiskState::New,
+            false => disk_state,
         },
-        draw: 0,
+        incarnation: 0,
     };
-    if let Some(term) = storage.misses_beginning_of() {
+    if let Some(term) = storage.incomplete_epoch() {
         return Err(StorageError::EpochGap {
             dir: layout.snapshots(),
             epoch: term.epoch.0,
@@ -196,7 +196,7 @@ pub(super) struct Replacement {
     /// The snapshot file that takes its place.
     pub(super) snapshot: PathBuf,
     /// The names of its epochs. Earlier releases wrote them later.
-    lineage: Option<(Memory, Lineage)>,
+    lineage: Option<(DiskState, Lineage)>,
 }
 
 /// The order to replace the history, if there is one.
@@ -254,10 +254,10 @@ pub(super) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
             disk.remove(&path)?;
         }
     }
-    if let Some((memory, lineage)) = order.lineage {
+    if let Some((disk_state, lineage)) = order.lineage {
         // A flush of what an interrupted write left may have failed, and then a second one does not help.
         disk.remove(&temporary(&layout.lineage()))?;
-        lineage::write(layout, disk, memory, &lineage)?;
+        lineage::write(layout, disk, disk_state, &lineage)?;
     }
     disk.remove(&layout.replace_order())
 }
@@ -456,7 +456,7 @@ fn push<T>(
 ///
 /// A ZooKeeper that stands alone has no epochs: after 0xffffffff it goes on with 0x100000000.
 fn follows(previous: Zxid, next: Zxid, lineage: &Lineage) -> bool {
-    let mut terms = lineage.terms().iter();
+    let mut terms = lineage.records().iter();
     let term = terms.find(|term| term.epoch == next.epoch());
     let is_next = term.is_none_or(|term| term.after <= previous);
     let begins = next.epoch() > previous.epoch() && next.counter() == 1 && is_next;

@@ -6,7 +6,7 @@
 //! something else.
 
 use types::{Epoch, Zxid};
-use zab::{Entry, Lineage, Memory, Payload, Storage};
+use zab::{DiskState, Entry, Lineage, Payload, Storage};
 
 /// A save, as it comes to the log writer: each stands on the one before.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub struct Saves {
 struct Summary {
     accepted_epoch: Epoch,
     current_epoch: Epoch,
-    memory: Memory,
+    disk_state: DiskState,
     lineage: Lineage,
     snapshot: Zxid,
     last_zxid: Zxid,
@@ -45,7 +45,7 @@ impl Summary {
         Self {
             accepted_epoch: storage.accepted_epoch,
             current_epoch: storage.current_epoch,
-            memory: storage.memory,
+            disk_state: storage.disk_state,
             lineage: storage.lineage.clone(),
             snapshot: storage.history.snapshot().zxid,
             last_zxid: storage.history.last_zxid(),
@@ -56,7 +56,7 @@ impl Summary {
     fn is_all_but_end_of<P: Payload>(&self, storage: &Storage<P>) -> bool {
         self.accepted_epoch == storage.accepted_epoch
             && self.current_epoch == storage.current_epoch
-            && self.memory == storage.memory
+            && self.disk_state == storage.disk_state
             && self.lineage == storage.lineage
             && self.snapshot == storage.history.snapshot().zxid
     }
@@ -116,7 +116,7 @@ mod tests {
             |_| {},
             |storage| storage.accepted_epoch = Epoch(7),
             |storage| storage.current_epoch = Epoch(7),
-            |storage| storage.memory = Memory::Forgot,
+            |storage| storage.disk_state = DiskState::Wiped,
             |storage| {
                 storage.lineage = script(&[Op::AcceptEpoch, Op::AdoptEpoch])[1]
                     .lineage

@@ -43,10 +43,10 @@ fn a_file_that_cannot_be_read_is_not_taken_for_one_that_is_not_there() {
 /// Only who is new may count in the first quorum without having been brought up to date.
 #[test]
 fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
-    for (ops, memory) in [
-        (&[][..], Memory::New),
-        (&[Op::Append(1)], Memory::Kept),
-        (&[Op::AcceptEpoch, Op::AdoptEpoch], Memory::Kept),
+    for (ops, disk_state) in [
+        (&[][..], DiskState::New),
+        (&[Op::Append(1)], DiskState::Intact),
+        (&[Op::AcceptEpoch, Op::AdoptEpoch], DiskState::Intact),
     ] {
         let dir = scratch();
         let layout = layout(&dir);
@@ -58,7 +58,11 @@ fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
         let saves: Vec<_> = ops.iter().map(|op| script.step(*op)).collect();
         write(&mut open(&layout).unwrap().store, &saves, 1);
         fs::remove_file(layout.lineage()).unwrap();
-        assert_eq!(open(&layout).unwrap().storage().memory, memory, "{ops:?}");
+        assert_eq!(
+            open(&layout).unwrap().storage().disk_state,
+            disk_state,
+            "{ops:?}"
+        );
     }
 }
 
@@ -66,9 +70,9 @@ fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
 fn what_is_said_about_the_memory_of_a_disk_is_found_again() {
     let dir = scratch();
     let layout = layout(&dir);
-    for memory in [Memory::Forgot, Memory::Kept] {
-        open(&layout).unwrap().set_memory(memory).unwrap();
-        assert_eq!(open(&layout).unwrap().storage().memory, memory);
+    for disk_state in [DiskState::Wiped, DiskState::Intact] {
+        open(&layout).unwrap().set_memory(disk_state).unwrap();
+        assert_eq!(open(&layout).unwrap().storage().disk_state, disk_state);
     }
 }
 

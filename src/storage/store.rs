@@ -45,7 +45,7 @@ use super::snapshots;
 use super::{Layout, StorageError};
 use std::path::PathBuf;
 use types::{Epoch, Zxid};
-use zab::{Entry, History, Lineage, Memory, Payload, Snapshot, Storage};
+use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
 
 /// A new log file is begun when one has grown to this, in bytes.
 const SEGMENT: u64 = 64 << 20;
@@ -134,15 +134,15 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     }
 
     /// Notes durably whether the disk remembers everything.
-    pub(super) fn set_memory(&mut self, memory: Memory) -> Result<(), StorageError> {
-        self.set_lineage(memory, self.saved.lineage.clone())
+    pub(super) fn set_memory(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
+        self.set_lineage(disk_state, self.saved.lineage.clone())
     }
 
-    fn set_lineage(&mut self, memory: Memory, lineage: Lineage) -> Result<(), StorageError> {
-        if (memory, &lineage) != (self.saved.memory, &self.saved.lineage) {
+    fn set_lineage(&mut self, disk_state: DiskState, lineage: Lineage) -> Result<(), StorageError> {
+        if (disk_state, &lineage) != (self.saved.disk_state, &self.saved.lineage) {
             self.flush()?;
-            lineage::write(&self.layout, &self.disk, memory, &lineage)?;
-            self.saved.memory = memory;
+            lineage::write(&self.layout, &self.disk, disk_state, &lineage)?;
+            self.saved.disk_state = disk_state;
             self.saved.lineage = lineage;
         }
         Ok(())
@@ -181,7 +181,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             LogChange::Append(after) => after,
             LogChange::Truncate(to) => {
                 self.flush()?;
-                self.set_lineage(self.saved.memory, self.saved.lineage.begun_by(to))?;
+                self.set_lineage(self.saved.disk_state, self.saved.lineage.begun_by(to))?;
                 self.truncate(to)?;
                 to
             }
@@ -191,7 +191,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 zxid
             }
         };
-        self.set_lineage(next.memory, next.lineage.clone())?;
+        self.set_lineage(next.disk_state, next.lineage.clone())?;
         for entry in next.history.after(after) {
             self.log(entry)?;
         }
@@ -340,12 +340,12 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.lower(snapshot.zxid)?;
         let target = self.layout.snapshot(snapshot.zxid);
         let name = target.file_name().unwrap_or_default().to_string_lossy();
-        let order = format!("{name} {}", lineage::format(next.memory, &next.lineage));
+        let order = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
         self.disk.write_file(&self.layout.replace_order(), |file| {
             file.write_all(seal(&order).as_bytes())
         })?;
         finish_replacement(&self.layout, &self.disk)?;
-        self.saved.memory = next.memory;
+        self.saved.disk_state = next.disk_state;
         self.saved.lineage = next.lineage.clone();
         self.close()?;
         tracing::info!("the history is replaced by a snapshot at {}", snapshot.zxid);

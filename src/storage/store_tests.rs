@@ -108,12 +108,12 @@ fn the_name_of_an_epoch_that_goes_with_a_cut_comes_back_if_the_save_has_it() {
     let mut saves = script(&[Op::Append(2), Op::TruncateAndAppend(1, 1)]);
     let names = lineage::parse("kept 3/1-a/200000001/1").unwrap();
     for save in &mut saves {
-        (save.memory, save.lineage) = names.clone();
+        (save.disk_state, save.lineage) = names.clone();
     }
     let (_dir, layout, mut opened) = written(&saves);
     assert_eq!(lineage::read(&layout).unwrap(), Some(names));
-    opened.set_memory(Memory::Forgot).unwrap();
-    assert_eq!(opened.storage().memory, Memory::Forgot);
+    opened.set_memory(DiskState::Wiped).unwrap();
+    assert_eq!(opened.storage().disk_state, DiskState::Wiped);
 }
 
 #[test]

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId};
-use zab::{Entry, History, Snapshot, Term};
+use types::{Epoch, EpochId, ServerId};
+use zab::{Entry, EpochRecord, History, Snapshot};
 
 /// A payload whose state is the list of everything that happened: nothing can be lost unseen.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,9 +65,9 @@ impl Codec<Numbers> for Plain {
 
 /// A directory for a test: in memory if there is such a place and `TMPDIR` names no other, because these tests flush a lot.
 pub(super) fn scratch() -> TempDir {
-    let memory = Path::new("/dev/shm");
-    match memory.is_dir() && std::env::var_os("TMPDIR").is_none() {
-        true => tempfile::tempdir_in(memory).unwrap(),
+    let disk_state = Path::new("/dev/shm");
+    match disk_state.is_dir() && std::env::var_os("TMPDIR").is_none() {
+        true => tempfile::tempdir_in(disk_state).unwrap(),
         false => tempfile::tempdir().unwrap(),
     }
 }
@@ -139,7 +139,7 @@ impl Script {
         Self {
             // As a new directory has it.
             storage: Storage {
-                memory: Memory::New,
+                disk_state: DiskState::New,
                 ..Storage::default()
             },
             epoch: Epoch(1),
@@ -155,11 +155,11 @@ impl Script {
 
     /// The epoch goes on from here, by name.
     fn begin(&mut self, after: Zxid) {
-        let term = Term {
+        let term = EpochRecord {
             epoch: self.epoch,
-            name: EpochName {
+            id: EpochId {
                 leader: ServerId(1),
-                draw: self.txn + 1,
+                incarnation: self.txn + 1,
             },
             after,
             voters: ServerSet::of(ServerId(1)),

@@ -62,42 +62,45 @@ impl fmt::Debug for Epoch {
 ///
 /// An epoch number is given out once by servers whose disks keep what they have promised. A disk that was replaced or
 /// restored, or a server that ran alone, may give a number out again; then the names differ. The epochs of directories that were written without
-/// names, as Apache ZooKeeper's are, have the name [`EpochName::NONE`].
+/// names, as Apache ZooKeeper's are, have the name [`EpochId::NONE`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct EpochName {
+pub struct EpochId {
     /// The server that began the epoch; 0 if that is not known.
     pub leader: ServerId,
     /// What it drew at its start.
-    pub draw: u64,
+    pub incarnation: u64,
 }
 
-impl EpochName {
+impl EpochId {
     /// The name of an epoch that was begun without one.
     pub const NONE: Self = Self {
         leader: ServerId(0),
-        draw: 0,
+        incarnation: 0,
     };
 }
 
 /// `3-1f` is an epoch that server 3 began in the life for which it drew 0x1f; `unnamed` has no name.
-impl fmt::Display for EpochName {
+impl fmt::Display for EpochId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::NONE => write!(f, "unnamed"),
-            Self { leader, draw } => write!(f, "{leader}-{draw:x}"),
+            Self {
+                leader,
+                incarnation,
+            } => write!(f, "{leader}-{incarnation:x}"),
         }
     }
 }
 
-impl std::str::FromStr for EpochName {
+impl std::str::FromStr for EpochId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let name = || {
-            let (leader, draw) = text.split_once('-')?;
+            let (leader, incarnation) = text.split_once('-')?;
             Some(Self {
                 leader: ServerId(leader.parse().ok()?),
-                draw: u64::from_str_radix(draw, 16).ok()?,
+                incarnation: u64::from_str_radix(incarnation, 16).ok()?,
             })
         };
         match text {
@@ -107,7 +110,7 @@ impl std::str::FromStr for EpochName {
     }
 }
 
-impl fmt::Debug for EpochName {
+impl fmt::Debug for EpochId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
     }

@@ -10,4 +10,4 @@ pub mod spelling;
 
 mod ids;
 
-pub use ids::{Epoch, EpochName, Round, ServerId, Zxid};
+pub use ids::{Epoch, EpochId, Round, ServerId, Zxid};

@@ -3,7 +3,7 @@
 //! Spec: `spec/4-broadcast.md`. The checker evaluates much more (`verification/invariants.rs`); this here is cheap enough for
 //! every commit, and there for what no model knows. What it must never do: fail because of a message, however wrong.
 
-use super::{History, Payload, State, Variant, Zab};
+use super::{History, Mutant, Payload, State, Zab};
 use types::Zxid;
 
 impl<P: Payload> Zab<P> {
@@ -27,7 +27,7 @@ impl<P: Payload> Zab<P> {
 
     /// Broken variants are for the checker to catch.
     fn is_broken(&self) -> bool {
-        self.config.variant != Variant::Faithful
+        self.config.variant != Mutant::Unmodified
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     fn a_server_that_is_wrong_on_purpose_goes_on() {
         let (mut zab, mut state) = started();
         assert!(!zab.is_broken());
-        zab.config.variant = Variant::NoTrunc;
+        zab.config.variant = Mutant::NoTrunc;
         state.committed = at(1);
         zab.assert_kept(&state, &History::default());
         zab.assert_held(&state, at(1));

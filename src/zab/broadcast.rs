@@ -3,8 +3,8 @@
 //! Spec: `spec/4-broadcast.md`. What it must never do: acknowledge what is not durable, commit what a
 //! quorum has not acknowledged, or leave a gap.
 
-use super::{Broadcast, Change, Entry, Ignored, Leader, Message, Out, Reaction};
-use super::{Payload, Role, Snapshot, Stage, State, Timer, WentLooking, Zab, at, send};
+use super::{Broadcast, Change, Entry, Ignored, Leader, Message, Out, StepOutcome};
+use super::{ElectionReason, Payload, Role, Snapshot, Stage, State, Timer, Zab, at, send};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -38,22 +38,22 @@ impl<P: Payload> Zab<P> {
         s: &mut Cow<State<P>>,
         txn: P::Txn,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.next_zxid().is_none() {
-            return Reaction::Ignored(Ignored::CannotPropose); // The service keeps it until it can be.
+            return StepOutcome::Ignored(Ignored::CannotPropose); // The service keeps it until it can be.
         }
-        let is_changing = self.electorate(s).next.is_some();
+        let is_changing = self.voter_config(s).next.is_some();
         match P::change(&txn) {
             None => {}
             Some(Change::Propose(_)) if !is_changing => {}
             // One change after the other, and when it is complete, the leader itself finds out.
             Some(Change::Propose(_) | Change::Activate) => {
-                return Reaction::Ignored(Ignored::MembershipChanging);
+                return StepOutcome::Ignored(Ignored::MembershipChanging);
             }
         }
         self.propose(s.to_mut(), txn, o);
         self.variant_proposed(s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Leader: the next transaction of the epoch.
@@ -64,15 +64,15 @@ impl<P: Payload> Zab<P> {
         s.storage.history.append(zxid, entry.txn.clone());
         self.save(s, o);
         // An observer until now lacks what is not committed: it is repeated to it.
-        let observers = self.electorate(s).observers();
+        let observers = self.voter_config(s).observers();
         for peer in self.synchronized(s).difference(&observers).iter() {
             send(
                 peer,
-                Message::Propose {
+                Message::Propose(crate::Proposal {
                     epoch: zxid.epoch(),
                     after,
                     entry: entry.clone(),
-                },
+                }),
                 o,
             );
         }
@@ -93,30 +93,30 @@ impl<P: Payload> Zab<P> {
         after: Zxid,
         entry: Entry<P::Txn>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if self.variant_takes_proposal(s, peer, epoch, &entry, o) {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         if !self.is_synchronized(s, peer, epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm); // Or too early: the leader will repeat it.
+            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
         }
         if entry.zxid.epoch() != epoch {
-            return Reaction::Ignored(Ignored::Malformed);
+            return StepOutcome::Ignored(Ignored::Malformed);
         }
         self.restart_peer_timer(peer, o);
         let last = s.storage.history.last_zxid();
         if entry.zxid <= last {
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         if !self.variant_follows(after == last) {
-            return Reaction::Ignored(Ignored::Gap);
+            return StepOutcome::Ignored(Ignored::Gap);
         }
         let s = s.to_mut();
         let zxid = self.variant_zxid(entry.zxid, last);
         s.storage.history.append(zxid, entry.txn);
         self.save(s, o);
         self.variant_took_proposal(me, s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Learner: says that everything up to here is durable, if it is, in this epoch.
@@ -125,7 +125,7 @@ impl<P: Payload> Zab<P> {
         let zxid = (durable.current_epoch == epoch).then_some(durable.last_zxid);
         // Otherwise it is said as soon as it is durable.
         if let Some(zxid) = self.variant_acknowledged(zxid, s) {
-            send(leader, Message::Ack { epoch, zxid }, o);
+            send(leader, Message::Ack(crate::Ack { epoch, zxid }), o);
         }
     }
 
@@ -140,24 +140,24 @@ impl<P: Payload> Zab<P> {
         epoch: Epoch,
         zxid: Zxid,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let (Some(leader), Some(ours)) = (s.leading(), s.broadcast()) else {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
         if self.variant_other_term(ours.epoch != epoch, epoch, ours.epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         // What lies before the start of this history is in its snapshot, so it is known as well.
         let history = &s.storage.history;
         if !self.variant_known(history.covers(zxid), history, zxid) {
-            return Reaction::Ignored(Ignored::Malformed);
+            return StepOutcome::Ignored(Ignored::Malformed);
         }
         self.restart_peer_timer(peer, o);
         let known = ours.acked.get(&peer).copied();
         if known.is_some_and(|known| known >= zxid) && leader.active.contains(peer) {
             // A heartbeat, an old one, or that of a server whose disk was replaced: it lacks what comes next.
             self.send_entries(s, peer, epoch, zxid, 1, o);
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         let s = s.to_mut();
         if let Some(leader) = s.leading_mut() {
@@ -198,11 +198,11 @@ impl<P: Payload> Zab<P> {
     }
 
     fn send_commit(&self, s: &State<P>, peer: ServerId, epoch: Epoch, zxid: Zxid, o: &mut Out<P>) {
-        let commit = Message::Commit {
+        let commit = Message::Commit(crate::Commit {
             epoch,
             zxid,
             counts: self.counts(s, peer),
-        };
+        });
         send(peer, commit, o);
     }
 
@@ -213,9 +213,9 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut State<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let Some(ours) = s.broadcast() else {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         };
         let (epoch, established) = (ours.epoch, ours.established);
         let own = (s.durable.current_epoch == epoch).then_some((me, s.durable.last_zxid));
@@ -223,17 +223,17 @@ impl<P: Payload> Zab<P> {
             let acked = ours.acked.iter().map(|(peer, zxid)| (*peer, *zxid));
             acked.chain(own).filter(|(sid, _)| self.counts(s, *sid))
         };
-        let electorate = self.commit_electorate(s);
+        let voter_config = self.commit_electorate(s);
         let has_quorum = |zxid: &Zxid| {
             let holders = votes().filter(|(_, acked)| acked >= zxid);
-            self.is_quorum(electorate, &holders.map(|(peer, _)| peer).collect())
+            self.is_quorum(voter_config, &holders.map(|(peer, _)| peer).collect())
         };
         let committed = votes().map(|(_, zxid)| zxid).filter(has_quorum).max();
         let Some(committed) = self.variant_committed(committed, s, ours) else {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         };
         if established && committed <= s.committed {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         self.assert_held(s, committed);
         let before = s.committed;
@@ -248,7 +248,7 @@ impl<P: Payload> Zab<P> {
             o.cancel_timer(Timer::Establish);
         }
         self.admit(me, s, o);
-        let observers = self.electorate(s).observers();
+        let observers = self.voter_config(s).observers();
         for peer in self.synchronized(s).iter() {
             if established && observers.contains(peer) {
                 self.send_entries(s, peer, epoch, before, usize::MAX, o);
@@ -263,22 +263,22 @@ impl<P: Payload> Zab<P> {
 
     /// Leader: a membership that is proposed and committed is activated; and a leader that has no vote by the
     /// one that decides, and is known to a quorum of it, gives up.
-    fn complete_change(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) -> Reaction {
-        let electorate = s.storage.history.electorate(&self.config.membership);
+    fn complete_change(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) -> StepOutcome {
+        let voter_config = s.storage.history.voter_config(&self.config.membership);
         let committed = s.committed;
-        if let Some((zxid, _)) = electorate.next {
+        if let Some((zxid, _)) = voter_config.next {
             if zxid <= committed
                 && let Some(txn) = P::activation()
             {
                 self.propose(s, txn, o);
             }
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         let mut changes = s.storage.history.changes().iter();
         let is_known = changes.all(|(zxid, _)| *zxid <= committed);
-        match is_known && !electorate.now.voters.contains(me) {
-            true => self.go_looking(me, s, WentLooking::Removed, o),
-            false => Reaction::Handled,
+        match is_known && !voter_config.now.voters.contains(me) {
+            true => self.go_looking(me, s, ElectionReason::Removed, o),
+            false => StepOutcome::Handled,
         }
     }
 
@@ -294,9 +294,9 @@ impl<P: Payload> Zab<P> {
         zxid: Zxid,
         counts: bool,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if !self.is_synchronized(s, peer, epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm); // Or too early: the leader will repeat it.
+            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
         }
         self.restart_peer_timer(peer, o);
         if counts {
@@ -306,14 +306,14 @@ impl<P: Payload> Zab<P> {
         let committed = zxid.min(s.storage.history.last_zxid());
         let committed = self.variant_delivered(committed, zxid, s);
         if committed <= s.committed && s.serving() {
-            return Reaction::Handled; // A heartbeat.
+            return StepOutcome::Handled; // A heartbeat.
         }
         let s = s.to_mut();
         s.committed = s.committed.max(committed);
         let was_serving = s.serving();
         self.begin_serving(s, o);
         self.variant_up_to_date(s, was_serving, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Observer: the next committed transaction.
@@ -328,27 +328,27 @@ impl<P: Payload> Zab<P> {
         after: Zxid,
         entry: Entry<P::Txn>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if !self.is_synchronized(s, peer, epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm); // Or too early: the leader will repeat it.
+            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
         }
         if entry.zxid.epoch() != epoch {
-            return Reaction::Ignored(Ignored::Malformed);
+            return StepOutcome::Ignored(Ignored::Malformed);
         }
         self.restart_peer_timer(peer, o);
         let last = s.storage.history.last_zxid();
         if entry.zxid <= last {
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         if after != last {
-            return Reaction::Ignored(Ignored::Gap);
+            return StepOutcome::Ignored(Ignored::Gap);
         }
         let s = s.to_mut();
         s.committed = entry.zxid;
         s.storage.history.append(entry.zxid, entry.txn);
         self.begin_serving(s, o);
         self.save(s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Whether this server follows `peer` in `epoch`, and holds the initial history of that epoch.
@@ -371,7 +371,7 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut State<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.broadcast().is_some() {
             return self.advance_commit(me, s, o);
         }
@@ -443,7 +443,7 @@ impl<P: Payload> Zab<P> {
         epoch: Epoch,
         from: Zxid,
     ) -> impl Iterator<Item = Message<P>> + use<'a, P> {
-        let observer = self.electorate(s).observers().contains(peer);
+        let observer = self.voter_config(s).observers().contains(peer);
         let mut after = from;
         let entries = s.storage.history.after(from);
         let sent = entries.take_while(move |entry| !observer || entry.zxid <= s.committed);
@@ -451,16 +451,16 @@ impl<P: Payload> Zab<P> {
             let before = std::mem::replace(&mut after, entry.zxid);
             let (after, entry) = (before, entry.clone());
             match observer {
-                true => Message::Inform {
+                true => Message::Inform(crate::Inform {
                     epoch,
                     after,
                     entry,
-                },
-                false => Message::Propose {
+                }),
+                false => Message::Propose(crate::Proposal {
                     epoch,
                     after,
                     entry,
-                },
+                }),
             }
         })
     }
@@ -470,11 +470,11 @@ impl<P: Payload> Zab<P> {
     fn send_snapshot(&self, s: &State<P>, peer: ServerId, epoch: Epoch, o: &mut Out<P>) {
         let step = s.storage.history.up_to_snapshot();
         let lineage = s.storage.lineage.clone();
-        let sync = Message::Sync {
+        let sync = Message::Sync(crate::SyncStep {
             epoch,
             step,
             lineage,
-        };
+        });
         send(peer, sync, o);
     }
 
@@ -485,7 +485,7 @@ impl<P: Payload> Zab<P> {
         s: &mut State<P>,
         snapshot: Snapshot<P::Snapshot>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let keep_after = match &s.role {
             Role::Leading(Leader {
                 active,
@@ -501,15 +501,15 @@ impl<P: Payload> Zab<P> {
         let keep_after = keep_after.unwrap_or(snapshot.zxid);
         let history = &mut s.storage.history;
         // A snapshot tells of one membership: while one is being replaced there is none.
-        let at_snapshot = history.electorate_at(&self.config.membership, snapshot.zxid);
+        let at_snapshot = history.voter_config_at(&self.config.membership, snapshot.zxid);
         let newer = snapshot.zxid > history.snapshot().zxid
             && snapshot.zxid <= s.committed
             && at_snapshot.next.is_none();
         if !newer || !history.contains(snapshot.zxid) {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         }
         history.compact(snapshot, self.config.retain, keep_after);
         self.save(s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 }

@@ -6,14 +6,16 @@
 #[cfg(test)]
 mod tests;
 
-use super::lineage::Line;
-use super::newcomers::remembers;
+use super::lineage::HistoryId;
+use super::recovering::remembers;
 use super::{Difference, DurableMark, Follower, History, Ignored, Leader, Lineage, Message, Out};
-use super::{Payload, Reaction, Recency, Report, Role, Stage, State, WentLooking, Zab, send};
+use super::{
+    ElectionReason, Payload, Report, Role, Stage, State, StateSummary, StepOutcome, Zab, send,
+};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, Round, ServerId, Zxid};
+use types::{Epoch, EpochId, Round, ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
     /// Becomes a follower of `leader`, or an observer of it.
@@ -30,7 +32,7 @@ impl<P: Payload> Zab<P> {
             round,
             epoch: None,
             promised: false,
-            leader_has: Recency::default(),
+            leader_summary: StateSummary::default(),
             serving: false,
         });
         self.restart_peer_timer(leader, o);
@@ -43,8 +45,8 @@ impl<P: Payload> Zab<P> {
             round,
             active: ServerSet::EMPTY,
             serving: false,
-            had: Recency::default(),
-            had_lineage: Lineage::default(),
+            own_summary: StateSummary::default(),
+            own_lineage: Lineage::default(),
             stage: Stage::Discovery {
                 highest: s.storage.accepted_epoch,
             },
@@ -63,21 +65,21 @@ impl<P: Payload> Zab<P> {
         peer: ServerId,
         accepted_epoch: Epoch,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let Some(leader) = s.leading() else {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
         if s.diverged.contains_key(&peer) {
             // Neither its epoch nor its vote counts here. But it may have another history by now, and its answer will tell.
             self.announce_epoch(me, s, ServerSet::of(peer), o);
-            return Reaction::Ignored(Ignored::KeptOut);
+            return StepOutcome::Ignored(Ignored::Diverged);
         }
-        let votes = self.electorate(s).votes(peer);
+        let votes = self.voter_config(s).votes(peer);
         let is_passed = votes && leader.epoch().is_some_and(|epoch| accepted_epoch > epoch);
         let is_passed = self.variant_gives_way(is_passed);
         if is_passed && s.broadcast().is_some() {
             // It can never accept our epoch. A new election will find one that it can.
-            return self.go_looking(me, s.to_mut(), WentLooking::EpochPassed(peer), o);
+            return self.go_looking(me, s.to_mut(), ElectionReason::HigherEpoch(peer), o);
         }
         self.restart_peer_timer(peer, o);
         let discovering = matches!(leader.stage, Stage::Discovery { .. });
@@ -91,23 +93,23 @@ impl<P: Payload> Zab<P> {
                     *highest = accepted_epoch.max(*highest);
                 }
                 self.choose_epoch(me, s.to_mut(), o);
-                return Reaction::Handled;
+                return StepOutcome::Handled;
             }
             if is_passed {
                 // It can promise a later one only.
                 self.propose_epoch(s.to_mut(), accepted_epoch, o);
-                return Reaction::Handled;
+                return StepOutcome::Handled;
             }
         }
         self.announce_epoch(me, s, ServerSet::of(peer), o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Leader: with the accepted epochs of a quorum known, propose one above them all.
     fn choose_epoch(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) {
         if let Some(leader) = s.leading()
             && let Stage::Discovery { highest } = leader.stage
-            && self.is_quorum_with(self.electorate(s), me, &leader.active)
+            && self.is_quorum_with(self.voter_config(s), me, &leader.active)
         {
             self.propose_epoch(s, highest, o);
         }
@@ -117,15 +119,15 @@ impl<P: Payload> Zab<P> {
     ///
     /// Departs from ZooKeeper: D03 in `spec/deviations.toml`.
     pub(super) fn propose_epoch(&self, s: &mut State<P>, highest: Epoch, o: &mut Out<P>) {
-        let (had, had_lineage) = (Recency::of(&s.storage), s.storage.known_lineage());
+        let (had, own_lineage) = (StateSummary::of(&s.storage), s.storage.known_lineage());
         // After the last epoch that fits in 32 bits there is no other: such a server leads no more.
         if let Some(epoch) = self.variant_next_epoch(highest.next(), highest)
             && let Some(leader) = s.leading_mut()
         {
             let reports = BTreeMap::new();
             leader.stage = Stage::NewEpoch { epoch, reports };
-            leader.had = had;
-            leader.had_lineage = had_lineage;
+            leader.own_summary = had;
+            leader.own_lineage = own_lineage;
             s.storage.accepted_epoch = self.variant_own_promise(epoch, s);
             self.save(s, o);
         }
@@ -139,13 +141,13 @@ impl<P: Payload> Zab<P> {
             return; // Said as soon as it is durable.
         };
         for peer in to.iter() {
-            let new_epoch = Message::NewEpoch {
+            let new_epoch = Message::NewEpoch(crate::NewEpoch {
                 epoch,
-                name: s.storage.epoch_name(me),
-                current_epoch: leader.had.current_epoch,
-                last_zxid: leader.had.last_zxid,
-                lineage: leader.had_lineage.clone(),
-            };
+                id: s.storage.epoch_id(me),
+                current_epoch: leader.own_summary.current_epoch,
+                last_zxid: leader.own_summary.last_zxid,
+                lineage: leader.own_lineage.clone(),
+            });
             send(peer, new_epoch, o);
         }
     }
@@ -164,59 +166,59 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut Cow<State<P>>,
         peer: ServerId,
-        (epoch, name): (Epoch, EpochName),
-        leader_has: Recency,
+        (epoch, name): (Epoch, EpochId),
+        leader_summary: StateSummary,
         lineage: &Lineage,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let Some(follower) = s.follower().filter(|follower| follower.leader == peer) else {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
         if self.variant_refuses_epoch(self.is_promised_away(me, s, epoch)) {
             // Promised to somebody else, who is later. Our FollowerInfo will tell.
-            return Reaction::Ignored(Ignored::LaterEpochAccepted);
+            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
         }
         self.restart_peer_timer(peer, o);
         if follower.epoch == Some(epoch) {
             self.send_status(me, s, o); // The leader has not heard our answer.
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         if self.variant_refuses_epoch(follower.epoch > Some(epoch)) {
-            return Reaction::Ignored(Ignored::OtherTerm); // Of this leader, but earlier.
+            return StepOutcome::Ignored(Ignored::StaleEpoch); // Of this leader, but earlier.
         }
         // What the leader had before its epoch says nothing of a history that has a part of the epoch.
-        let compared = self.is_epoch(s, epoch, name, leader_has).and_then(|()| {
-            match s.storage.has_part_of(epoch, name) {
+        let compared = self
+            .is_epoch(s, epoch, name, leader_summary)
+            .and_then(|()| match s.storage.has_entries_of(epoch, name) {
                 true => Ok(()),
-                false => self.compare(me, s, leader_has, lineage),
-            }
-        });
+                false => self.compare(me, s, leader_summary, lineage),
+            });
         if let Err(divergence) = compared {
-            return self.refuse(me, s.to_mut(), peer, epoch, leader_has, divergence, o);
+            return self.refuse(me, s.to_mut(), peer, epoch, leader_summary, divergence, o);
         }
         let promised = self.variant_promises(epoch > s.storage.accepted_epoch);
         if !promised && epoch < s.storage.current_epoch {
             // Epochs do not go back: the leader's has to pass this one.
-            return Reaction::Ignored(Ignored::LaterEpochAccepted);
+            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
         }
         let s = s.to_mut();
         if let Some(follower) = s.follower_mut() {
             follower.epoch = Some(epoch);
             follower.promised = promised;
-            follower.leader_has = leader_has;
+            follower.leader_summary = leader_summary;
         }
         if promised {
             s.storage.accepted_epoch = self.variant_accepted(epoch, s);
             self.save(s, o);
         }
         self.send_status(me, s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Whether this server has promised to have no part in an epoch, because it has accepted a later one. Without a vote
     /// it may follow all the same, as long as nothing that it says counts.
     pub(super) fn is_promised_away(&self, me: ServerId, s: &State<P>, epoch: Epoch) -> bool {
-        epoch < s.storage.accepted_epoch && self.electorate(s).votes(me)
+        epoch < s.storage.accepted_epoch && self.voter_config(s).votes(me)
     }
 
     /// Learner: the promise and where the history ends, once both are durable.
@@ -232,30 +234,30 @@ impl<P: Payload> Zab<P> {
         if self.variant_waits(!s.pending.is_empty()) {
             return; // Said as soon as it is durable.
         }
-        let recency = self.reported_recency(s);
-        let Recency {
+        let summary = self.reported_recency(s);
+        let StateSummary {
             current_epoch,
             last_zxid,
-        } = recency;
-        let newer = (recency > follower.leader_has).then(|| {
+        } = summary;
+        let newer = (summary > follower.leader_summary).then(|| {
             let history = &s.storage.history;
-            match history.difference(follower.leader_has.last_zxid, last_zxid) {
+            match history.difference(follower.leader_summary.last_zxid, last_zxid) {
                 // The leader has parts that this history lacks: it gets everything.
                 Some(Difference::Trunc { .. }) | None => Box::new(history.whole()),
                 Some(step @ (Difference::Diff { .. } | Difference::Snap { .. })) => Box::new(step),
             }
         });
         let promise = follower.promised;
-        let ack = Message::AckEpoch {
+        let ack = Message::AckEpoch(crate::AckEpoch {
             epoch,
             current_epoch,
             last_zxid,
             promise,
             lineage: s.storage.known_lineage(),
-            memory: s.storage.memory,
-            draw: s.storage.draw,
+            disk_state: s.storage.disk_state,
+            incarnation: s.storage.incarnation,
             newer,
-        };
+        });
         send(follower.leader, ack, o);
     }
 
@@ -268,12 +270,12 @@ impl<P: Payload> Zab<P> {
         epoch: Epoch,
         report: Report<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.leading().and_then(Leader::epoch) != Some(epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        if let Err(divergence) = self.compare(me, s, report.recency(), &report.lineage) {
-            let has = report.recency();
+        if let Err(divergence) = self.compare(me, s, report.summary(), &report.lineage) {
+            let has = report.summary();
             return self.refuse(me, s.to_mut(), peer, epoch, has, divergence, o);
         }
         self.restart_peer_timer(peer, o);
@@ -281,21 +283,21 @@ impl<P: Payload> Zab<P> {
             s.to_mut().let_in_to_follow(peer);
         }
         let Some(leader) = s.leading() else {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
         match &leader.stage {
-            Stage::Discovery { .. } => Reaction::Ignored(Ignored::OtherTerm),
+            Stage::Discovery { .. } => StepOutcome::Ignored(Ignored::StaleEpoch),
             // If it says so without a promise it has restarted since: the one that it gave stands, and so does its history.
             Stage::NewEpoch { reports, .. } if reports.contains_key(&peer) => {
-                Reaction::Ignored(Ignored::Known)
+                StepOutcome::Ignored(Ignored::Duplicate)
             }
             // It may have a vote by a history that is yet to be taken over, and does not promise.
             Stage::NewEpoch { .. }
                 if !report.promised
-                    && !self.electorate(s).votes(peer)
-                    && !self.electorate(s).observers().contains(peer) =>
+                    && !self.voter_config(s).votes(peer)
+                    && !self.voter_config(s).observers().contains(peer) =>
             {
-                Reaction::Ignored(Ignored::NoVote)
+                StepOutcome::Ignored(Ignored::NoVote)
             }
             Stage::NewEpoch { .. } => {
                 let s = s.to_mut();
@@ -310,11 +312,11 @@ impl<P: Payload> Zab<P> {
             }
             Stage::Broadcast(_) => {
                 if !self.variant_remembers(report.remembers()) {
-                    self.note_newcomer(s, peer, report.draw);
+                    self.note_newcomer(s, peer, report.incarnation);
                 }
                 self.variant_reported(s, peer, report.last_zxid);
                 self.synchronize(s, peer, report.last_zxid, o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
         }
     }
@@ -327,15 +329,15 @@ impl<P: Payload> Zab<P> {
         if let Some(leader) = s.leading()
             && let Stage::NewEpoch { epoch, reports } = &leader.stage
         {
-            let electorate = self.electorate(s);
+            let voter_config = self.voter_config(s);
             let refuses = |(peer, report): &(&ServerId, &Report<P>)| {
-                !report.promised && electorate.votes(**peer)
+                !report.promised && voter_config.votes(**peer)
             };
             let refused = reports.iter().filter(refuses).map(|(peer, _)| *peer);
             let refused: ServerSet = refused.collect();
             let known: ServerSet = reports.keys().copied().collect();
             let possible = leader.active.union(&known).difference(&refused);
-            if !refused.is_empty() && !self.is_quorum_with(electorate, me, &possible) {
+            if !refused.is_empty() && !self.is_quorum_with(voter_config, me, &possible) {
                 self.propose_epoch(s, *epoch, o);
             }
         }
@@ -351,44 +353,44 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut State<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let Some(leader) = s.leading() else {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         };
         let (epoch, reports) = match &leader.stage {
             Stage::NewEpoch { epoch, reports } if self.has_promised(s.durable, *epoch) => {
                 (*epoch, reports)
             }
             Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => {
-                return Reaction::Handled;
+                return StepOutcome::Handled;
             }
         };
         // Whether observers have promised was not asked.
-        let observers = self.electorate(s).observers();
+        let observers = self.voter_config(s).observers();
         let mut promised = reports.clone();
         promised.retain(|peer, report| report.promised && !observers.contains(*peer));
-        let own = leader.had; // Its history has not changed since.
+        let own = leader.own_summary; // Its history has not changed since.
         let is_newer = |(peer, report): &(&ServerId, &Report<P>)| {
-            let newer = report.recency() > own && self.may_be_taken_over(s, **peer, report);
+            let newer = report.summary() > own && self.may_be_taken_over(s, **peer, report);
             self.variant_takes_over(newer)
         };
         let newer = promised.iter().filter(is_newer);
         let mut sources = vec![Source::Leader(own)];
         sources.extend(newer.map(|(_, report)| Source::Learner(report)));
-        sources.sort_by_key(Source::recency);
+        sources.sort_by_key(Source::summary);
         for source in sources.iter().rev() {
             let agreed = self.agreed(source, &promised);
             match self.beginning(me, s, epoch, source, &agreed) {
                 Some(beginning) => {
                     let reports = reports.clone();
                     self.begin(me, s, epoch, &reports, beginning, o);
-                    return Reaction::Handled;
+                    return StepOutcome::Handled;
                 }
                 None if agreed.len() == promised.len() => break, // It needs more promises.
                 None => {}
             }
         }
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Leader: those of the reports whose history may go on with the chosen one.
@@ -399,10 +401,10 @@ impl<P: Payload> Zab<P> {
     ) -> Vec<(&'a ServerId, &'a Report<P>)> {
         let agrees = |report: &Report<P>| match source {
             // It was compared when it came.
-            Source::Leader(own) => self.variant_agrees(report.recency() <= *own),
+            Source::Leader(own) => self.variant_agrees(report.summary() <= *own),
             Source::Learner(best) => {
                 let follows = report.line().may_follow(best.line(), Zxid::ZERO);
-                report.recency() <= best.recency() && self.variant_names(follows).is_ok()
+                report.summary() <= best.summary() && self.variant_names(follows).is_ok()
             }
         };
         promised.iter().filter(|(_, r)| agrees(r)).collect()
@@ -436,8 +438,11 @@ impl<P: Payload> Zab<P> {
         }
         let present = self.present(me, s, agreed.iter().copied());
         // If too few remember to know of everything, Timer::Establish ends the wait.
-        let newcomers = self.newcomers_among(history, lineage, present)?;
-        Some(Beginning { adopted, newcomers })
+        let recovering = self.newcomers_among(history, lineage, present)?;
+        Some(Beginning {
+            adopted,
+            recovering,
+        })
     }
 
     /// Leader: begins the epoch. Servers with another history are told.
@@ -447,7 +452,10 @@ impl<P: Payload> Zab<P> {
         s: &mut State<P>,
         epoch: Epoch,
         reports: &BTreeMap<ServerId, Report<P>>,
-        Beginning { adopted, newcomers }: Beginning<P>,
+        Beginning {
+            adopted,
+            recovering,
+        }: Beginning<P>,
         o: &mut Out<P>,
     ) {
         if let Some((history, lineage)) = adopted {
@@ -455,10 +463,10 @@ impl<P: Payload> Zab<P> {
             self.replace_history(s, epoch, history, o);
         }
         let forgetful = reports.iter().filter(|(_, report)| !report.remembers());
-        let draws = forgetful.map(|(peer, report)| (*peer, report.draw));
-        self.begin_synchronization(me, s, epoch, newcomers, draws.collect(), o);
+        let incarnations = forgetful.map(|(peer, report)| (*peer, report.incarnation));
+        self.begin_synchronization(me, s, epoch, recovering, incarnations.collect(), o);
         for (peer, report) in reports {
-            let has = report.recency();
+            let has = report.summary();
             match self.compare(me, s, has, &report.lineage) {
                 Ok(()) => self.synchronize(s, *peer, report.last_zxid, o),
                 Err(divergence) => {
@@ -471,7 +479,7 @@ impl<P: Payload> Zab<P> {
 
     /// Leader: whether a history may be taken over: that of a server with a vote, be it by this very history.
     fn may_be_taken_over(&self, s: &State<P>, peer: ServerId, report: &Report<P>) -> bool {
-        self.electorate(s).votes(peer) || {
+        self.voter_config(s).votes(peer) || {
             let newer = report.newer.as_ref();
             let history = newer.and_then(|step| s.storage.history.apply(step, s.committed));
             history.is_some_and(|history| self.electorate_by(&history).votes(peer))
@@ -482,16 +490,16 @@ impl<P: Payload> Zab<P> {
 /// Whose history an epoch may begin with.
 enum Source<'a, P: Payload> {
     /// That of the leader, which is this recent.
-    Leader(Recency),
+    Leader(StateSummary),
     /// That of the learner who has reported this.
     Learner(&'a Report<P>),
 }
 
 impl<P: Payload> Source<'_, P> {
-    fn recency(&self) -> Recency {
+    fn summary(&self) -> StateSummary {
         match self {
             Self::Leader(own) => *own,
-            Self::Learner(report) => report.recency(),
+            Self::Learner(report) => report.summary(),
         }
     }
 }
@@ -501,24 +509,24 @@ struct Beginning<P: Payload> {
     /// The history that it goes on from, if it is not the leader's own.
     adopted: Option<(History<P>, Lineage)>,
     /// Whose acknowledgements are not to count at first.
-    newcomers: ServerSet,
+    recovering: ServerSet,
 }
 
 impl<P: Payload> Report<P> {
-    /// Whether its sender remembers what it has promised: see [`Memory`](super::Memory).
+    /// Whether its sender remembers what it has promised: see [`DiskState`](super::DiskState).
     pub(super) fn remembers(&self) -> bool {
-        remembers(self.memory, self.current_epoch)
+        remembers(self.disk_state, self.current_epoch)
     }
 
-    fn line(&self) -> Line<'_> {
-        Line {
+    fn line(&self) -> HistoryId<'_> {
+        HistoryId {
             lineage: &self.lineage,
             last: self.last_zxid,
         }
     }
 
-    pub(super) fn recency(&self) -> Recency {
-        Recency {
+    pub(super) fn summary(&self) -> StateSummary {
+        StateSummary {
             current_epoch: self.current_epoch,
             last_zxid: self.last_zxid,
         }

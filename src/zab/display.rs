@@ -3,8 +3,8 @@
 //! Spec: `spec/8-reports.md`. What it must never do: leave out what tells two messages apart that mean different things.
 
 use super::{
-    Broadcast, Difference, Election, Entry, Follower, Leader, Message, Notification, Payload, Role,
-    Stage, Stance,
+    Broadcast, Difference, Election, Entry, Follower, Leader, Message, Notification, Payload,
+    PeerState, Role, Stage,
 };
 use std::fmt::{self, Display, Formatter};
 use types::Round;
@@ -17,28 +17,28 @@ impl<P: Payload> Display for Message<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Notification(notification) => write!(f, "Notification({notification})"),
-            Self::FollowerInfo { accepted_epoch } => {
+            Self::FollowerInfo(crate::FollowerInfo { accepted_epoch }) => {
                 write!(f, "FollowerInfo(accepted {accepted_epoch})")
             }
-            Self::NewEpoch {
+            Self::NewEpoch(crate::NewEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
                 ..
-            } => {
+            }) => {
                 write!(
                     f,
                     "NewEpoch({epoch}, leader has {current_epoch}/{last_zxid})"
                 )
             }
-            Self::AckEpoch {
+            Self::AckEpoch(crate::AckEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
                 promise,
                 newer,
                 ..
-            } => {
+            }) => {
                 write!(f, "AckEpoch({epoch}, has {current_epoch}/{last_zxid}")?;
                 if !promise {
                     f.write_str(", no promise")?;
@@ -48,41 +48,41 @@ impl<P: Payload> Display for Message<P> {
                 }
                 f.write_str(")")
             }
-            Self::Refuse {
+            Self::Reject(crate::Rejection {
                 epoch, divergence, ..
-            } => write!(f, "Refuse(epoch {epoch}: {divergence})"),
-            Self::Sync { epoch, step, .. } => write!(f, "{step} of epoch {epoch}"),
-            Self::NewLeader {
+            }) => write!(f, "Reject(epoch {epoch}: {divergence})"),
+            Self::Sync(crate::SyncStep { epoch, step, .. }) => write!(f, "{step} of epoch {epoch}"),
+            Self::NewLeader(crate::NewLeader {
                 epoch,
                 last_zxid,
                 counts,
                 ..
-            } => {
+            }) => {
                 let counts = Counts(*counts);
                 write!(f, "NewLeader({epoch}, begins with {last_zxid}{counts})")
             }
-            Self::Propose {
+            Self::Propose(crate::Proposal {
                 epoch,
                 after,
                 entry,
-            } => {
+            }) => {
                 let entry = entries::<P>([entry]);
                 write!(f, "Propose(epoch {epoch}, {entry} after {after})")
             }
-            Self::Ack { epoch, zxid } => write!(f, "Ack(epoch {epoch}, up to {zxid})"),
-            Self::Commit {
+            Self::Ack(crate::Ack { epoch, zxid }) => write!(f, "Ack(epoch {epoch}, up to {zxid})"),
+            Self::Commit(crate::Commit {
                 epoch,
                 zxid,
                 counts,
-            } => {
+            }) => {
                 let counts = Counts(*counts);
                 write!(f, "Commit(epoch {epoch}, up to {zxid}{counts})")
             }
-            Self::Inform {
+            Self::Inform(crate::Inform {
                 epoch,
                 after,
                 entry,
-            } => {
+            }) => {
                 let entry = entries::<P>([entry]);
                 write!(f, "Inform(epoch {epoch}, {entry} after {after})")
             }
@@ -102,16 +102,18 @@ impl Display for Counts {
 impl Display for Notification {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let round = self.round;
-        match self.stance {
-            Stance::Looking(vote) => write!(
+        match self.peer_state {
+            PeerState::Looking(vote) => write!(
                 f,
                 "round {round}, votes for {} with {}/{}",
                 vote.leader, vote.current_epoch, vote.last_zxid
             ),
-            Stance::Asking => f.write_str("who leads?"),
-            Stance::Following(leader) => write!(f, "round {round}, follows {leader}"),
-            Stance::Leading { established: true } => write!(f, "round {round}, leads, established"),
-            Stance::Leading { established: false } => write!(f, "round {round}, leads"),
+            PeerState::Asking => f.write_str("who leads?"),
+            PeerState::Following(leader) => write!(f, "round {round}, follows {leader}"),
+            PeerState::Leading { established: true } => {
+                write!(f, "round {round}, leads, established")
+            }
+            PeerState::Leading { established: false } => write!(f, "round {round}, leads"),
         }
     }
 }

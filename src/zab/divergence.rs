@@ -3,14 +3,14 @@
 //! Spec: `spec/10-lineage.md`. What it must never do: let a server into a quorum, or follow one, whose history has gone
 //! another way; or keep it to itself.
 
-use super::lineage::{Line, Reason};
+use super::lineage::{HistoryId, Reason};
 use super::{
-    Diverged, Divergence, Ignored, Lineage, Message, Out, Payload, Reaction, Recency, Role,
+    Diverged, Divergence, Ignored, Lineage, Message, Out, Payload, Role, StateSummary, StepOutcome,
 };
-use super::{Stage, State, Vote, WentLooking, Zab, send};
+use super::{ElectionReason, Stage, State, Vote, Zab, send};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, Round, ServerId, Zxid};
+use types::{Epoch, EpochId, Round, ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
     /// Whether the less recent one of this history and another may be cut to go on with the other.
@@ -21,12 +21,12 @@ impl<P: Payload> Zab<P> {
         &self,
         me: ServerId,
         s: &State<P>,
-        has: Recency,
+        has: StateSummary,
         lineage: &Lineage,
     ) -> Result<(), Divergence> {
         let (ours, last) = (s.storage.line(), has.last_zxid);
-        let theirs = Line { lineage, last };
-        self.variant_names(match has >= s.recency() {
+        let theirs = HistoryId { lineage, last };
+        self.variant_names(match has >= s.summary() {
             true => ours.may_follow(theirs, self.known_committed(me, s)),
             false => theirs.may_follow(ours, Zxid::ZERO),
         })
@@ -40,18 +40,18 @@ impl<P: Payload> Zab<P> {
         &self,
         s: &State<P>,
         epoch: Epoch,
-        name: EpochName,
-        has: Recency,
+        name: EpochId,
+        has: StateSummary,
     ) -> Result<(), Divergence> {
         let storage = &s.storage;
         let own = storage.lineage.last();
         let own = own.filter(|term| storage.current_epoch == epoch && term.epoch == epoch);
-        let own_name = own.map_or(EpochName::NONE, |term| term.name);
-        let known = own_name != EpochName::NONE && name != EpochName::NONE;
+        let own_name = own.map_or(EpochId::NONE, |term| term.id);
+        let known = own_name != EpochId::NONE && name != EpochId::NONE;
         self.variant_names(match known && own_name != name {
             false => Ok(()),
             true => Err(Divergence {
-                reason: Reason::NumberTwice(epoch),
+                reason: Reason::DuplicateEpoch(epoch),
                 common: has.last_zxid.min(own.map_or(Zxid::ZERO, |term| term.after)),
                 last: storage.history.last_zxid(),
                 other: has.last_zxid,
@@ -70,7 +70,7 @@ impl<P: Payload> Zab<P> {
         lineage: &Lineage,
     ) -> Result<(), Divergence> {
         let last = Zxid(u64::MAX);
-        let theirs = Line { lineage, last };
+        let theirs = HistoryId { lineage, last };
         let ours = s.storage.line();
         self.variant_names(ours.may_follow(theirs, self.known_committed(me, s)))
     }
@@ -78,10 +78,10 @@ impl<P: Payload> Zab<P> {
     /// What this server knows to be committed. A server that decides alone has committed everything that it has.
     fn known_committed(&self, me: ServerId, s: &State<P>) -> Zxid {
         let history = &s.storage.history;
-        let term = s.storage.lineage.terms().iter();
+        let term = s.storage.lineage.records().iter();
         let term = term.rev().find(|term| term.after < history.last_zxid());
         let alone = term.is_some_and(|term| term.voters == ServerSet::of(me));
-        match alone && !history.tells_members() {
+        match alone && !history.has_membership() {
             true => history.last_zxid(),
             false => s.committed,
         }
@@ -95,10 +95,10 @@ impl<P: Payload> Zab<P> {
         s: &mut State<P>,
         peer: ServerId,
         epoch: Epoch,
-        has: Recency,
+        has: StateSummary,
         divergence: Divergence,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         self.send_refusal(s, peer, epoch, divergence, o);
         self.keep_out(me, s, peer, has, divergence, o)
     }
@@ -111,16 +111,16 @@ impl<P: Payload> Zab<P> {
         divergence: Divergence,
         o: &mut Out<P>,
     ) {
-        let Recency {
+        let StateSummary {
             current_epoch,
             last_zxid,
-        } = s.recency();
-        let message = Message::Refuse {
+        } = s.summary();
+        let message = Message::Reject(crate::Rejection {
             epoch,
             current_epoch,
             last_zxid,
             divergence,
-        };
+        });
         send(peer, message, o);
     }
 
@@ -132,20 +132,20 @@ impl<P: Payload> Zab<P> {
         s: &mut Cow<State<P>>,
         peer: ServerId,
         epoch: Epoch,
-        has: Recency,
+        has: StateSummary,
         divergence: Divergence,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let concerned = match &s.role {
             Role::Looking(_) => false,
             Role::Following(follower) => follower.leader == peer && !follower.serving,
             Role::Leading(leader) => leader.epoch() == Some(epoch),
         };
         if !concerned {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         if s.diverged.contains_key(&peer) {
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         self.keep_out(me, s.to_mut(), peer, has, divergence, o)
     }
@@ -155,10 +155,10 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut State<P>,
         peer: ServerId,
-        had: Recency,
+        had: StateSummary,
         divergence: Divergence,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let round = s.role.round();
         let diverged = Diverged {
             divergence,
@@ -180,15 +180,15 @@ impl<P: Payload> Zab<P> {
                         ours.acked.remove(&peer);
                     }
                 }
-                let kept_out: ServerSet = s.diverged.keys().copied().collect();
-                let possible = self.electorate(s).voters().difference(&kept_out);
-                let is_possible = self.is_quorum(self.electorate(s), &possible);
+                let peer_rejected: ServerSet = s.diverged.keys().copied().collect();
+                let possible = self.voter_config(s).voters().difference(&peer_rejected);
+                let is_possible = self.is_quorum(self.voter_config(s), &possible);
                 !is_possible || followed && self.has_lost_quorum(me, s)
             }
         };
         match is_needed {
-            true => self.go_looking(me, s, WentLooking::Diverged(peer), o),
-            false => Reaction::Handled,
+            true => self.go_looking(me, s, ElectionReason::Diverged(peer), o),
+            false => StepOutcome::Handled,
         }
     }
 
@@ -200,7 +200,7 @@ impl<P: Payload> Zab<P> {
     /// A server that votes for itself with another history than the one for which it is kept out is let in again.
     pub(super) fn let_in(&self, s: &mut Cow<State<P>>, peer: ServerId, vote: &Vote) {
         let had = s.diverged.get(&peer).map(|diverged| diverged.had);
-        if vote.leader == peer && had.is_some_and(|had| had != Recency::from(*vote)) {
+        if vote.leader == peer && had.is_some_and(|had| had != StateSummary::from(*vote)) {
             s.to_mut().diverged.remove(&peer);
         }
     }
@@ -212,12 +212,12 @@ impl<P: Payload> Zab<P> {
         leader: ServerId,
         round: Round,
     ) -> bool {
-        let kept_out = s.diverged.get(&leader).map(|diverged| diverged.round);
-        if kept_out.is_some_and(|since| since < round) {
+        let peer_rejected = s.diverged.get(&leader).map(|diverged| diverged.round);
+        if peer_rejected.is_some_and(|since| since < round) {
             s.to_mut().diverged.remove(&leader);
             return false;
         }
-        kept_out.is_some()
+        peer_rejected.is_some()
     }
 }
 
@@ -239,12 +239,12 @@ mod tests {
     use std::collections::BTreeMap;
 
     const DIVERGENCE: Divergence = Divergence {
-        reason: Reason::NumberTwice(Epoch(1)),
+        reason: Reason::DuplicateEpoch(Epoch(1)),
         common: Zxid::ZERO,
         last: Zxid::ZERO,
         other: Zxid::ZERO,
     };
-    const HAD: Recency = Recency {
+    const HAD: StateSummary = StateSummary {
         current_epoch: Epoch(1),
         last_zxid: Zxid(5),
     };
@@ -265,7 +265,7 @@ mod tests {
         (zab, s)
     }
 
-    fn vote(leader: u8, has: Recency) -> Vote {
+    fn vote(leader: u8, has: StateSummary) -> Vote {
         Vote::for_self(ServerId(leader), has, Zxid::ZERO, false)
     }
 
@@ -277,13 +277,13 @@ mod tests {
             zab.let_in(&mut s, ServerId(peer), &vote);
             s.diverged.contains_key(&ServerId(2))
         };
-        assert!(!stays(2, vote(2, Recency::default())));
+        assert!(!stays(2, vote(2, StateSummary::default())));
         assert!(stays(2, vote(2, HAD)));
         assert!(
-            stays(2, vote(3, Recency::default())),
+            stays(2, vote(3, StateSummary::default())),
             "it speaks for another"
         );
-        assert!(stays(3, vote(3, Recency::default())));
+        assert!(stays(3, vote(3, StateSummary::default())));
         let (zab, s) = keeping_out_2();
         assert!(zab.is_kept_out(&s, &vote(2, HAD)) && !zab.is_kept_out(&s, &vote(3, HAD)));
     }
@@ -343,22 +343,22 @@ mod tests {
         let (zab, mut s) = started();
         s.storage.lineage = Lineage::of(vec![term(1, Zxid::ZERO, &[1, 2, 3])]);
         s.storage.current_epoch = Epoch(1);
-        let is_one = |s: &State<Numbers>, epoch, draw| {
-            let name = EpochName {
+        let is_one = |s: &State<Numbers>, epoch, incarnation| {
+            let name = EpochId {
                 leader: ServerId(1),
-                draw,
+                incarnation,
             };
             zab.is_epoch(s, Epoch(epoch), name, HAD).is_ok()
         };
         assert!(is_one(&s, 1, 7) && !is_one(&s, 1, 8) && is_one(&s, 2, 8));
-        assert!(zab.is_epoch(&s, Epoch(1), EpochName::NONE, HAD).is_ok());
-        let other = EpochName {
+        assert!(zab.is_epoch(&s, Epoch(1), EpochId::NONE, HAD).is_ok());
+        let other = EpochId {
             leader: ServerId(2),
-            draw: 7,
+            incarnation: 7,
         };
         let divergence = zab.is_epoch(&s, Epoch(1), other, HAD);
         let divergence = divergence.expect_err("another server has begun it");
-        assert_eq!(divergence.reason, Reason::NumberTwice(Epoch(1)));
+        assert_eq!(divergence.reason, Reason::DuplicateEpoch(Epoch(1)));
         s.storage.current_epoch = Epoch(2);
         assert!(is_one(&s, 1, 8), "it is in another one");
         assert!(is_one(&s, 2, 8), "nobody knows who has begun that");
@@ -376,30 +376,30 @@ mod tests {
                     epoch: Epoch(1),
                     initial: Zxid::ZERO,
                     acked: BTreeMap::new(),
-                    newcomers: BTreeMap::new(),
-                    draws: BTreeMap::new(),
+                    recovering: BTreeMap::new(),
+                    incarnations: BTreeMap::new(),
                     established,
                 });
             }
             let peer = ServerId(peer);
             zab.keep_out(ServerId(1), &mut s, peer, HAD, DIVERGENCE, &mut Out::new())
         };
-        let lost = Reaction::WentLooking(WentLooking::Diverged(ServerId(2)));
+        let lost = StepOutcome::StartedElection(ElectionReason::Diverged(ServerId(2)));
         assert_eq!(keeps_out(true, &[2], 2), lost);
-        assert_eq!(keeps_out(true, &[2, 3], 2), Reaction::Handled);
+        assert_eq!(keeps_out(true, &[2, 3], 2), StepOutcome::Handled);
         assert_eq!(
             keeps_out(true, &[2, 4], 4),
-            Reaction::Handled,
+            StepOutcome::Handled,
             "who has no vote is not missed"
         );
         assert_eq!(
             keeps_out(true, &[], 2),
-            Reaction::Handled,
+            StepOutcome::Handled,
             "it costs nothing"
         );
         assert_eq!(
             keeps_out(false, &[2], 2),
-            Reaction::Handled,
+            StepOutcome::Handled,
             "it may find others"
         );
     }
@@ -412,12 +412,12 @@ mod tests {
             let peer = ServerId(peer);
             zab.keep_out(ServerId(1), s, peer, HAD, DIVERGENCE, &mut out)
         };
-        let needed = |peer| Reaction::WentLooking(WentLooking::Diverged(ServerId(peer)));
+        let needed = |peer| StepOutcome::StartedElection(ElectionReason::Diverged(ServerId(peer)));
         zab.lead(ServerId(1), &mut s, round(1), &mut Out::new());
-        assert_eq!(keep_out(&mut s, 2), Reaction::Handled);
+        assert_eq!(keep_out(&mut s, 2), StepOutcome::Handled);
         assert_eq!(keep_out(&mut s, 3), needed(3), "alone it is no quorum");
         zab.follow(ServerId(1), &mut s, ServerId(2), round(2), &mut Out::new());
-        assert_eq!(keep_out(&mut s, 3), Reaction::Handled);
+        assert_eq!(keep_out(&mut s, 3), StepOutcome::Handled);
         assert_eq!(keep_out(&mut s, 2), needed(2));
         assert_eq!(
             s.diverged.keys().copied().collect::<ServerSet>(),

@@ -7,7 +7,9 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Elections, Ignored, Message, Out, Payload, Reaction, Recency, Role, State, Storage};
+use super::{
+    Elections, Ignored, Message, Out, Payload, Role, State, StateSummary, StepOutcome, Storage,
+};
 use super::{Timer, Zab, at, send};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -25,26 +27,26 @@ pub struct Vote {
     /// no part in the order of votes.
     pub change: Zxid,
     /// Whether the history of that leader says who votes.
-    pub tells_members: bool,
+    pub has_membership: bool,
 }
 
 impl Vote {
     pub(super) fn for_self(
         me: ServerId,
-        recency: Recency,
+        summary: StateSummary,
         change: Zxid,
-        tells_members: bool,
+        has_membership: bool,
     ) -> Self {
-        let Recency {
+        let StateSummary {
             current_epoch,
             last_zxid,
-        } = recency;
+        } = summary;
         Self {
             leader: me,
             current_epoch,
             last_zxid,
             change,
-            tells_members,
+            has_membership,
         }
     }
 
@@ -92,12 +94,12 @@ impl Election {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Notification {
     pub round: Round,
-    pub stance: Stance,
+    pub peer_state: PeerState,
 }
 
 /// What a server says of itself in a [`Notification`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Stance {
+pub enum PeerState {
     /// LOOKING, with a vote.
     Looking(Vote),
     /// LOOKING without a vote: a server that asks who leads. The round of one that could have a vote counts; otherwise it is 0, but in
@@ -109,7 +111,7 @@ pub enum Stance {
     Leading { established: bool },
 }
 
-impl From<Vote> for Recency {
+impl From<Vote> for StateSummary {
     fn from(vote: Vote) -> Self {
         Self {
             current_epoch: vote.current_epoch,
@@ -118,7 +120,7 @@ impl From<Vote> for Recency {
     }
 }
 
-impl Recency {
+impl StateSummary {
     pub(super) fn of<P: Payload>(storage: &Storage<P>) -> Self {
         Self {
             current_epoch: storage.current_epoch,
@@ -149,18 +151,18 @@ impl<P: Payload> Zab<P> {
 
     /// Whether a server may stand for election.
     pub fn may_lead(&self, me: ServerId, s: &State<P>) -> bool {
-        self.electorate(s).votes(me) && !self.stands_aside(me, s)
+        self.voter_config(s).votes(me) && !self.stands_aside(me, s)
     }
 
     /// The vote with which a server stands for election: that of its own history. Who may not lead stands with
     /// nothing; but whoever asks it for support, because it knows it as a voter, may get it.
     fn candidacy(&self, me: ServerId, s: &State<P>) -> Vote {
-        let recency = match self.may_lead(me, s) {
-            true => s.recency(),
-            false => Recency::default(),
+        let summary = match self.may_lead(me, s) {
+            true => s.summary(),
+            false => StateSummary::default(),
         };
         let history = &s.storage.history;
-        Vote::for_self(me, recency, history.last_change(), history.tells_members())
+        Vote::for_self(me, summary, history.last_change(), history.has_membership())
     }
 
     /// Says to every voter where this LOOKING server stands, and to the one that it votes for.
@@ -169,7 +171,7 @@ impl<P: Payload> Zab<P> {
             return; // The election is held elsewhere.
         }
         let message = self.notification(me, s);
-        let mut voters = self.electorate(s).voters();
+        let mut voters = self.voter_config(s).voters();
         if let Role::Looking(election) = &s.role {
             voters.insert(election.vote.leader);
         }
@@ -185,11 +187,11 @@ impl<P: Payload> Zab<P> {
         peer: ServerId,
         n: Notification,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if self.config.elections == Elections::External {
-            return Reaction::Ignored(Ignored::NoElection);
+            return StepOutcome::Ignored(Ignored::NoElection);
         }
-        if let Stance::Looking(vote) = &n.stance {
+        if let PeerState::Looking(vote) = &n.peer_state {
             self.let_in(s, peer, vote);
         }
         match &s.role {
@@ -197,14 +199,14 @@ impl<P: Payload> Zab<P> {
                 let election = election.clone();
                 self.on_notification_while_looking(me, s, &election, peer, n, o)
             }
-            Role::Following(_) | Role::Leading(_) => match n.stance {
-                Stance::Looking(_) | Stance::Asking => {
+            Role::Following(_) | Role::Leading(_) => match n.peer_state {
+                PeerState::Looking(_) | PeerState::Asking => {
                     send(peer, self.notification(me, s), o);
-                    Reaction::Handled
+                    StepOutcome::Handled
                 }
                 // Neither can learn anything from the other.
-                Stance::Following(_) | Stance::Leading { .. } => {
-                    Reaction::Ignored(Ignored::BothDecided)
+                PeerState::Following(_) | PeerState::Leading { .. } => {
+                    StepOutcome::Ignored(Ignored::BothDecided)
                 }
             },
         }
@@ -221,48 +223,48 @@ impl<P: Payload> Zab<P> {
         peer: ServerId,
         n: Notification,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if self.variant_notified(me, s, election, peer, o) {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         if self.is_out_of_reach(me, s, peer, &n) {
-            return Reaction::Ignored(Ignored::OutOfReach);
+            return StepOutcome::Ignored(Ignored::Unreachable);
         }
-        let votes = self.electorate(s).votes(peer);
-        match n.stance {
-            Stance::Looking(vote) => self.on_vote(me, s, election, peer, n.round, vote, o),
+        let votes = self.voter_config(s).votes(peer);
+        match n.peer_state {
+            PeerState::Looking(vote) => self.on_vote(me, s, election, peer, n.round, vote, o),
             // Of somebody who has no vote, or thinks so, but has been asked for its support.
-            Stance::Asking if votes && n.round > election.round => {
+            PeerState::Asking if votes && n.round > election.round => {
                 let own = self.candidacy(me, s);
                 self.change_vote(me, s.to_mut(), n.round, own, o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
             // A LOOKING server knows of no leader.
-            Stance::Asking => Reaction::Ignored(Ignored::EarlierRound),
-            Stance::Following(_) if !votes => Reaction::Ignored(Ignored::NoVote),
-            Stance::Following(leader) => {
-                if leader != me && !self.electorate(s).votes(leader) {
+            PeerState::Asking => StepOutcome::Ignored(Ignored::EarlierRound),
+            PeerState::Following(_) if !votes => StepOutcome::Ignored(Ignored::NoVote),
+            PeerState::Following(leader) => {
+                if leader != me && !self.voter_config(s).votes(leader) {
                     // A leader by a membership that this server has not heard of.
                     send(leader, self.notification(me, s), o);
                 }
                 if n.round == election.round && leader == election.vote.leader {
                     self.add_supporter(me, s, peer, o);
                 }
-                Reaction::Handled
+                StepOutcome::Handled
             }
             // A leader that is established is followed whatever the round: a server that comes late
             // may be rounds ahead or behind (ZOOKEEPER-1514). One that is not yet, only if its round
             // is not over.
-            Stance::Leading { established } => {
+            PeerState::Leading { established } => {
                 if self.is_kept_out_in(s, peer, n.round) {
-                    return Reaction::Ignored(Ignored::KeptOut);
+                    return StepOutcome::Ignored(Ignored::Diverged);
                 }
                 let in_any_round = self.variant_joins(established);
                 if !in_any_round && n.round < election.round {
-                    return Reaction::Ignored(Ignored::EarlierRound);
+                    return StepOutcome::Ignored(Ignored::EarlierRound);
                 }
                 self.conclude_election(me, s.to_mut(), peer, n.round.max(election.round), o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
         }
     }
@@ -277,20 +279,20 @@ impl<P: Payload> Zab<P> {
         round: Round,
         vote: Vote,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let own = self.candidacy(me, s);
         if vote.leader == me && round >= election.round && vote.order(&own).is_ne() {
             // It is for this server as it was before its disk was replaced, or before a crash took what was not
             // saved. Whoever remembers that would support it for ever; in a later round they see what there is.
             self.look_for_leader(me, s.to_mut(), round, o);
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         if self.is_kept_out(s, &vote) {
-            return Reaction::Ignored(Ignored::KeptOut);
+            return StepOutcome::Ignored(Ignored::Diverged);
         }
         if !self.has_a_say(me, s, peer, &vote) {
             self.variant_malformed_vote(s);
-            return Reaction::Ignored(Ignored::NoVote);
+            return StepOutcome::Ignored(Ignored::NoVote);
         }
         match round.cmp(&election.round) {
             // A later round: what was said in the earlier one is void.
@@ -313,29 +315,29 @@ impl<P: Payload> Zab<P> {
                     // It cannot support what is over, but if the other comes to its round, it can.
                     false => Message::Notification(Notification {
                         round: election.round,
-                        stance: Stance::Asking,
+                        peer_state: PeerState::Asking,
                     }),
                 };
                 send(peer, answer, o);
-                return Reaction::Ignored(Ignored::EarlierRound);
+                return StepOutcome::Ignored(Ignored::EarlierRound);
             }
         }
         if matches!(&s.role, Role::Looking(election) if election.vote.order(&vote).is_eq()) {
             self.add_supporter(me, s, peer, o);
         }
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Whether the vote of a peer means anything to this server (ZOOKEEPER-3769).
     fn has_a_say(&self, me: ServerId, s: &State<P>, peer: ServerId, vote: &Vote) -> bool {
-        let electorate = self.electorate(s);
-        let both_vote = electorate.votes(peer) && electorate.votes(vote.leader);
+        let voter_config = self.voter_config(s);
+        let both_vote = voter_config.votes(peer) && voter_config.votes(vote.leader);
         // Who has the more recent history may know a later membership.
-        let may_know_better = vote.tells_members && Recency::from(*vote) > s.recency();
+        let may_know_better = vote.has_membership && StateSummary::from(*vote) > s.summary();
         // A server without a vote, which is asked all the same, leaves it to others what its support is worth.
-        let is_asked_in_vain = !electorate.votes(me);
+        let is_asked_in_vain = !voter_config.votes(me);
         let listens = both_vote || may_know_better || is_asked_in_vain;
-        self.variant_listens(listens, electorate.votes(me))
+        self.variant_listens(listens, voter_config.votes(me))
     }
 
     /// Whether this server gives up a vote for another one: for a better one, or for any if it votes for itself and may not lead.
@@ -388,15 +390,15 @@ impl<P: Payload> Zab<P> {
         let Role::Looking(election) = &s.role else {
             return;
         };
-        let electorate = self.electorate(s);
+        let voter_config = self.voter_config(s);
         let stands = election.vote.leader != me || self.may_lead(me, s);
         if self.config.elections == Elections::External || !stands {
             return;
         }
-        if !self.is_quorum(electorate, &election.supporters) {
+        if !self.is_quorum(voter_config, &election.supporters) {
             return;
         }
-        let voters = self.within_reach(s, electorate.voters());
+        let voters = self.within_reach(s, voter_config.voters());
         let absent = voters.difference(&election.supporters);
         let knows_all = election.vote.change == s.storage.history.last_change();
         if absent.is_empty() && knows_all {
@@ -413,36 +415,36 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut Cow<State<P>>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let Role::Looking(election) = &s.role else {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         };
-        let is_quorum = self.is_quorum(self.electorate(s), &election.supporters);
+        let is_quorum = self.is_quorum(self.voter_config(s), &election.supporters);
         if self.config.elections == Elections::External || !is_quorum {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         }
         let (leader, round) = (election.vote.leader, election.round);
         self.conclude_election(me, s.to_mut(), leader, round, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     fn notification(&self, me: ServerId, s: &State<P>) -> Message<P> {
         let may_lead = self.may_lead(me, s);
-        let (round, stance) = match &s.role {
+        let (round, peer_state) = match &s.role {
             Role::Looking(election) if may_lead || election.vote.leader != me => {
-                (election.round, Stance::Looking(election.vote))
+                (election.round, PeerState::Looking(election.vote))
             }
             // Votes for it in an earlier round are void. Who has no vote begins no round.
-            Role::Looking(election) if self.electorate(s).votes(me) => {
-                (election.round, Stance::Asking)
+            Role::Looking(election) if self.voter_config(s).votes(me) => {
+                (election.round, PeerState::Asking)
             }
-            Role::Looking(_) => (Round::default(), Stance::Asking),
-            Role::Following(follower) => (follower.round, Stance::Following(follower.leader)),
+            Role::Looking(_) => (Round::default(), PeerState::Asking),
+            Role::Following(follower) => (follower.round, PeerState::Following(follower.leader)),
             Role::Leading(leader) => {
                 let established = leader.established();
-                (leader.round, Stance::Leading { established })
+                (leader.round, PeerState::Leading { established })
             }
         };
-        Message::Notification(Notification { round, stance })
+        Message::Notification(Notification { round, peer_state })
     }
 }

@@ -6,7 +6,7 @@
 //! Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
 use super::entries::Entries;
-use super::lineage::{Line, Lineage, Term};
+use super::lineage::{EpochRecord, HistoryId, Lineage};
 use super::membership::{Change, MembershipLog};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
@@ -14,7 +14,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use types::persistent::Vector;
 use types::quorum::Membership;
-use types::{Epoch, EpochName, ServerId, Zxid};
+use types::{Epoch, EpochId, ServerId, Zxid};
 
 /// What the protocol replicates. Zab looks inside neither type, but for who votes.
 pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
@@ -45,7 +45,7 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     }
 
     /// A transaction that changes nothing, if there is one: what a leader proposes to learn that it still leads.
-    fn nothing() -> Option<Self::Txn> {
+    fn noop() -> Option<Self::Txn> {
         None
     }
 
@@ -212,8 +212,8 @@ impl<P: Payload> History<P> {
         self.entries.push(Entry { zxid, txn });
     }
 
-    /// What [`Variant::StaleProposalAccepted`](super::Variant) and
-    /// [`Variant::ProposalTwice`](super::Variant) do to a history. Never called by the protocol as it
+    /// What [`Mutant::StaleProposalAccepted`](super::Mutant) and
+    /// [`Mutant::ProposalTwice`](super::Mutant) do to a history. Never called by the protocol as it
     /// should be.
     pub(super) fn append_out_of_order(&mut self, entry: Entry<P::Txn>) {
         self.entries.push(entry);
@@ -413,31 +413,34 @@ pub struct Storage<P: Payload> {
     /// The epochs that the history consists of, and the current one.
     pub lineage: Lineage,
     /// Whether the disk holds all that this server has ever promised.
-    pub memory: Memory,
+    pub disk_state: DiskState,
     /// What the runtime drew when the server started; the epochs that it begins are named by it. It is not stored. 0: they have no
     /// names.
-    pub draw: u64,
+    pub incarnation: u64,
 }
 
 /// Whether a disk holds all that its server has ever promised and acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Memory {
+pub enum DiskState {
     /// It does, and an epoch was established since it was new.
     #[default]
-    Kept,
+    Intact,
     /// It was empty, and nobody knows whether it always was. It counts where nobody has any data. Once it has been in an
     /// epoch from the beginning it remembers, but does not know that anything came of that.
     New,
     /// It was empty when others had data: it counts nowhere until a leader has said so.
-    Forgot,
+    Wiped,
 }
 
 impl<P: Payload> Storage<P> {
     /// The name of an epoch that this server begins.
-    pub fn epoch_name(&self, me: ServerId) -> EpochName {
-        match self.draw {
-            0 => EpochName::NONE,
-            draw => EpochName { leader: me, draw },
+    pub fn epoch_id(&self, me: ServerId) -> EpochId {
+        match self.incarnation {
+            0 => EpochId::NONE,
+            incarnation => EpochId {
+                leader: me,
+                incarnation,
+            },
         }
     }
 
@@ -448,16 +451,16 @@ impl<P: Payload> Storage<P> {
 
     /// Whether transactions of this very epoch are in the history: then it is one with that of the epoch's leader, who alone has made
     /// them.
-    pub fn has_part_of(&self, epoch: Epoch, name: EpochName) -> bool {
+    pub fn has_entries_of(&self, epoch: Epoch, name: EpochId) -> bool {
         let lineage = self.known_lineage();
         let of_it =
-            |term: &Term| name != EpochName::NONE && (term.epoch, term.name) == (epoch, name);
+            |term: &EpochRecord| name != EpochId::NONE && (term.epoch, term.id) == (epoch, name);
         lineage.last().is_some_and(of_it)
     }
 
     /// The current epoch, if the history ends before what that goes on from. Then transactions are missing, and no server may
     /// start with it.
-    pub fn misses_beginning_of(&self) -> Option<&Term> {
+    pub fn incomplete_epoch(&self) -> Option<&EpochRecord> {
         let current = self.lineage.last()?;
         let misses =
             current.epoch == self.current_epoch && self.history.last_zxid() < current.after;
@@ -465,8 +468,8 @@ impl<P: Payload> Storage<P> {
     }
 
     /// The history as others compare it with theirs.
-    pub fn line(&self) -> Line<'_> {
-        Line {
+    pub fn line(&self) -> HistoryId<'_> {
+        HistoryId {
             lineage: &self.lineage,
             last: self.history.last_zxid(),
         }
@@ -480,8 +483,8 @@ impl<P: Payload> Default for Storage<P> {
             current_epoch: Epoch(0),
             history: History::default(),
             lineage: Lineage::default(),
-            memory: Memory::default(),
-            draw: 0,
+            disk_state: DiskState::default(),
+            incarnation: 0,
         }
     }
 }

@@ -5,7 +5,7 @@
 //! rely on the order or the arrival of a message, or say what is not durable yet.
 //!
 //! **`self.variant_x(decision, ..)` is `decision`**, `if self.variant_x(..)` is never taken, and a statement
-//! `self.variant_x(..)` does nothing: these are the places where a broken [`Variant`] decides otherwise, to show that the
+//! `self.variant_x(..)` does nothing: these are the places where a broken [`Mutant`] decides otherwise, to show that the
 //! checker would notice. Read the protocol without them; what they do is in `verification/variant/`.
 
 #![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
@@ -18,28 +18,29 @@ mod divergence;
 mod election;
 mod entries;
 mod history;
+mod hooks;
 pub mod lineage;
 mod links;
 mod membership;
 mod message;
-mod newcomers;
 mod reaction;
+mod recovering;
 mod state;
 mod synchronization;
 #[cfg(test)]
 mod testing;
 mod verification;
 
-pub use election::{Election, Notification, Stance, Vote};
-pub use history::{Difference, Entry, History, Memory, Payload, Snapshot, Storage, retained};
-pub use lineage::{Divergence, Lineage, Term};
-pub use membership::{Change, Electorate};
-pub use message::{Message, Msg};
-pub use reaction::{Ignored, Reaction, WentLooking};
+pub use election::{Election, Notification, PeerState, Vote};
+pub use history::{Difference, DiskState, Entry, History, Payload, Snapshot, Storage, retained};
+pub use lineage::{Divergence, EpochRecord, Lineage};
+pub use membership::{Change, VoterConfig};
+pub use message::*;
+pub use reaction::{ElectionReason, Ignored, StepOutcome};
 pub use state::{
-    Broadcast, Diverged, DurableMark, Follower, Leader, Recency, Report, Role, Stage, State,
+    Broadcast, Diverged, DurableMark, Follower, Leader, Report, Role, Stage, State, StateSummary,
 };
-pub use verification::{Variant, invariants, obsolete, renumber, torn};
+pub use verification::{Mutant, invariants, obsolete, renumber, torn};
 
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id};
@@ -78,7 +79,7 @@ pub struct Config {
     pub elections: Elections,
     /// Never written down: what is, is faithful.
     #[serde(skip)]
-    pub variant: Variant,
+    pub variant: Mutant,
 }
 
 impl Config {
@@ -94,7 +95,7 @@ impl Config {
             max_counter: u32::MAX,
             retain: 500,
             elections: Elections::Held,
-            variant: Variant::Faithful,
+            variant: Mutant::Unmodified,
         }
     }
 }
@@ -133,7 +134,7 @@ impl<P: Payload> Actor for Zab<P> {
         let me = server(id);
         let mut storage = storage.clone().unwrap_or_default();
         self.variant_started(&mut storage);
-        let vote = Vote::for_self(me, Recency::default(), Zxid::ZERO, false);
+        let vote = Vote::for_self(me, StateSummary::default(), Zxid::ZERO, false);
         let election = Election::candidate(me, Round::default(), vote);
         let mut state = State::restored(storage, Role::Looking(election));
         o.set_timer(Timer::Heartbeat, at(self.config.heartbeat));
@@ -167,12 +168,12 @@ impl<P: Payload> Zab<P> {
         src: Id,
         msg: Msg<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let me = server(id);
         match msg {
             Msg::Peer(message) => match ServerId::from_actor(src) {
                 Some(peer) if peer != me => self.on_peer_message(me, state, peer, message, o),
-                Some(_) | None => Reaction::Ignored(Ignored::NoPeer),
+                Some(_) | None => StepOutcome::Ignored(Ignored::NoPeer),
             },
             Msg::Saved(count) => self.on_saved(me, state.to_mut(), count, o),
             Msg::Propose(txn) => self.on_propose(state, txn, o),
@@ -189,13 +190,13 @@ impl<P: Payload> Zab<P> {
         state: &mut Cow<State<P>>,
         timer: &Timer,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let me = server(id);
         match timer {
             Timer::Heartbeat => {
                 o.set_timer(Timer::Heartbeat, at(self.config.heartbeat));
                 self.repeat_status(me, state, o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
             Timer::Finalize => self.on_finalize_timeout(me, state, o),
             Timer::Establish => self.on_establish_timeout(me, state, o),
@@ -210,99 +211,107 @@ impl<P: Payload> Zab<P> {
         peer: ServerId,
         message: Message<P>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         match message {
             Message::Notification(n) => self.on_notification(me, state, peer, n, o),
-            Message::FollowerInfo { accepted_epoch } => {
+            Message::FollowerInfo(crate::FollowerInfo { accepted_epoch }) => {
                 self.on_follower_info(me, state, peer, accepted_epoch, o)
             }
-            Message::NewEpoch {
+            Message::NewEpoch(crate::NewEpoch {
                 epoch,
-                name,
+                id: name,
                 current_epoch,
                 last_zxid,
                 lineage,
-            } => {
-                let leader_has = Recency {
+            }) => {
+                let leader_summary = StateSummary {
                     current_epoch,
                     last_zxid,
                 };
-                self.on_new_epoch(me, state, peer, (epoch, name), leader_has, &lineage, o)
+                self.on_new_epoch(me, state, peer, (epoch, name), leader_summary, &lineage, o)
             }
-            Message::AckEpoch {
+            Message::AckEpoch(crate::AckEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
                 promise,
                 lineage,
-                memory,
-                draw,
+                disk_state,
+                incarnation,
                 newer,
-            } => {
+            }) => {
                 let report = Report {
                     promised: promise,
                     current_epoch,
                     last_zxid,
                     lineage,
-                    memory,
-                    draw,
+                    disk_state,
+                    incarnation,
                     newer,
                 };
                 self.on_ack_epoch(me, state, peer, epoch, report, o)
             }
-            Message::Refuse {
+            Message::Reject(crate::Rejection {
                 epoch,
                 current_epoch,
                 last_zxid,
                 divergence,
-            } => {
-                let has = Recency {
+            }) => {
+                let has = StateSummary {
                     current_epoch,
                     last_zxid,
                 };
                 self.on_refuse(me, state, peer, epoch, has, divergence, o)
             }
-            Message::Sync {
+            Message::Sync(crate::SyncStep {
                 epoch,
                 step,
                 lineage,
-            } => self.on_sync(me, state, peer, epoch, step, &lineage, o),
-            Message::NewLeader {
+            }) => self.on_sync(me, state, peer, epoch, step, &lineage, o),
+            Message::NewLeader(crate::NewLeader {
                 epoch,
                 last_zxid,
                 lineage,
                 counts,
-            } => self.on_new_leader(me, state, peer, epoch, last_zxid, lineage, counts, o),
-            Message::Propose {
+            }) => self.on_new_leader(me, state, peer, epoch, last_zxid, lineage, counts, o),
+            Message::Propose(crate::Proposal {
                 epoch,
                 after,
                 entry,
-            } => self.on_proposal(me, state, peer, epoch, after, entry, o),
-            Message::Ack { epoch, zxid } => self.on_ack(me, state, peer, epoch, zxid, o),
-            Message::Commit {
+            }) => self.on_proposal(me, state, peer, epoch, after, entry, o),
+            Message::Ack(crate::Ack { epoch, zxid }) => {
+                self.on_ack(me, state, peer, epoch, zxid, o)
+            }
+            Message::Commit(crate::Commit {
                 epoch,
                 zxid,
                 counts,
-            } => self.on_commit(state, peer, epoch, zxid, counts, o),
-            Message::Inform {
+            }) => self.on_commit(state, peer, epoch, zxid, counts, o),
+            Message::Inform(crate::Inform {
                 epoch,
                 after,
                 entry,
-            } => self.on_inform(state, peer, epoch, after, entry, o),
+            }) => self.on_inform(state, peer, epoch, after, entry, o),
         }
     }
 
     /// The oldest `count` pending saves are durable: what waited for them can be said now.
-    fn on_saved(&self, me: ServerId, s: &mut State<P>, count: usize, o: &mut Out<P>) -> Reaction {
+    fn on_saved(
+        &self,
+        me: ServerId,
+        s: &mut State<P>,
+        count: usize,
+        o: &mut Out<P>,
+    ) -> StepOutcome {
         let Some(mark) = s.pending.drain(..count.min(s.pending.len())).next_back() else {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         };
         s.durable = self.variant_mark(mark, s.durable);
         match &s.role {
-            Role::Looking(_) => Reaction::Handled,
+            Role::Looking(_) => StepOutcome::Handled,
             Role::Following(_) => {
                 self.send_status(me, s, o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
             Role::Leading(_) => self.on_leader_saved(me, s, o),
         }
@@ -315,15 +324,15 @@ impl<P: Payload> Zab<P> {
         s: &mut Cow<State<P>>,
         leader: ServerId,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let expected = self.config.elections == Elections::External
-            && (leader != me || self.electorate(s).votes(me))
+            && (leader != me || self.voter_config(s).votes(me))
             && matches!(s.role, Role::Looking(_));
         if !expected {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         }
         self.conclude_election(me, s.to_mut(), leader, Round::default(), o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Takes up the role that an election has given: phase 1 begins.
@@ -349,9 +358,9 @@ impl<P: Payload> Zab<P> {
         &self,
         me: ServerId,
         s: &mut State<P>,
-        why: WentLooking,
+        why: ElectionReason,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let round = s.role.round();
         match &s.role {
             Role::Looking(_) => {}
@@ -364,7 +373,7 @@ impl<P: Payload> Zab<P> {
         o.cancel_timer(Timer::Establish);
         self.variant_gives_up(s, o);
         self.look_for_leader(me, s, round, o);
-        Reaction::WentLooking(why)
+        StepOutcome::StartedElection(why)
     }
 
     /// Discovery and synchronization have taken too long: try another leader.
@@ -373,18 +382,18 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut Cow<State<P>>,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let done = match &s.role {
             Role::Looking(_) => true,
             Role::Following(follower) => follower.serving,
             Role::Leading(leader) => leader.established(),
         };
         if done {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         }
         let why = match self.forgetful_quorum(me, s) {
-            Some(forgetful) => WentLooking::DisksForgot(forgetful),
-            None => WentLooking::NotEstablished,
+            Some(forgetful) => ElectionReason::EmptyDisks(forgetful),
+            None => ElectionReason::NotEstablished,
         };
         self.go_looking(me, s.to_mut(), why, o)
     }
@@ -396,31 +405,31 @@ impl<P: Payload> Zab<P> {
         s: &mut Cow<State<P>>,
         peer: ServerId,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.following() == Some(peer) {
-            return self.go_looking(me, s.to_mut(), WentLooking::LeaderSilent(peer), o);
+            return self.go_looking(me, s.to_mut(), ElectionReason::LeaderTimeout(peer), o);
         }
         if !s
             .leading()
             .is_some_and(|leader| leader.active.contains(peer))
         {
-            return Reaction::Ignored(Ignored::Over);
+            return StepOutcome::Ignored(Ignored::Obsolete);
         }
         let s = s.to_mut();
         if let Some(leader) = s.leading_mut() {
             leader.active.remove(peer);
         }
         if self.has_lost_quorum(me, s) {
-            return self.go_looking(me, s, WentLooking::QuorumLost(peer), o);
+            return self.go_looking(me, s, ElectionReason::QuorumLost(peer), o);
         }
         self.replace_refused_epoch(me, s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Whether too few follow a leader that was established. Before that it has Timer::Establish to give up by.
     fn has_lost_quorum(&self, me: ServerId, s: &State<P>) -> bool {
         let established = s.leading().is_some_and(Leader::established);
-        established && !self.is_quorum(self.electorate(s), &self.counted(s, me))
+        established && !self.is_quorum(self.voter_config(s), &self.counted(s, me))
     }
 
     /// On a tick a server says again what its peers, by their last status, may lack.
@@ -447,13 +456,18 @@ impl<P: Payload> Zab<P> {
     }
 
     /// Whether `others` and this server are a quorum.
-    fn is_quorum_with(&self, electorate: Electorate<'_>, me: ServerId, others: &ServerSet) -> bool {
-        self.is_quorum(electorate, &others.union(&ServerSet::of(me)))
+    fn is_quorum_with(
+        &self,
+        voter_config: VoterConfig<'_>,
+        me: ServerId,
+        others: &ServerSet,
+    ) -> bool {
+        self.is_quorum(voter_config, &others.union(&ServerSet::of(me)))
     }
 
     /// Whether these servers are a quorum of each membership that decides.
-    pub(crate) fn is_quorum(&self, electorate: Electorate<'_>, servers: &ServerSet) -> bool {
-        self.variant_quorum(electorate.is_quorum(servers), electorate, servers)
+    pub(crate) fn is_quorum(&self, voter_config: VoterConfig<'_>, servers: &ServerSet) -> bool {
+        self.variant_quorum(voter_config.is_quorum(servers), voter_config, servers)
     }
 }
 

@@ -8,16 +8,16 @@
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, Zxid};
+use types::{Epoch, EpochId, Zxid};
 
 /// So many epochs are remembered: the first one, with which the history began, and the newest ones.
 const REMEMBERED: usize = 64;
 
 /// How an epoch was begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Term {
+pub struct EpochRecord {
     pub epoch: Epoch,
-    pub name: EpochName,
+    pub id: EpochId,
     /// The last transaction of the history that it goes on from.
     pub after: Zxid,
     /// Who had a vote then, by the configuration. Nobody, if the history says who votes: then two that go on from one
@@ -25,17 +25,17 @@ pub struct Term {
     pub voters: ServerSet,
 }
 
-impl Term {
+impl EpochRecord {
     /// Whether two terms may be one. An epoch without a name may be any of its number.
     fn may_be(&self, other: &Self) -> bool {
-        let named = self.name != EpochName::NONE && other.name != EpochName::NONE;
-        self.epoch == other.epoch && (!named || self.name == other.name)
+        let named = self.id != EpochId::NONE && other.id != EpochId::NONE;
+        self.epoch == other.epoch && (!named || self.id == other.id)
     }
 }
 
 /// The epochs of a history that have transactions in it, oldest first; and the current one, which may have none yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Lineage(Arc<Vec<Term>>);
+pub struct Lineage(Arc<Vec<EpochRecord>>);
 
 /// Why one history cannot be cut to go on with another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -53,11 +53,11 @@ pub struct Divergence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reason {
     /// Both have transactions of an epoch of this number, begun by different leaders.
-    NumberTwice(Epoch),
+    DuplicateEpoch(Epoch),
     /// What would be cut is committed up to here.
     Committed(Zxid),
     /// They went apart under voters of which two quorums may have nobody in common.
-    Apart(ServerSet, ServerSet),
+    DisjointQuorums(ServerSet, ServerSet),
 }
 
 impl std::fmt::Display for Divergence {
@@ -78,14 +78,14 @@ impl std::fmt::Display for Divergence {
             "the histories diverge after {common}: one ends at {last}, the other at {other}; "
         )?;
         match reason {
-            Reason::NumberTwice(epoch) => {
+            Reason::DuplicateEpoch(epoch) => {
                 write!(
                     f,
                     "epoch {epoch} was begun twice, by servers that did not know of each other"
                 )
             }
             Reason::Committed(zxid) => write!(f, "what would be lost is committed up to {zxid}"),
-            Reason::Apart(one, two) => write!(
+            Reason::DisjointQuorums(one, two) => write!(
                 f,
                 "one was decided by the voters {one:?}, the other by {two:?}"
             ),
@@ -95,22 +95,22 @@ impl std::fmt::Display for Divergence {
 
 impl Lineage {
     /// A lineage of these terms, oldest first.
-    pub fn of(terms: Vec<Term>) -> Self {
+    pub fn of(terms: Vec<EpochRecord>) -> Self {
         Self(Arc::new(terms))
     }
 
     /// The terms, oldest first.
-    pub fn terms(&self) -> &[Term] {
+    pub fn records(&self) -> &[EpochRecord] {
         &self.0
     }
 
     /// The newest term.
-    pub fn last(&self) -> Option<&Term> {
+    pub fn last(&self) -> Option<&EpochRecord> {
         self.0.last()
     }
 
     /// The lineage after a history that ends at `term.after` has gone on to this term.
-    pub fn begin(&self, term: Term) -> Self {
+    pub fn begin(&self, term: EpochRecord) -> Self {
         let mut terms = self.up_to(term.after).0.to_vec();
         terms.push(term);
         let forgotten = terms.len().saturating_sub(REMEMBERED);
@@ -119,8 +119,8 @@ impl Lineage {
     }
 
     /// The terms that follow each other: between the first one and these some may be forgotten.
-    fn recent(&self) -> &[Term] {
-        match self.terms() {
+    fn recent(&self) -> &[EpochRecord] {
+        match self.records() {
             [first, rest @ ..]
                 if self.0.len() == REMEMBERED && rest[0].after.epoch() != first.epoch =>
             {
@@ -143,12 +143,12 @@ impl Lineage {
     }
 
     /// Each term of which a history that ends at `last` has transactions, and the last one of these.
-    fn spans(&self, last: Zxid) -> impl Iterator<Item = (&Term, Zxid)> {
-        spans(self.terms(), last)
+    fn spans(&self, last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
+        spans(self.records(), last)
     }
 
     /// The term that the first transaction after `zxid` is of.
-    fn term_after(&self, zxid: Zxid, last: Zxid) -> Option<&Term> {
+    fn term_after(&self, zxid: Zxid, last: Zxid) -> Option<&EpochRecord> {
         spans(self.recent(), last)
             .find(|(_, end)| *end > zxid)
             .map(|(term, _)| term)
@@ -156,7 +156,7 @@ impl Lineage {
 }
 
 /// Each of some terms of which a history that ends at `last` has transactions, and the last one of these.
-fn spans(terms: &[Term], last: Zxid) -> impl Iterator<Item = (&Term, Zxid)> {
+fn spans(terms: &[EpochRecord], last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
     let ends = terms.iter().skip(1).map(|next| next.after);
     let ends = ends.chain([last]).map(move |end| end.min(last));
     terms
@@ -167,20 +167,20 @@ fn spans(terms: &[Term], last: Zxid) -> impl Iterator<Item = (&Term, Zxid)> {
 
 /// A history, as far as it has to be known to be compared.
 #[derive(Clone, Copy, Debug)]
-pub struct Line<'a> {
+pub struct HistoryId<'a> {
     pub lineage: &'a Lineage,
     /// Its last transaction.
     pub last: Zxid,
 }
 
-impl<'a> Line<'a> {
-    fn spans(self) -> impl Iterator<Item = (&'a Term, Zxid)> {
+impl<'a> HistoryId<'a> {
+    fn spans(self) -> impl Iterator<Item = (&'a EpochRecord, Zxid)> {
         spans(self.lineage.recent(), self.last)
     }
 
     /// The term that its first transaction is of, if that is known.
-    fn founding(self) -> Option<&'a Term> {
-        let first = self.lineage.terms().first();
+    fn founding(self) -> Option<&'a EpochRecord> {
+        let first = self.lineage.records().first();
         first.filter(|term| term.after == Zxid::ZERO)
     }
 
@@ -211,7 +211,7 @@ impl<'a> Line<'a> {
 
     /// The epoch number that both have transactions of, and that was begun twice.
     fn number_twice(self, other: Self) -> Option<Epoch> {
-        let twice = |term: &Term| {
+        let twice = |term: &EpochRecord| {
             let mut theirs = other.lineage.spans(other.last);
             theirs.any(|(theirs, _)| theirs.epoch == term.epoch && !theirs.may_be(term))
         };
@@ -249,7 +249,7 @@ impl<'a> Line<'a> {
             return Ok(());
         }
         if let Some(epoch) = self.number_twice(other) {
-            return diverge(Reason::NumberTwice(epoch));
+            return diverge(Reason::DuplicateEpoch(epoch));
         }
         let committed = committed.max(self.committed());
         if common < committed {
@@ -258,7 +258,7 @@ impl<'a> Line<'a> {
         let after = |line: Self| line.lineage.term_after(common, line.last);
         match (after(self), after(other)) {
             (Some(ours), Some(theirs)) if apart(&ours.voters, &theirs.voters) => {
-                diverge(Reason::Apart(ours.voters, theirs.voters))
+                diverge(Reason::DisjointQuorums(ours.voters, theirs.voters))
             }
             _ => Ok(()),
         }
@@ -279,12 +279,12 @@ mod tests {
 
     const ALL: [u8; 3] = [1, 2, 3];
 
-    fn term(epoch: u32, draw: u64, after: Zxid, voters: &[u8]) -> Term {
-        Term {
+    fn term(epoch: u32, incarnation: u64, after: Zxid, voters: &[u8]) -> EpochRecord {
+        EpochRecord {
             epoch: Epoch(epoch),
-            name: EpochName {
+            id: EpochId {
                 leader: ServerId(1),
-                draw,
+                incarnation,
             },
             after,
             voters: voters.iter().copied().map(ServerId).collect(),
@@ -296,9 +296,9 @@ mod tests {
     }
 
     /// May one history be cut to follow another?
-    fn judge(one: (&[Term], Zxid), two: (&[Term], Zxid)) -> Result<(), Reason> {
+    fn judge(one: (&[EpochRecord], Zxid), two: (&[EpochRecord], Zxid)) -> Result<(), Reason> {
         let (mine, theirs) = (Lineage::of(one.0.to_vec()), Lineage::of(two.0.to_vec()));
-        let line = |lineage, last| Line { lineage, last };
+        let line = |lineage, last| HistoryId { lineage, last };
         let verdict = line(&mine, one.1).may_follow(line(&theirs, two.1), Zxid::ZERO);
         verdict.map_err(|divergence| divergence.reason)
     }
@@ -314,8 +314,8 @@ mod tests {
     #[test]
     fn an_epoch_without_a_name_may_be_any_of_its_number() {
         let named = term(1, 7, Zxid::ZERO, &ALL);
-        let unnamed = Term {
-            name: EpochName::NONE,
+        let unnamed = EpochRecord {
+            id: EpochId::NONE,
             ..named
         };
         let later = |first| [first, term(2, 8, at(1, 2), &ALL)];
@@ -326,12 +326,12 @@ mod tests {
 
     /// What do two histories have in common, of which each is known from `after` on?
     fn common(one: (Zxid, Zxid), other: (Zxid, Zxid)) -> Option<Zxid> {
-        let lineage = |(after, last): (Zxid, Zxid), draw| match after == last {
+        let lineage = |(after, last): (Zxid, Zxid), incarnation| match after == last {
             true => Lineage::default(),
-            false => Lineage::of(vec![term(last.epoch().0, draw, after, &ALL)]),
+            false => Lineage::of(vec![term(last.epoch().0, incarnation, after, &ALL)]),
         };
         let (mine, theirs) = (lineage(one, 7), lineage(other, 8));
-        let line = |lineage, last| Line { lineage, last };
+        let line = |lineage, last| HistoryId { lineage, last };
         line(&mine, one.1).meets(line(&theirs, other.1))
     }
 
@@ -375,7 +375,7 @@ mod tests {
         let (ours, theirs) = (term(2, 8, at(1, 3), &ALL), term(2, 9, at(1, 3), &ALL));
         assert_eq!(
             judge((&[first, ours], at(2, 1)), (&[first, theirs], at(2, 1))),
-            Err(Reason::NumberTwice(Epoch(2)))
+            Err(Reason::DuplicateEpoch(Epoch(2)))
         );
     }
 
@@ -384,7 +384,7 @@ mod tests {
         let first = term(1, 7, Zxid::ZERO, &ALL);
         let alone = [first, term(2, 8, at(1, 3), &[1])];
         let together = [first];
-        let apart = |verdict| matches!(verdict, Err(Reason::Apart(..)));
+        let apart = |verdict| matches!(verdict, Err(Reason::DisjointQuorums(..)));
         assert!(apart(judge((&alone, at(2, 9)), (&together, at(1, 5)))));
         assert!(apart(judge((&together, at(1, 5)), (&alone, at(2, 9)))));
         assert_eq!(judge((&together, at(1, 3)), (&alone, at(2, 9))), Ok(()));
@@ -405,7 +405,7 @@ mod tests {
         let first = term(1, 7, Zxid::ZERO, &ALL);
         let lineage = Lineage::of(vec![first, term(2, 8, at(1, 3), &ALL)]);
         assert_eq!(lineage.begun_by(at(1, 3)), lineage);
-        assert_eq!(lineage.begun_by(at(1, 2)).terms(), [first]);
+        assert_eq!(lineage.begun_by(at(1, 2)).records(), [first]);
     }
 
     #[test]
@@ -414,7 +414,7 @@ mod tests {
             .begin(term(1, 7, Zxid::ZERO, &ALL))
             .begin(term(2, 8, at(1, 3), &ALL))
             .begin(term(3, 9, at(1, 3), &ALL));
-        let epochs: Vec<_> = lineage.terms().iter().map(|term| term.epoch.0).collect();
+        let epochs: Vec<_> = lineage.records().iter().map(|term| term.epoch.0).collect();
         assert_eq!(epochs, [1, 3]);
     }
 
@@ -425,8 +425,8 @@ mod tests {
             lineage = lineage.begin(term(epoch, 7, last, &ALL));
             last = at(epoch, 1);
         }
-        let first = Lineage::of(lineage.terms()[..1].to_vec());
-        let line = |lineage, last| Line { lineage, last };
+        let first = Lineage::of(lineage.records()[..1].to_vec());
+        let line = |lineage, last| HistoryId { lineage, last };
         let common = line(&lineage, last).meets(line(&first, at(1, 2)));
         assert_eq!(common, Some(at(1, 1)));
     }
@@ -439,11 +439,11 @@ mod tests {
             lineage = lineage.begin(term(epoch, 7, last, &ALL));
             last = at(epoch, 1);
         }
-        assert_eq!(lineage.terms().len(), REMEMBERED);
+        assert_eq!(lineage.records().len(), REMEMBERED);
         assert_eq!(lineage.last().map(|term| term.epoch.0), Some(200));
-        assert_eq!(lineage.terms()[0], term(1, 7, Zxid::ZERO, &ALL));
-        assert_eq!(lineage.terms()[1].epoch, Epoch(138));
-        let now = (lineage.terms(), last);
+        assert_eq!(lineage.records()[0], term(1, 7, Zxid::ZERO, &ALL));
+        assert_eq!(lineage.records()[1].epoch, Epoch(138));
+        let now = (lineage.records(), last);
         // Who was away since an epoch that is forgotten goes on with it, wherever it stood.
         let first = term(1, 7, Zxid::ZERO, &ALL);
         let away = [
@@ -460,7 +460,7 @@ mod tests {
         }
         // Who has begun otherwise does not, however long ago that was.
         for (epoch, reason) in [
-            (1, Reason::NumberTwice(Epoch(1))),
+            (1, Reason::DuplicateEpoch(Epoch(1))),
             (2, Reason::Committed(at(2, 1))),
         ] {
             let other = [term(epoch, 3, Zxid::ZERO, &ALL), term(9, 3, at(2, 1), &ALL)];

@@ -5,7 +5,9 @@
 //!
 //! Departs from ZooKeeper: D97 in `spec/deviations.toml`.
 
-use super::{Ignored, Notification, Out, Payload, Reaction, Role, Stance, State, WentLooking, Zab};
+use super::{
+    ElectionReason, Ignored, Notification, Out, Payload, PeerState, Role, State, StepOutcome, Zab,
+};
 use std::borrow::Cow;
 use types::ServerId;
 use types::quorum::ServerSet;
@@ -18,14 +20,14 @@ impl<P: Payload> Zab<P> {
         s: &mut Cow<State<P>>,
         links: ServerSet,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.links == Some(links) {
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         let stood_aside = self.stands_aside(me, s);
         s.to_mut().links = Some(links);
         if self.variant_upset(s) {
-            return self.go_looking(me, s.to_mut(), WentLooking::OutOfTouch, o);
+            return self.go_looking(me, s.to_mut(), ElectionReason::Isolated, o);
         }
         let needed = match &s.role {
             Role::Looking(_) => ServerSet::EMPTY,
@@ -34,34 +36,34 @@ impl<P: Payload> Zab<P> {
         };
         for lost in needed.difference(&links).iter() {
             let reaction = self.on_peer_timeout(me, s, lost, o);
-            if let Reaction::WentLooking(_) = reaction {
+            if let StepOutcome::StartedElection(_) = reaction {
                 return reaction;
             }
         }
-        self.reconsider_candidacy(me, s, stood_aside, WentLooking::OutOfTouch, o)
+        self.reconsider_candidacy(me, s, stood_aside, ElectionReason::Isolated, o)
     }
 
     /// The service says whether it can lead. If it cannot, this server's vote and its history are there for others.
-    pub fn stand_aside(
+    pub fn decline_leadership(
         &self,
         me: ServerId,
         s: &mut Cow<State<P>>,
         stands_aside: bool,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if s.stands_aside == stands_aside {
-            return Reaction::Handled;
+            return StepOutcome::Handled;
         }
         let stood_aside = self.stands_aside(me, s);
         s.to_mut().stands_aside = stands_aside;
-        self.reconsider_candidacy(me, s, stood_aside, WentLooking::StandsAside, o)
+        self.reconsider_candidacy(me, s, stood_aside, ElectionReason::DeclinedLeadership, o)
     }
 
     /// Whether a server leaves leading to others: its service cannot lead, or a quorum and it do not hear each other.
     pub(super) fn stands_aside(&self, me: ServerId, s: &State<P>) -> bool {
         let is_out_of_touch = s
             .links
-            .is_some_and(|links| !self.is_quorum_with(self.electorate(s), me, &links));
+            .is_some_and(|links| !self.is_quorum_with(self.voter_config(s), me, &links));
         s.stands_aside || self.variant_out_of_touch(is_out_of_touch)
     }
 
@@ -72,9 +74,9 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut Cow<State<P>>,
         stood_aside: bool,
-        why: WentLooking,
+        why: ElectionReason,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         let stands_aside = self.stands_aside(me, s);
         match &s.role {
             Role::Leading(_) if stands_aside => self.go_looking(me, s.to_mut(), why, o),
@@ -83,13 +85,13 @@ impl<P: Payload> Zab<P> {
             {
                 let round = election.round;
                 self.look_for_leader(me, s.to_mut(), round, o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
             Role::Looking(_) => {
                 self.check_support(me, s.to_mut(), o);
-                Reaction::Handled
+                StepOutcome::Handled
             }
-            Role::Leading(_) | Role::Following(_) => Reaction::Handled,
+            Role::Leading(_) | Role::Following(_) => StepOutcome::Handled,
         }
     }
 
@@ -102,10 +104,10 @@ impl<P: Payload> Zab<P> {
         peer: ServerId,
         n: &Notification,
     ) -> bool {
-        let leader = match n.stance {
-            Stance::Looking(vote) => vote.leader,
-            Stance::Leading { .. } => peer,
-            Stance::Asking | Stance::Following(_) => return false,
+        let leader = match n.peer_state {
+            PeerState::Looking(vote) => vote.leader,
+            PeerState::Leading { .. } => peer,
+            PeerState::Asking | PeerState::Following(_) => return false,
         };
         self.is_lost(me, s, leader)
     }

@@ -32,13 +32,13 @@ pub(super) struct MembershipLog {
 
 /// The memberships that decide: one, or two while one is being replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Electorate<'a> {
+pub struct VoterConfig<'a> {
     pub now: &'a Membership,
     /// The one that is to replace it, with the transaction that proposes it.
     pub next: Option<(Zxid, &'a Membership)>,
 }
 
-impl<'a> Electorate<'a> {
+impl<'a> VoterConfig<'a> {
     pub(super) fn alone(now: &'a Membership) -> Self {
         Self { now, next: None }
     }
@@ -121,33 +121,34 @@ impl MembershipLog {
     }
 
     /// The memberships that decide at the end, or as they were up to `end`.
-    fn electorate<'a>(&'a self, configured: &'a Membership, end: Zxid) -> Electorate<'a> {
-        let mut electorate = Electorate::alone(self.base.as_ref().unwrap_or(configured));
+    fn voter_config<'a>(&'a self, configured: &'a Membership, end: Zxid) -> VoterConfig<'a> {
+        let mut voter_config = VoterConfig::alone(self.base.as_ref().unwrap_or(configured));
         for (zxid, change) in self.changes.iter().filter(|(zxid, _)| *zxid <= end) {
             match change {
-                Change::Propose(membership) => electorate.next = Some((*zxid, membership)),
+                Change::Propose(membership) => voter_config.next = Some((*zxid, membership)),
                 Change::Activate => {
-                    electorate =
-                        Electorate::alone(electorate.next.map_or(electorate.now, |(_, next)| next));
+                    voter_config = VoterConfig::alone(
+                        voter_config.next.map_or(voter_config.now, |(_, next)| next),
+                    );
                 }
             }
         }
-        electorate
+        voter_config
     }
 }
 
 impl<P: Payload> History<P> {
     /// The memberships that decide for a server with this history. Before the first change that is the
     /// configured one.
-    pub fn electorate<'a>(&'a self, configured: &'a Membership) -> Electorate<'a> {
-        self.electorate_at(configured, Zxid(u64::MAX))
+    pub fn voter_config<'a>(&'a self, configured: &'a Membership) -> VoterConfig<'a> {
+        self.voter_config_at(configured, Zxid(u64::MAX))
     }
 
     /// The same as it was when the history ended at `end`, which does not lie before the snapshot.
-    pub fn electorate_at<'a>(&'a self, configured: &'a Membership, end: Zxid) -> Electorate<'a> {
+    pub fn voter_config_at<'a>(&'a self, configured: &'a Membership, end: Zxid) -> VoterConfig<'a> {
         match &self.membership_log {
-            None => Electorate::alone(configured),
-            Some(log) => log.electorate(configured, end),
+            None => VoterConfig::alone(configured),
+            Some(log) => log.voter_config(configured, end),
         }
     }
 
@@ -162,31 +163,31 @@ impl<P: Payload> History<P> {
     }
 
     /// Whether the history says who votes; otherwise the configuration does.
-    pub(super) fn tells_members(&self) -> bool {
+    pub(super) fn has_membership(&self) -> bool {
         self.membership_log.is_some()
     }
 
     /// Whether by this history alone, whatever the configuration, a server has no vote.
     pub(super) fn excludes(&self, sid: ServerId) -> bool {
         let itself = Membership::majority(ServerSet::of(sid));
-        !self.electorate(&itself).votes(sid)
+        !self.voter_config(&itself).votes(sid)
     }
 }
 
 impl<P: Payload> Zab<P> {
     /// The memberships that decide, as far as this server knows.
-    pub fn electorate<'a>(&'a self, s: &'a State<P>) -> Electorate<'a> {
+    pub fn voter_config<'a>(&'a self, s: &'a State<P>) -> VoterConfig<'a> {
         self.electorate_by(&s.storage.history)
     }
 
     /// The memberships that decide for a server with this history.
-    pub(super) fn electorate_by<'a>(&'a self, history: &'a History<P>) -> Electorate<'a> {
-        self.variant_electorate(history.electorate(&self.config.membership))
+    pub(super) fn electorate_by<'a>(&'a self, history: &'a History<P>) -> VoterConfig<'a> {
+        self.variant_electorate(history.voter_config(&self.config.membership))
     }
 
     /// The memberships by which a leader counts acknowledgements.
-    pub(super) fn commit_electorate<'a>(&'a self, s: &'a State<P>) -> Electorate<'a> {
-        self.variant_commit_electorate(s.storage.history.electorate(&self.config.membership))
+    pub(super) fn commit_electorate<'a>(&'a self, s: &'a State<P>) -> VoterConfig<'a> {
+        self.variant_commit_electorate(s.storage.history.voter_config(&self.config.membership))
     }
 }
 
@@ -198,13 +199,13 @@ mod tests {
     #[test]
     fn electorates_share_what_decides_in_both() {
         let [one, two, three] = [1, 2, 3].map(|id| Membership::majority(set(&[id])));
-        let changing = |now, next| Electorate {
+        let changing = |now, next| VoterConfig {
             now,
             next: Some((Zxid::ZERO, next)),
         };
-        let alone = Electorate::alone(&one);
+        let alone = VoterConfig::alone(&one);
         assert!(alone.shares_with(alone) && alone.shares_with(changing(&two, &one)));
-        assert!(!alone.shares_with(Electorate::alone(&two)));
+        assert!(!alone.shares_with(VoterConfig::alone(&two)));
         assert!(!alone.shares_with(changing(&two, &three)));
     }
 

@@ -1,141 +1,232 @@
-//! What reaches the Zab actor: messages of other servers, and inputs of its own runtime.
+//! The inputs of the actor: messages from other servers, and events from its own runtime.
 //!
-//! Spec: the message tables of `spec/1-election.md` to `spec/4-broadcast.md`. Every message carries a
-//! fact and the epoch or the round that makes a stale one recognisable; none relies on the order in
-//! which messages arrive. What it must never do: say something that its sender could take back.
+//! The network may lose, duplicate, delay and reorder messages. Each message therefore states a
+//! fact that its sender never retracts, and carries the epoch or election round by which the
+//! receiver recognizes a stale message.
 //!
-//! Departs from ZooKeeper: D01 in `spec/deviations.toml`.
+//! Spec: the message tables of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
+//! ZooKeeper: D01 in `spec/deviations.toml`.
 
-use super::election::Notification;
-use super::history::{Difference, Entry, Memory, Payload, Snapshot};
-use super::lineage::{Divergence, Lineage};
+use crate::{Difference, DiskState, Divergence, Entry, Lineage, Notification, Payload, Snapshot};
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId, Zxid};
+use types::{Epoch, EpochId, ServerId, Zxid};
 
-/// An input of the actor. Only [`Msg::Peer`] crosses the network; the rest is between the actor and
-/// its own runtime, which sends them with the actor's own id as the source.
+/// An input of the actor.
+///
+/// Only [`Msg::Peer`] crosses the network. The server's own runtime sends the other inputs, with
+/// the actor's id as the source.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Msg<P: Payload> {
     /// A message from another server.
     Peer(Message<P>),
-    /// That many of the oldest saves that were pending are durable now.
+    /// Reports that this number of pending saves, counted from the oldest, are now durable.
     Saved(usize),
-    /// A transaction for the leader to propose. It is dropped unless
-    /// [`State::next_zxid`](super::State::next_zxid) is `Some`.
+    /// Asks the leader to propose a transaction. The actor drops it unless
+    /// [`State::next_zxid`](crate::State::next_zxid) is `Some`.
     Propose(P::Txn),
-    /// The state of the service at a committed transaction of the history: older transactions need
-    /// not be kept.
+    /// Provides the state of the service at a committed transaction, so that the actor can drop
+    /// older transactions.
     Snapshot(Snapshot<P::Snapshot>),
-    /// The outcome of an election that somebody else held: follow this server, or lead if it is this
-    /// one. Ignored unless this server is LOOKING and [`Elections::External`](super::Elections).
+    /// Names the winner of an external election. The actor follows that server, or leads if it is
+    /// that server. It ignores this input unless it is LOOKING and configured with
+    /// [`Elections::External`](crate::Elections::External).
     Elected(ServerId),
-    /// These are the servers that hear this one and that it hears, as far as the runtime can tell.
+    /// Lists the peers to which the runtime currently has a working link in both directions.
     Links(ServerSet),
 }
 
-/// A message from one server to another.
+/// A message from one server to another. The order of variants and fields is the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub enum Message<P: Payload> {
-    /// Election: whom I vote for, or whom I follow.
+    /// Election, between any two servers: the sender's vote or leader.
     Notification(Notification),
+    /// Discovery, learner to leader: asks to join.
+    FollowerInfo(FollowerInfo),
+    /// Lineage extension, in either direction: the two histories have diverged.
+    Reject(Rejection),
+    /// Discovery, leader to learner: proposes an epoch.
+    NewEpoch(NewEpoch),
+    /// Discovery, learner to leader: accepts the epoch and describes the learner's history.
+    AckEpoch(AckEpoch<P>),
+    /// Synchronization, leader to learner: a DIFF, TRUNC or SNAP.
+    Sync(SyncStep<P>),
+    /// Synchronization, leader to learner: asks the learner to adopt the epoch.
+    NewLeader(NewLeader),
+    /// Broadcast, leader to follower: proposes a transaction.
+    Propose(Proposal<P>),
+    /// Synchronization and broadcast, learner to leader: reports what is durable.
+    Ack(Ack),
+    /// Broadcast, leader to learner: reports what is committed.
+    Commit(Commit),
+    /// Broadcast, leader to observer: delivers a committed transaction.
+    Inform(Inform<P>),
+}
 
-    /// Discovery, learner to leader: I follow you; the highest epoch that I have promised is this.
-    FollowerInfo { accepted_epoch: Epoch },
-    /// Either way: your history and mine are two, and neither can be cut to go on with the other. I have no part in
-    /// your epoch, or you have none in mine.
-    Refuse {
-        epoch: Epoch,
-        current_epoch: Epoch,
-        last_zxid: Zxid,
-        divergence: Divergence,
-    },
-    /// Discovery, leader to learner: I propose to lead this epoch, with a history that ends here.
-    NewEpoch {
-        epoch: Epoch,
-        name: EpochName,
-        current_epoch: Epoch,
-        last_zxid: Zxid,
-        lineage: Lineage,
-    },
-    /// Discovery, learner to leader: my history ends here.
-    AckEpoch {
-        epoch: Epoch,
-        current_epoch: Epoch,
-        last_zxid: Zxid,
-        /// Whether this is a promise to ignore every earlier epoch, given to this very leader. A
-        /// learner that has promised the epoch before, and does not know to whom any more, joins
-        /// without one.
-        promise: bool,
-        lineage: Lineage,
-        memory: Memory,
-        /// What the sender drew when it started: another one where its disk has been replaced since.
-        draw: u64,
-        /// What the leader lacks, if this history is more recent than the leader's.
-        newer: Option<Box<Difference<P>>>,
-    },
+/// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FollowerInfo {
+    /// The highest epoch that the learner has accepted. The leader proposes a higher one.
+    pub accepted_epoch: Epoch,
+}
 
-    /// Synchronization, leader to learner: a step from your history towards the initial history of
-    /// the epoch.
-    Sync {
-        epoch: Epoch,
-        step: Difference<P>,
-        /// Of the leader's history.
-        lineage: Lineage,
-    },
-    /// Synchronization, leader to learner: the initial history of the epoch ends here.
-    NewLeader {
-        epoch: Epoch,
-        last_zxid: Zxid,
-        /// Of the initial history and the epoch.
-        lineage: Lineage,
-        /// Whether the learner's word counts in this epoch from the beginning.
-        counts: bool,
-    },
+/// Notice that the histories of sender and receiver have diverged, so that the two servers cannot
+/// take part in the same epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Rejection {
+    /// The epoch that the leader of the two servers has proposed.
+    pub epoch: Epoch,
+    /// The sender's current epoch.
+    pub current_epoch: Epoch,
+    /// The last zxid of the sender's history.
+    pub last_zxid: Zxid,
+    /// Where and why the histories diverge.
+    pub divergence: Divergence,
+}
 
-    /// Broadcast, leader to follower: a transaction, and the zxid that stands before it.
-    Propose {
-        epoch: Epoch,
-        after: Zxid,
-        entry: Entry<P::Txn>,
-    },
-    /// Broadcast, learner to leader: the initial history of the epoch, the epoch itself and every
-    /// transaction up to here are durable. The first one is the paper's ACK of NEWLEADER.
-    Ack { epoch: Epoch, zxid: Zxid },
-    /// Broadcast, leader to learner: the epoch is established, and everything up to here is
-    /// committed. The first one is ZooKeeper's UPTODATE; the last one, repeated, is the heartbeat.
-    Commit {
-        epoch: Epoch,
-        zxid: Zxid,
-        /// Whether the learner's word counts. Not at first if its disk has forgotten what it promised.
-        counts: bool,
-    },
-    /// Broadcast, leader to observer: a committed transaction, and the zxid that stands before it.
-    Inform {
-        epoch: Epoch,
-        after: Zxid,
-        entry: Entry<P::Txn>,
-    },
+/// A prospective leader's proposal of an epoch: the paper's NEWEPOCH and ZooKeeper's LEADERINFO.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewEpoch {
+    /// The proposed epoch.
+    pub epoch: Epoch,
+    /// Distinguishes this epoch from any other epoch with the same number.
+    pub id: EpochId,
+    /// The leader's current epoch when it made the proposal.
+    pub current_epoch: Epoch,
+    /// The leader's last zxid when it made the proposal.
+    pub last_zxid: Zxid,
+    /// The lineage of the leader's history when it made the proposal.
+    pub lineage: Lineage,
+}
+
+/// A learner's response to [`NewEpoch`]: the paper's ACK-E and ZooKeeper's ACKEPOCH.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
+    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
+))]
+pub struct AckEpoch<P: Payload> {
+    /// The epoch that the leader proposed.
+    pub epoch: Epoch,
+    /// The learner's current epoch.
+    pub current_epoch: Epoch,
+    /// The last zxid of the learner's history.
+    pub last_zxid: Zxid,
+    /// Whether the learner promises this leader to ignore all earlier epochs. A learner that had
+    /// already accepted the epoch, possibly from another leader, joins without a promise.
+    pub promise: bool,
+    /// The lineage of the learner's history.
+    pub lineage: Lineage,
+    /// Whether the learner's disk still holds everything that the learner has ever promised.
+    pub disk_state: DiskState,
+    /// The learner's [incarnation id](crate::Storage::incarnation). A different id tells the leader
+    /// that the learner has restarted, and that its disk may have been replaced again.
+    pub incarnation: u64,
+    /// The part of the learner's history that the leader lacks, if that history is more recent than
+    /// the leader's.
+    pub newer: Option<Box<Difference<P>>>,
+}
+
+/// One step that brings a learner's history closer to the initial history of the epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
+    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
+))]
+pub struct SyncStep<P: Payload> {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// The change that the learner applies to its history.
+    pub step: Difference<P>,
+    /// The lineage of the leader's history.
+    pub lineage: Lineage,
+}
+
+/// The end of synchronization: NEWLEADER in the paper and in ZooKeeper.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NewLeader {
+    /// The epoch that the learner is asked to adopt.
+    pub epoch: Epoch,
+    /// The zxid at which the learner's history must end before the learner adopts the epoch.
+    pub last_zxid: Zxid,
+    /// The lineage of the initial history, followed by the record of this epoch.
+    pub lineage: Lineage,
+    /// Whether the learner counts toward a quorum. This is false for a recovering voter.
+    pub counts: bool,
+}
+
+/// A transaction that the leader asks a follower to log: the paper's PROPOSE and ZooKeeper's
+/// PROPOSAL.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "P::Txn: Serialize",
+    deserialize = "P::Txn: Deserialize<'de>"
+))]
+pub struct Proposal<P: Payload> {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// The zxid of the preceding transaction, by which the follower detects a gap.
+    pub after: Zxid,
+    /// The proposed transaction.
+    pub entry: Entry<P::Txn>,
+}
+
+/// A cumulative acknowledgement. The first one in an epoch is the paper's ACK-LD, and later ones
+/// are its ACK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Ack {
+    /// The epoch that the learner has durably adopted.
+    pub epoch: Epoch,
+    /// All transactions up to this zxid are durable on the learner.
+    pub zxid: Zxid,
+}
+
+/// A cumulative commit. The first one in an epoch is the paper's COMMIT-LD and ZooKeeper's
+/// UPTODATE. The leader repeats the latest one as its heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Commit {
+    /// The leader's epoch, which is established.
+    pub epoch: Epoch,
+    /// All transactions up to this zxid are committed.
+    pub zxid: Zxid,
+    /// Whether the learner counts toward a quorum. This is false for a recovering voter.
+    pub counts: bool,
+}
+
+/// A committed transaction for an observer: ZooKeeper's INFORM.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "P::Txn: Serialize",
+    deserialize = "P::Txn: Deserialize<'de>"
+))]
+pub struct Inform<P: Payload> {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// The zxid of the preceding transaction, by which the observer detects a gap.
+    pub after: Zxid,
+    /// The committed transaction.
+    pub entry: Entry<P::Txn>,
 }
 
 impl<P: Payload> Message<P> {
-    /// The epoch that the message belongs to; `None` for those before there is one.
+    /// Returns the epoch that the message belongs to, or `None` for the messages that are sent
+    /// before an epoch is proposed.
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
-            Self::Notification(_) | Self::FollowerInfo { .. } => None,
-            Self::NewEpoch { epoch, .. }
-            | Self::AckEpoch { epoch, .. }
-            | Self::Refuse { epoch, .. }
-            | Self::Sync { epoch, .. }
-            | Self::NewLeader { epoch, .. }
-            | Self::Propose { epoch, .. }
-            | Self::Ack { epoch, .. }
-            | Self::Commit { epoch, .. }
-            | Self::Inform { epoch, .. } => Some(*epoch),
+            Self::Notification(_) | Self::FollowerInfo(_) => None,
+            Self::NewEpoch(NewEpoch { epoch, .. })
+            | Self::AckEpoch(AckEpoch { epoch, .. })
+            | Self::Reject(Rejection { epoch, .. })
+            | Self::Sync(SyncStep { epoch, .. })
+            | Self::NewLeader(NewLeader { epoch, .. })
+            | Self::Propose(Proposal { epoch, .. })
+            | Self::Ack(Ack { epoch, .. })
+            | Self::Commit(Commit { epoch, .. })
+            | Self::Inform(Inform { epoch, .. }) => Some(*epoch),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! reads, because each such thing multiplies the states that the checker has to visit.
 
 use super::election::Election;
-use super::history::{Difference, Memory, Payload, Storage};
+use super::history::{Difference, DiskState, Payload, Storage};
 use super::lineage::{Divergence, Lineage};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -29,7 +29,7 @@ pub struct State<P: Payload> {
     pub(super) role: Role<P>,
     /// The servers whose histories are not this one's, and cannot become it.
     pub(super) diverged: BTreeMap<ServerId, Diverged>,
-    /// Whether its service cannot lead: see [`Zab::stand_aside`](super::Zab::stand_aside).
+    /// Whether its service cannot lead: see [`Zab::decline_leadership`](super::Zab::decline_leadership).
     pub(super) stands_aside: bool,
     /// The servers that hear this one and that it hears, if that is known.
     pub(super) links: Option<ServerSet>,
@@ -40,7 +40,7 @@ pub struct State<P: Payload> {
 pub struct Diverged {
     pub divergence: Divergence,
     /// Which history it had: with another one it may be let in.
-    pub had: Recency,
+    pub had: StateSummary,
     /// In which round it was found.
     pub round: Round,
 }
@@ -52,7 +52,7 @@ pub struct DurableMark {
     pub current_epoch: Epoch,
     pub last_zxid: Zxid,
     /// Whether the history says who votes.
-    pub tells_members: bool,
+    pub has_membership: bool,
 }
 
 impl<P: Payload> From<&Storage<P>> for DurableMark {
@@ -61,7 +61,7 @@ impl<P: Payload> From<&Storage<P>> for DurableMark {
             accepted_epoch: storage.accepted_epoch,
             current_epoch: storage.current_epoch,
             last_zxid: storage.history.last_zxid(),
-            tells_members: storage.history.tells_members(),
+            has_membership: storage.history.has_membership(),
         }
     }
 }
@@ -92,7 +92,7 @@ pub struct Follower {
     /// Whether this server has promised that epoch to this leader.
     pub promised: bool,
     /// How recent a history the leader has for certain: what it had when it proposed the epoch, or has sent since.
-    pub leader_has: Recency,
+    pub leader_summary: StateSummary,
     /// Whether the leader has said that a quorum is synchronized, and this server is too.
     pub serving: bool,
 }
@@ -111,8 +111,8 @@ pub struct Leader<P: Payload> {
     /// Whether it has been established. Stays while it moves on to a new epoch.
     pub serving: bool,
     /// How recent its own history was when it proposed its epoch, and which it was.
-    pub had: Recency,
-    pub had_lineage: Lineage,
+    pub own_summary: StateSummary,
+    pub own_lineage: Lineage,
     pub stage: Stage<P>,
 }
 
@@ -144,10 +144,10 @@ pub struct Broadcast {
     pub acked: BTreeMap<ServerId, Zxid>,
     /// Servers whose disks have forgotten what they promised, and the last transaction that was proposed before
     /// they had caught up. What they acknowledge counts once something later is committed without them.
-    pub newcomers: BTreeMap<ServerId, Zxid>,
+    pub recovering: BTreeMap<ServerId, Zxid>,
     /// The servers that came without a memory, and what each drew when it started: an AckEpoch that is repeated says
     /// nothing new.
-    pub draws: BTreeMap<ServerId, u64>,
+    pub incarnations: BTreeMap<ServerId, u64>,
     /// Whether a quorum has acknowledged the initial history.
     pub established: bool,
 }
@@ -164,8 +164,8 @@ pub struct Report<P: Payload> {
     pub current_epoch: Epoch,
     pub last_zxid: Zxid,
     pub lineage: Lineage,
-    pub memory: Memory,
-    pub draw: u64,
+    pub disk_state: DiskState,
+    pub incarnation: u64,
     pub newer: Option<Box<Difference<P>>>,
 }
 
@@ -311,8 +311,8 @@ impl<P: Payload> State<P> {
     }
 
     /// The epoch and zxid that decide whose history is the most recent.
-    pub fn recency(&self) -> Recency {
-        Recency::of(&self.storage)
+    pub fn summary(&self) -> StateSummary {
+        StateSummary::of(&self.storage)
     }
 }
 
@@ -355,7 +355,7 @@ impl Broadcast {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Recency {
+pub struct StateSummary {
     pub current_epoch: Epoch,
     pub last_zxid: Zxid,
 }

@@ -3,11 +3,12 @@
 //! Spec: `spec/3-synchronization.md`. What it must never do: make the current epoch durable before
 //! the history that belongs to it, acknowledge before both are, or remove what is committed.
 
-use super::newcomers::BEHIND;
+use super::recovering::BEHIND;
 use super::{
-    Broadcast, Difference, Divergence, History, Ignored, Lineage, Memory, Message, Out, Reaction,
+    Broadcast, Difference, DiskState, Divergence, History, Ignored, Lineage, Message, Out,
+    StepOutcome,
 };
-use super::{Payload, Recency, Stage, State, Term, Zab, send};
+use super::{EpochRecord, Payload, Stage, State, StateSummary, Zab, send};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
@@ -20,17 +21,17 @@ impl<P: Payload> Zab<P> {
         me: ServerId,
         s: &mut State<P>,
         epoch: Epoch,
-        newcomers: ServerSet,
-        draws: BTreeMap<ServerId, u64>,
+        recovering: ServerSet,
+        incarnations: BTreeMap<ServerId, u64>,
         o: &mut Out<P>,
     ) {
-        let term = Term {
+        let term = EpochRecord {
             epoch,
-            name: s.storage.epoch_name(me),
+            id: s.storage.epoch_id(me),
             after: s.storage.history.last_zxid(),
-            voters: match s.storage.history.tells_members() {
+            voters: match s.storage.history.has_membership() {
                 true => ServerSet::EMPTY,
-                false => self.electorate(s).voters(),
+                false => self.voter_config(s).voters(),
             },
         };
         let initial = s.storage.history.last_zxid();
@@ -41,13 +42,13 @@ impl<P: Payload> Zab<P> {
             epoch,
             initial,
             acked: BTreeMap::new(),
-            newcomers: newcomers.iter().map(|sid| (sid, BEHIND)).collect(),
-            draws,
+            recovering: recovering.iter().map(|sid| (sid, BEHIND)).collect(),
+            incarnations,
             established: false,
         });
         s.storage.lineage = s.storage.lineage.begin(term);
-        if newcomers.contains(me) {
-            s.storage.memory = Memory::Forgot;
+        if recovering.contains(me) {
+            s.storage.disk_state = DiskState::Wiped;
         }
         // The history was handed over before, and saves become durable in order.
         s.storage.current_epoch = epoch;
@@ -77,19 +78,19 @@ impl<P: Payload> Zab<P> {
                 Difference::Snap { snapshot, .. } => end = initial.max(snapshot.zxid),
             }
             let lineage = s.storage.lineage.clone();
-            let sync = Message::Sync {
+            let sync = Message::Sync(crate::SyncStep {
                 epoch,
                 step,
                 lineage,
-            };
+            });
             send(peer, sync, o);
         }
-        let new_leader = Message::NewLeader {
+        let new_leader = Message::NewLeader(crate::NewLeader {
             epoch,
             last_zxid: end,
             lineage: s.storage.lineage.clone(),
             counts: self.counts(s, peer),
-        };
+        });
         send(peer, new_leader, o);
     }
 
@@ -106,9 +107,9 @@ impl<P: Payload> Zab<P> {
         step: Difference<P>,
         lineage: &Lineage,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if !self.follows_in(s, peer, epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         // A server that has the initial history already takes a snapshot ahead of all that it has:
         // the leader of its epoch does not keep what lies between. Its history is a prefix of the
@@ -117,20 +118,20 @@ impl<P: Payload> Zab<P> {
             if snapshot.zxid > s.storage.history.last_zxid());
         let current = s.storage.current_epoch;
         if current > epoch || (current == epoch && !ahead) {
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         self.restart_peer_timer(peer, o);
         if let Err(divergence) = self.may_be_cut(me, s, lineage) {
             return self.refuse_leader(me, s, peer, epoch, divergence, o);
         }
         let Some(history) = s.storage.history.apply(&step, s.committed) else {
-            return Reaction::Ignored(Ignored::Gap); // It does not start where this history ends.
+            return StepOutcome::Ignored(Ignored::Gap); // It does not start where this history ends.
         };
         if history.last_zxid().epoch() > epoch {
-            return Reaction::Ignored(Ignored::Malformed); // Of the future.
+            return StepOutcome::Ignored(Ignored::Malformed); // Of the future.
         }
         if history.last_zxid() == s.storage.history.last_zxid() {
-            return Reaction::Ignored(Ignored::Known); // A history is identified by its last zxid.
+            return StepOutcome::Ignored(Ignored::Duplicate); // A history is identified by its last zxid.
         }
         let s = s.to_mut();
         // In an epoch that is taken over, its own term stays.
@@ -140,12 +141,12 @@ impl<P: Payload> Zab<P> {
         };
         self.replace_history(s, epoch, history, o);
         // What the leader has sent it need not be told.
-        let has = s.recency();
+        let has = s.summary();
         if let Some(follower) = s.follower_mut() {
-            follower.leader_has = follower.leader_has.max(has);
+            follower.leader_summary = follower.leader_summary.max(has);
         }
         self.send_status(me, s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Learner: if this history is the initial history of the epoch, take over the epoch.
@@ -160,22 +161,22 @@ impl<P: Payload> Zab<P> {
         lineage: Lineage,
         counts: bool,
         o: &mut Out<P>,
-    ) -> Reaction {
+    ) -> StepOutcome {
         if !self.follows_in(s, peer, epoch) {
-            return Reaction::Ignored(Ignored::OtherTerm);
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         self.restart_peer_timer(peer, o);
         if s.storage.current_epoch >= epoch {
             // It answers a report, so it is meant for this very disk: see `on_told_to_count`.
-            if counts && s.serving() && s.storage.memory == Memory::Forgot {
+            if counts && s.serving() && s.storage.disk_state == DiskState::Wiped {
                 self.remember(s.to_mut(), o);
-                return Reaction::Handled;
+                return StepOutcome::Handled;
             }
-            return Reaction::Ignored(Ignored::Known);
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
         let complete = self.reported_recency(s).last_zxid == last_zxid;
         if !self.variant_complete(complete, s, last_zxid) {
-            return Reaction::Ignored(Ignored::Gap); // Steps are missing, or still to come.
+            return StepOutcome::Ignored(Ignored::Gap); // Steps are missing, or still to come.
         }
         if let Err(divergence) = self.may_be_cut(me, s, &lineage) {
             return self.refuse_leader(me, s, peer, epoch, divergence, o);
@@ -184,12 +185,12 @@ impl<P: Payload> Zab<P> {
         s.storage.current_epoch = epoch;
         s.storage.lineage = lineage;
         if !counts {
-            s.storage.memory = Memory::Forgot;
+            s.storage.disk_state = DiskState::Wiped;
         }
         self.save_synchronized(s, o);
         self.variant_took_over(peer, epoch, last_zxid, o);
         self.send_status(me, s, o);
-        Reaction::Handled
+        StepOutcome::Handled
     }
 
     /// Learner: this history is none that can go on with the leader's.
@@ -201,8 +202,8 @@ impl<P: Payload> Zab<P> {
         epoch: Epoch,
         divergence: Divergence,
         o: &mut Out<P>,
-    ) -> Reaction {
-        let has = Recency {
+    ) -> StepOutcome {
+        let has = StateSummary {
             current_epoch: epoch,
             last_zxid: divergence.other,
         };
@@ -237,10 +238,10 @@ impl<P: Payload> Zab<P> {
     }
 
     /// Learner: how recent its history is.
-    pub(super) fn reported_recency(&self, s: &State<P>) -> Recency {
-        Recency {
+    pub(super) fn reported_recency(&self, s: &State<P>) -> StateSummary {
+        StateSummary {
             last_zxid: self.variant_end(s.storage.history.last_zxid(), s),
-            ..s.recency()
+            ..s.summary()
         }
     }
 
@@ -257,7 +258,11 @@ impl<P: Payload> Zab<P> {
             // It has been given a vote, and its acknowledgements would count: only a later epoch can win it.
             Some(_) | None => {
                 let accepted_epoch = s.storage.accepted_epoch;
-                send(follower.leader, Message::FollowerInfo { accepted_epoch }, o);
+                send(
+                    follower.leader,
+                    Message::FollowerInfo(crate::FollowerInfo { accepted_epoch }),
+                    o,
+                );
             }
         }
     }

@@ -1,9 +1,9 @@
 //! An actor and its parts, for the unit tests of this crate.
 
-use crate::{Change, Config, History, Out, Payload, State, Term, Zab};
+use crate::{Change, Config, EpochRecord, History, Out, Payload, State, Zab};
 use stateright::actor::Actor;
 use types::quorum::{Membership, ServerSet};
-use types::{Epoch, EpochName, ServerId, Zxid};
+use types::{Epoch, EpochId, ServerId, Zxid};
 
 /// Numbers are replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -29,7 +29,7 @@ impl Payload for Numbers {
         }
     }
 
-    fn nothing() -> Option<u8> {
+    fn noop() -> Option<u8> {
         Some(0)
     }
 }
@@ -60,14 +60,14 @@ pub fn history(numbers: &[u8]) -> History<Numbers> {
 }
 
 /// An epoch that these have begun, where a history ended at `after`.
-pub fn term(epoch: u32, after: Zxid, voters: &[u8]) -> Term {
-    let name = EpochName {
+pub fn term(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
+    let name = EpochId {
         leader: ServerId(1),
-        draw: 7,
+        incarnation: 7,
     };
-    Term {
+    EpochRecord {
         epoch: Epoch(epoch),
-        name,
+        id: name,
         after,
         voters: set(voters),
     }

@@ -92,7 +92,7 @@ fn a_proposal(bytes: &[u8]) -> (usize, Range<usize>, usize) {
         let record = read_record(&bytes[frame.start + FRAME_HEADER_BYTES..frame.end]).unwrap();
         let is_proposal = matches!(
             record.input,
-            Input::Peer(_, PeerMsg::Zab(Message::Propose { .. }))
+            Input::Peer(_, PeerMsg::Zab(Message::Propose(_)))
         );
         is_proposal && find(record.bytes, b"/first-").is_some()
     };
@@ -229,7 +229,7 @@ fn members_are_replaced_while_clients_write_and_the_journals_replay() {
         !text.contains("VIOLATED") && !text.contains("needs all voters"),
         "{text}"
     );
-    for witness in ["reconfiguration_delivered", "membership_in_force"] {
+    for witness in ["reconfiguration_delivered", "membership_activated"] {
         let line = text.lines().find(|line| line.contains(witness));
         assert!(line.is_some_and(|line| line.contains("in step")), "{text}");
     }

@@ -7,7 +7,7 @@ use service::stats::Mode;
 use service::{ClientOutput, ZooKeeper};
 use stateright::actor::Id;
 use types::{Epoch, Zxid};
-use zab::{History, Memory, Snapshot, Storage};
+use zab::{DiskState, History, Snapshot, Storage};
 use znode::{SessionId, Tree, Txn, TxnBody};
 
 const BOUNDS: Bounds = Bounds {
@@ -77,14 +77,18 @@ fn that_a_server_comes_with_an_empty_disk_costs_no_client_its_connection() {
     world.run(200);
     let newcomer = 1 + leader % 3;
     let empty = Storage {
-        memory: Memory::New,
-        draw: 7,
+        disk_state: DiskState::New,
+        incarnation: 7,
         ..Storage::default()
     };
     world.replace_disk(newcomer, empty);
     world.run(1000);
     let storage = world.state(newcomer).expect("it is up").zab().storage();
-    assert_eq!(storage.memory, Memory::Kept, "it counts without a write");
+    assert_eq!(
+        storage.disk_state,
+        DiskState::Intact,
+        "it counts without a write"
+    );
     assert_eq!(world.leader(), Some(leader));
     let is_closed =
         |(id, output): &(Id, ClientOutput)| *id == client && matches!(output, ClientOutput::Close);

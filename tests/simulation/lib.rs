@@ -45,7 +45,7 @@ use std::time::{Duration, Instant};
 use strangers::Echo;
 use turmoil::End;
 use types::ServerId;
-use zab::Variant;
+use zab::Mutant;
 
 pub use incidents::{INCIDENTS, Incident};
 pub use large::on_large_tree;
@@ -91,7 +91,7 @@ pub struct Options {
     /// Whether the transactions have a directory of their own, if that is not to be drawn.
     pub logs_apart: Option<bool>,
     /// What is wrong in the protocol on purpose.
-    pub variant: Variant,
+    pub variant: Mutant,
     /// What of the run is made.
     pub part: Part,
 }

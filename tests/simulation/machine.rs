@@ -29,7 +29,7 @@ use storage::simulated::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Reaction, Storage, Variant, Zab};
+use zab::{Mutant, StepOutcome, Storage, Zab};
 
 /// Where servers speak with each other.
 const PORT: u16 = 2888;
@@ -68,7 +68,7 @@ pub struct Settings {
     /// The last counter of an epoch.
     pub max_counter: u32,
     /// What is wrong in the protocol on purpose.
-    pub variant: Variant,
+    pub variant: Mutant,
 }
 
 impl Settings {
@@ -83,7 +83,7 @@ impl Settings {
         logs_apart: false,
         compresses: false,
         max_counter: u32::MAX,
-        variant: Variant::Faithful,
+        variant: Mutant::Unmodified,
     };
 
     /// Those of a run.
@@ -152,8 +152,8 @@ impl Surroundings for Around {
 
     fn set_reached(&mut self, _: ServerSet) {}
 
-    fn on_reaction(&mut self, reaction: Reaction) {
-        if let Reaction::Ignored(why) = reaction {
+    fn on_reaction(&mut self, reaction: StepOutcome) {
+        if let StepOutcome::Ignored(why) = reaction {
             story::on_ignored(why);
         }
     }
@@ -305,7 +305,7 @@ impl Machine {
         zab.max_counter = self.settings.max_counter;
         let replica = Replica::new(Zab::new(zab), service);
         let storage = Storage {
-            draw: chance.draw().max(1),
+            incarnation: chance.draw().max(1),
             ..dir.storage().clone()
         };
         let journal = self

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use zab::Variant;
+use zab::Mutant;
 
 /// As in `keepright`.
 #[global_allocator]
@@ -212,9 +212,9 @@ fn trials(seed: u64) -> Result<(), Failure> {
 }
 
 /// The variant of the protocol with this name.
-fn variant(name: &str) -> Result<Variant, String> {
+fn variant(name: &str) -> Result<Mutant, String> {
     let plain = |name: &str| name.replace('_', "").to_lowercase();
-    let mut all = Variant::ALL.iter();
+    let mut all = Mutant::ALL.iter();
     let found = all.find(|variant| plain(&format!("{variant:?}")) == plain(name));
     found.copied().ok_or_else(|| {
         format!("there is no mutant {name} of the protocol; `check list` names them")

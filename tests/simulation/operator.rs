@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use types::ServerId;
-use zab::Memory;
+use zab::DiskState;
 
 /// How often an operator looks how things are.
 const LOOK: Duration = Duration::from_millis(100);
@@ -102,7 +102,7 @@ impl World {
         voters.all(|sid| {
             let process = self.machines[&sid.0].process.as_ref();
             process.is_some_and(|process| {
-                process.event_loop.state().zab().storage().memory == Memory::Kept
+                process.event_loop.state().zab().storage().disk_state == DiskState::Intact
             })
         })
     }

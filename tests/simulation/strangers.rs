@@ -8,7 +8,7 @@ use service::replica::State;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
-use types::EpochName;
+use types::EpochId;
 
 /// How long another ensemble works before a server of it gets among ours.
 const ELSEWHERE: Duration = Duration::from_millis(1800);
@@ -25,7 +25,7 @@ pub struct Echo(VecDeque<(u8, u8, Vec<u8>)>);
 #[derive(Clone, Copy, Debug)]
 pub struct Foreign {
     /// Who has founded it.
-    founding: EpochName,
+    founding: EpochId,
 }
 
 impl World {
@@ -133,7 +133,7 @@ pub(super) fn found_elsewhere(seed: u64, options: &Options, copy: &Path) -> Opti
     other.go(ELSEWHERE);
     let machine = other.machines.get(&1)?;
     let state = machine.process.as_ref()?.event_loop.state();
-    let founding = state.zab().storage().lineage.terms().first()?.name;
+    let founding = state.zab().storage().lineage.records().first()?.id;
     machine.copy_to(copy);
     Some(Foreign { founding })
 }
@@ -142,7 +142,7 @@ impl Foreign {
     /// Who has the data of another ensemble serves nobody, and nothing of them is lost.
     pub(super) fn judge(self, sid: u8, state: &State) -> Result<(), String> {
         let lineage = &state.zab().storage().lineage;
-        let founding = lineage.terms().first().map(|term| term.name);
+        let founding = lineage.records().first().map(|term| term.id);
         match state.serving() {
             true => Err(format!(
                 "server {sid} has the data of another ensemble, and serves"

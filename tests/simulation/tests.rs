@@ -50,7 +50,7 @@ fn the_other_faults_stay_as_they_are_when_some_are_left_out() {
 #[test]
 fn a_run_that_fails_is_shrunk_and_fails_again_in_the_same_way() {
     let options = Options {
-        variant: Variant::HalfIsQuorum,
+        variant: Mutant::HalfIsQuorum,
         ..short()
     };
     let failure = (1..50).find_map(|seed| run(seed, &options).err());
@@ -171,7 +171,7 @@ fn the_limits_hold_on_a_tree_of_large_znodes() {
 #[test]
 fn what_has_once_done_harm_does_none() {
     for incident in INCIDENTS {
-        if let Err(Failure { what, story, .. }) = incident.run(1, Variant::Faithful) {
+        if let Err(Failure { what, story, .. }) = incident.run(1, Mutant::Unmodified) {
             panic!("{}: {what}\n{}", incident.name, story.join("\n"));
         }
     }

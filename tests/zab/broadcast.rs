@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, config, s, z};
 use crate::sim::{Faults, Sim};
 use std::time::Duration;
 use types::{Epoch, Zxid};
-use zab::{Config, Ignored, Message, Msg, Reaction, Role, Timer};
+use zab::{Config, Ignored, Message, Msg, Role, StepOutcome, Timer};
 
 #[test]
 fn a_standalone_server_serves() {
@@ -78,7 +78,7 @@ fn the_way_to_a_new_epoch_has_a_limit_of_time() {
     });
     cluster.start(s(1));
     let early = cluster.input(s(1), Msg::Propose(7));
-    assert_eq!(early.reaction, Reaction::Ignored(Ignored::CannotPropose));
+    assert_eq!(early.reaction, StepOutcome::Ignored(Ignored::CannotPropose));
     assert!(!early.changed);
     cluster.flush(s(1), 1);
     cluster.flush(s(1), 1);
@@ -114,7 +114,7 @@ fn proposals_are_pipelined() {
     for number in 1..=20 {
         assert!(sim.write(number));
     }
-    let proposals = |message: &&Message<_>| matches!(message, Message::Propose { .. });
+    let proposals = |message: &&Message<_>| matches!(message, Message::Propose(_));
     let count = sim.said(s(3), s(1)).into_iter().filter(proposals).count();
     assert_eq!(count, 20, "all on their way before the first is answered");
     let took = sim.until("all is delivered", Sim::converged);
@@ -150,7 +150,7 @@ fn commits_are_in_zxid_order() {
     for id in 1..=3 {
         let mut last = Zxid::ZERO;
         for message in sim.said(s(3), s(id)) {
-            if let Message::Commit { zxid, .. } = message {
+            if let Message::Commit(zab::Commit { zxid, .. }) = message {
                 assert!(*zxid >= last, "said in order");
                 last = *zxid;
             }
@@ -192,9 +192,9 @@ fn observers_are_informed_and_never_asked() {
     sim.until("all is delivered", Sim::converged);
     for observer in 4..=5 {
         let said = sim.said(s(3), s(observer));
-        let informs = said.iter().filter(|m| matches!(m, Message::Inform { .. }));
+        let informs = said.iter().filter(|m| matches!(m, Message::Inform(_)));
         assert!(informs.count() >= 10);
-        assert!(!said.iter().any(|m| matches!(m, Message::Propose { .. })));
+        assert!(!said.iter().any(|m| matches!(m, Message::Propose(_))));
         assert_eq!(
             sim.cluster.delivered(s(observer)),
             (1..=10).collect::<Vec<_>>()
@@ -203,7 +203,7 @@ fn observers_are_informed_and_never_asked() {
     assert!(
         !sim.said(s(3), s(1))
             .iter()
-            .any(|m| matches!(m, Message::Inform { .. }))
+            .any(|m| matches!(m, Message::Inform(_)))
     );
 }
 

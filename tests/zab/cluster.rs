@@ -12,7 +12,7 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use zab::invariants::{self, Ensemble, Invariant, Record};
 use zab::{
-    Change, Config, DurableMark, Entry, Message, Msg, Out, Payload, Reaction, Snapshot, State,
+    Change, Config, DurableMark, Entry, Message, Msg, Out, Payload, Snapshot, State, StepOutcome,
     Storage, Timer, Zab,
 };
 
@@ -57,9 +57,9 @@ impl Payload for Numbers {
 }
 
 /// The witnesses that only `reconfiguration.rs` and walks can come by: elsewhere no membership is replaced.
-pub const OF_RECONFIGURATION: [&str; 2] = ["reconfiguration_delivered", "membership_in_force"];
+pub const OF_RECONFIGURATION: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
 /// The witness that only `lineage.rs` can come by: elsewhere no server runs alone.
-pub const OF_SERVERS_ALONE: &str = "kept_out";
+pub const OF_SERVERS_ALONE: &str = "peer_rejected";
 
 /// The number that puts a membership in force.
 pub const IN_FORCE: u32 = 1 << 31;
@@ -91,7 +91,7 @@ pub struct Node {
 /// What a step has brought about.
 #[derive(Debug, Default)]
 pub struct Effects {
-    pub reaction: Reaction,
+    pub reaction: StepOutcome,
     pub changed: bool,
     pub sent: Vec<Envelope>,
     /// Timers set to fire after a while, or cancelled.
@@ -213,9 +213,9 @@ impl Cluster {
     }
 
     /// The service of a server has found that it must not lead, or may again.
-    pub fn stand_aside(&mut self, id: ServerId, stands_aside: bool) -> Effects {
+    pub fn decline_leadership(&mut self, id: ServerId, stands_aside: bool) -> Effects {
         self.step(id, |zab, _, state, out| {
-            zab.stand_aside(id, state, stands_aside, out)
+            zab.decline_leadership(id, state, stands_aside, out)
         })
     }
 
@@ -266,7 +266,7 @@ impl Cluster {
             Id,
             &mut Cow<'_, State<Numbers>>,
             &mut Out<Numbers>,
-        ) -> Reaction,
+        ) -> StepOutcome,
     ) -> Effects {
         let before = self
             .nodes
@@ -301,7 +301,8 @@ impl Cluster {
         for command in out {
             match command {
                 Command::Send(dst, Msg::Peer(message)) => {
-                    self.record.said_too_early |= !invariants::is_durable(&node.disk, &message);
+                    self.record.sent_before_durable |=
+                        !invariants::is_durable(&node.disk, &message);
                     let dst = ServerId::from_actor(dst).expect("a server's id");
                     effects.sent.push(Envelope {
                         src: id,

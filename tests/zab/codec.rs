@@ -8,13 +8,13 @@ use crate::walk::Walk;
 use proptest::prelude::*;
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
-use types::{Epoch, EpochName, Round, ServerId, Zxid};
+use types::{Epoch, EpochId, Round, ServerId, Zxid};
 use zab::lineage::Reason;
 use zab::{
-    Difference, Elections, Entry, Message, Msg, Notification, Out, Snapshot, Stance, State, Timer,
-    Vote,
+    Difference, Elections, Entry, Message, Msg, Notification, Out, PeerState, Snapshot, State,
+    Timer, Vote,
 };
-use zab::{Divergence, Lineage, Memory, Term};
+use zab::{DiskState, Divergence, EpochRecord, Lineage};
 
 /// Makes up messages of which every field is well-formed and nothing need make sense.
 struct Forger<'a> {
@@ -96,17 +96,17 @@ impl Forger<'_> {
     }
 
     fn notification(&mut self) -> Notification {
-        let stance = match self.random.below(4) {
-            0 => Stance::Looking(Vote {
+        let peer_state = match self.random.below(4) {
+            0 => PeerState::Looking(Vote {
                 leader: self.sid(),
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
                 change: self.zxid(),
-                tells_members: self.random.chance(50),
+                has_membership: self.random.chance(50),
             }),
-            1 => Stance::Asking,
-            2 => Stance::Following(self.sid()),
-            _ => Stance::Leading {
+            1 => PeerState::Asking,
+            2 => PeerState::Following(self.sid()),
+            _ => PeerState::Leading {
                 established: self.random.chance(50),
             },
         };
@@ -117,34 +117,34 @@ impl Forger<'_> {
                 n => n as u32,
             },
         };
-        Notification { round, stance }
+        Notification { round, peer_state }
     }
 
-    fn name(&mut self) -> EpochName {
-        EpochName {
+    fn name(&mut self) -> EpochId {
+        EpochId {
             leader: self.sid(),
-            draw: self.random.below(3) as u64,
+            incarnation: self.random.below(3) as u64,
         }
     }
 
     /// Terms that nobody has put in order.
     fn lineage(&mut self) -> Lineage {
-        let terms = (0..self.random.below(4)).map(|_| Term {
+        let terms = (0..self.random.below(4)).map(|_| EpochRecord {
             epoch: self.epoch(),
-            name: self.name(),
+            id: self.name(),
             after: self.zxid(),
             voters: (0..self.random.below(3)).map(|_| self.sid()).collect(),
         });
         Lineage::of(terms.collect())
     }
 
-    fn memory(&mut self) -> Memory {
-        [Memory::Kept, Memory::New, Memory::Forgot][self.random.below(3)]
+    fn disk_state(&mut self) -> DiskState {
+        [DiskState::Intact, DiskState::New, DiskState::Wiped][self.random.below(3)]
     }
 
     fn divergence(&mut self) -> Divergence {
         let reason = match self.random.below(2) {
-            0 => Reason::NumberTwice(self.epoch()),
+            0 => Reason::DuplicateEpoch(self.epoch()),
             _ => Reason::Committed(self.zxid()),
         };
         Divergence {
@@ -158,62 +158,62 @@ impl Forger<'_> {
     fn message(&mut self) -> Message<Numbers> {
         match self.random.below(11) {
             0 => Message::Notification(self.notification()),
-            1 => Message::FollowerInfo {
+            1 => Message::FollowerInfo(zab::FollowerInfo {
                 accepted_epoch: self.epoch(),
-            },
-            2 => Message::NewEpoch {
+            }),
+            2 => Message::NewEpoch(zab::NewEpoch {
                 epoch: self.epoch(),
-                name: self.name(),
+                id: self.name(),
                 lineage: self.lineage(),
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
-            },
-            3 => Message::AckEpoch {
+            }),
+            3 => Message::AckEpoch(zab::AckEpoch {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
-                memory: self.memory(),
-                draw: self.random.below(1 << 20) as u64,
+                disk_state: self.disk_state(),
+                incarnation: self.random.below(1 << 20) as u64,
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
                 promise: self.random.chance(80),
                 newer: self.random.chance(50).then(|| Box::new(self.difference())),
-            },
-            4 => Message::Sync {
+            }),
+            4 => Message::Sync(zab::SyncStep {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
                 step: self.difference(),
-            },
-            5 => Message::NewLeader {
+            }),
+            5 => Message::NewLeader(zab::NewLeader {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
                 counts: self.random.chance(50),
                 last_zxid: self.zxid(),
-            },
-            6 => Message::Propose {
+            }),
+            6 => Message::Propose(zab::Proposal {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 entry: self.entry(),
-            },
-            7 => Message::Ack {
+            }),
+            7 => Message::Ack(zab::Ack {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
-            },
-            9 => Message::Refuse {
+            }),
+            9 => Message::Reject(zab::Rejection {
                 epoch: self.epoch(),
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
                 divergence: self.divergence(),
-            },
-            8 => Message::Commit {
+            }),
+            8 => Message::Commit(zab::Commit {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
                 counts: self.random.chance(50),
-            },
-            _ => Message::Inform {
+            }),
+            _ => Message::Inform(zab::Inform {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 entry: self.entry(),
-            },
+            }),
         }
     }
 }

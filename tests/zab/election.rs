@@ -6,8 +6,8 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
-    Config, Elections, Entry, Ignored, Message, Msg, Notification, Reaction, Role, Stance, Timer,
-    Vote, Zab,
+    Config, Elections, Entry, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome,
+    Timer, Vote, Zab,
 };
 
 /// Gives a server that is down a history of its own, as an earlier leader of each epoch made it.
@@ -64,7 +64,7 @@ fn votes_are_ordered_by_current_epoch_then_zxid_then_server_id() {
         current_epoch: Epoch(epoch),
         last_zxid: zxid,
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     };
     let ascending = [
         vote(1, z(1, 1), 1),
@@ -166,7 +166,7 @@ fn a_leader_that_stands_aside_is_followed_by_another_one_and_nothing_is_lost() {
     sim.run_ms(50);
     sim.crash(s(2), 0);
     assert_eq!(sim.cluster.delivered(s(3)), [7]);
-    sim.stand_aside(s(3), true);
+    sim.decline_leadership(s(3), true);
     assert!(sim.leader().is_none());
     sim.heal();
     // The history is there for others.
@@ -179,7 +179,7 @@ fn a_leader_that_stands_aside_is_followed_by_another_one_and_nothing_is_lost() {
     assert_eq!(sim.leader(), Some(s(2)));
     sim.crash(s(2), 0);
     sim.start(s(1));
-    sim.stand_aside(s(3), false);
+    sim.decline_leadership(s(3), false);
     sim.until("it leads again", |sim| sim.leader() == Some(s(3)));
 }
 
@@ -191,8 +191,8 @@ fn observers_never_vote() {
     for (_, envelope) in &sim.sent {
         if let Message::Notification(n) = &envelope.message {
             let observer = envelope.src > s(3);
-            assert!(!observer || !matches!(n.stance, Stance::Looking(_)));
-            assert!(envelope.dst <= s(3) || !matches!(n.stance, Stance::Looking(_)));
+            assert!(!observer || !matches!(n.peer_state, PeerState::Looking(_)));
+            assert!(envelope.dst <= s(3) || !matches!(n.peer_state, PeerState::Looking(_)));
         }
     }
     sim.crash(s(2), 0);
@@ -210,14 +210,14 @@ fn a_vote_for_a_server_outside_that_tells_of_no_more_recent_history_is_ignored()
             current_epoch: Epoch(0),
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
-            tells_members: false,
+            has_membership: false,
         };
         let effects = cluster.deliver(&Envelope {
             src: s(2),
             dst: s(1),
             message: Message::Notification(Notification {
                 round: round(7),
-                stance: Stance::Looking(vote),
+                peer_state: PeerState::Looking(vote),
             }),
         });
         assert!(!effects.changed && effects.sent.is_empty(), "{stranger}");
@@ -283,22 +283,22 @@ fn round(count: u32) -> Round {
 }
 
 /// What server `src` says of itself reaches server `dst`.
-fn notify(cluster: &mut Cluster, src: u8, dst: u8, count: u32, stance: Stance) -> Effects {
+fn notify(cluster: &mut Cluster, src: u8, dst: u8, count: u32, peer_state: PeerState) -> Effects {
     let round = round(count);
     cluster.deliver(&Envelope {
         src: s(src),
         dst: s(dst),
-        message: Message::Notification(Notification { round, stance }),
+        message: Message::Notification(Notification { round, peer_state }),
     })
 }
 
-fn vote_for(leader: u8) -> Stance {
-    Stance::Looking(Vote {
+fn vote_for(leader: u8) -> PeerState {
+    PeerState::Looking(Vote {
         leader: s(leader),
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     })
 }
 
@@ -318,7 +318,7 @@ fn where_elections_are_held_outside_even_a_standalone_server_waits_for_the_outco
     cluster.start(s(1));
     assert!(!cluster.fire(s(1), Timer::Finalize).changed);
     let vote = notify(&mut cluster, 2, 1, 1, vote_for(2));
-    assert_eq!(vote.reaction, Reaction::Ignored(Ignored::NoElection));
+    assert_eq!(vote.reaction, StepOutcome::Ignored(Ignored::NoElection));
     assert!(!cluster.state(s(1)).is_leading());
     cluster.input(s(1), Msg::Elected(s(1)));
     assert!(cluster.state(s(1)).is_leading());
@@ -350,12 +350,12 @@ fn with_a_vote_for_a_history_of_other_members_a_server_waits_although_all_that_i
     let follows_at_once = |change| {
         let mut cluster = Cluster::new(config(3, 0));
         cluster.start(s(1));
-        let vote = Stance::Looking(Vote {
+        let vote = PeerState::Looking(Vote {
             leader: s(3),
             current_epoch: Epoch(0),
             last_zxid: Zxid::ZERO,
             change,
-            tells_members: false,
+            has_membership: false,
         });
         notify(&mut cluster, 3, 1, 1, vote);
         notify(&mut cluster, 2, 1, 1, vote);
@@ -374,7 +374,7 @@ fn a_timer_of_what_is_over_changes_nothing() {
         (3, Timer::Peer(s(9))),
     ] {
         let effects = cluster.fire(s(id), timer);
-        assert_eq!(effects.reaction, Reaction::Ignored(Ignored::Over));
+        assert_eq!(effects.reaction, StepOutcome::Ignored(Ignored::Obsolete));
         assert!(!effects.changed, "{id} {timer:?}");
     }
 }
@@ -384,7 +384,7 @@ fn a_leader_that_loses_an_observer_still_has_its_quorum() {
     let mut cluster = Sim::established(config(3, 1), 1).cluster;
     for lost in [2, 4] {
         let effects = cluster.fire(s(3), Timer::Peer(s(lost)));
-        assert_eq!(effects.reaction, Reaction::Handled, "{lost}");
+        assert_eq!(effects.reaction, StepOutcome::Handled, "{lost}");
     }
 }
 
@@ -393,7 +393,7 @@ fn an_observer_does_not_lead_whoever_says_to_follow_it() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(4));
     for voter in 1..=3 {
-        notify(&mut cluster, voter, 4, 1, Stance::Following(s(4)));
+        notify(&mut cluster, voter, 4, 1, PeerState::Following(s(4)));
     }
     assert!(!cluster.state(s(4)).is_leading());
 }
@@ -421,15 +421,15 @@ fn an_observer_supports_whoever_takes_it_for_a_voter() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(4));
     let effects = notify(&mut cluster, 3, 4, 0, vote_for(3));
-    let answer = |round, stance| Message::Notification(Notification { round, stance });
+    let answer = |round, peer_state| Message::Notification(Notification { round, peer_state });
     assert!(!effects.changed);
-    assert_eq!(effects.sent[0].message, answer(round(1), Stance::Asking));
-    let vote = Stance::Looking(Vote {
+    assert_eq!(effects.sent[0].message, answer(round(1), PeerState::Asking));
+    let vote = PeerState::Looking(Vote {
         leader: s(3),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     });
     let effects = notify(&mut cluster, 3, 4, 2, vote);
     assert!(effects.changed);
@@ -441,12 +441,12 @@ fn an_observer_supports_whoever_takes_it_for_a_voter() {
 fn a_voter_enters_the_later_round_of_one_that_it_has_asked_for_support() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(1));
-    let observer = notify(&mut cluster, 4, 1, 5, Stance::Asking);
+    let observer = notify(&mut cluster, 4, 1, 5, PeerState::Asking);
     assert!(!observer.changed, "nobody has asked it");
-    let effects = notify(&mut cluster, 2, 1, 5, Stance::Asking);
+    let effects = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
     let message = Message::Notification(Notification {
         round: round(5),
-        stance: vote_for(1),
+        peer_state: vote_for(1),
     });
     assert!(
         effects
@@ -456,7 +456,7 @@ fn a_voter_enters_the_later_round_of_one_that_it_has_asked_for_support() {
     );
     assert_eq!(effects.sent.len(), 2);
     assert!(notify(&mut cluster, 3, 1, 5, vote_for(3)).changed);
-    let again = notify(&mut cluster, 2, 1, 5, Stance::Asking);
+    let again = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
     let chosen = !again.changed && again.sent.is_empty();
     assert!(chosen, "it is in that round, and votes for 3 there");
 }
@@ -467,14 +467,14 @@ fn votes_for_a_server_are_void_when_it_begins_to_stand_aside() {
     cluster.start(s(1));
     cluster.start(s(3));
     notify(&mut cluster, 3, 1, 1, vote_for(3));
-    let effects = cluster.stand_aside(s(3), true);
-    let says = |stance| {
+    let effects = cluster.decline_leadership(s(3), true);
+    let says = |peer_state| {
         let round = round(2);
-        Message::Notification(Notification { round, stance })
+        Message::Notification(Notification { round, peer_state })
     };
     let to_1 = effects.sent.iter().find(|envelope| envelope.dst == s(1));
-    assert_eq!(to_1.expect("said").message, says(Stance::Asking));
-    let effects = notify(&mut cluster, 3, 1, 2, Stance::Asking);
+    assert_eq!(to_1.expect("said").message, says(PeerState::Asking));
+    let effects = notify(&mut cluster, 3, 1, 2, PeerState::Asking);
     let mut votes = effects.sent.iter().map(|envelope| &envelope.message);
     assert!(!effects.sent.is_empty() && votes.all(|vote| *vote == says(vote_for(1))));
 }
@@ -484,7 +484,7 @@ fn a_leader_that_a_voter_tells_of_and_that_is_not_known_is_asked() {
     let asked = |src, dst, leader| -> Vec<u8> {
         let mut cluster = Cluster::new(config(3, 1));
         cluster.start(s(dst));
-        let effects = notify(&mut cluster, src, dst, 7, Stance::Following(s(leader)));
+        let effects = notify(&mut cluster, src, dst, 7, PeerState::Following(s(leader)));
         assert!(!effects.changed, "{src} is in another round");
         effects.sent.iter().map(|envelope| envelope.dst.0).collect()
     };
@@ -500,13 +500,13 @@ fn who_follows_the_server_that_one_votes_for_since_the_same_round_supports_it() 
     cluster.start(s(1));
     assert!(notify(&mut cluster, 5, 1, 1, vote_for(5)).changed);
     for (round, leader) in [(2, 5), (0, 5), (1, 4)] {
-        let effects = notify(&mut cluster, 2, 1, round, Stance::Following(s(leader)));
+        let effects = notify(&mut cluster, 2, 1, round, PeerState::Following(s(leader)));
         assert!(
             !effects.changed && effects.timers.is_empty(),
             "{round} {leader}"
         );
     }
-    let effects = notify(&mut cluster, 2, 1, 1, Stance::Following(s(5)));
+    let effects = notify(&mut cluster, 2, 1, 1, PeerState::Following(s(5)));
     let wait = cluster.zab.config.finalize_wait;
     assert_eq!(effects.timers, [(Timer::Finalize, Some(wait))], "a quorum");
 }
@@ -523,7 +523,13 @@ fn a_leader_is_followed_if_it_is_established_or_its_round_is_not_over() {
         let mut cluster = Cluster::new(config(5, 0));
         cluster.start(s(1));
         assert!(notify(&mut cluster, 2, 1, 5, vote_for(2)).changed);
-        let effects = notify(&mut cluster, 3, 1, round, Stance::Leading { established });
+        let effects = notify(
+            &mut cluster,
+            3,
+            1,
+            round,
+            PeerState::Leading { established },
+        );
         assert_eq!(effects.changed, follows, "{round} {established}");
         let leader = cluster.state(s(1)).following();
         assert_eq!(leader, follows.then_some(s(3)));
@@ -536,18 +542,18 @@ fn a_supporter_that_has_started_again_since_did_not_choose() {
     give(&mut cluster, 2, 1, &[z(1, 1)]);
     cluster.start(s(2));
     cluster.start(s(3));
-    let vote = Stance::Looking(Vote {
+    let vote = PeerState::Looking(Vote {
         leader: s(2),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     });
     for (src, dst) in [(2, 3), (3, 2)] {
         let round = Round::first(Epoch(1));
         let vote = Notification {
             round,
-            stance: vote,
+            peer_state: vote,
         };
         let effects = cluster.deliver(&Envelope {
             src: s(src),
@@ -561,5 +567,5 @@ fn a_supporter_that_has_started_again_since_did_not_choose() {
     cluster.start(s(3));
     cluster.fire(s(2), Timer::Finalize);
     assert!(cluster.state(s(2)).is_leading());
-    assert!(!cluster.record.weak_leader);
+    assert!(!cluster.record.lower_vote_won);
 }

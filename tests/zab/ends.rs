@@ -44,12 +44,12 @@ fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
 fn is_from_leaders(message: &Message<Numbers>) -> bool {
     matches!(
         message,
-        Message::NewEpoch { .. }
-            | Message::Sync { .. }
-            | Message::NewLeader { .. }
-            | Message::Propose { .. }
-            | Message::Commit { .. }
-            | Message::Inform { .. }
+        Message::NewEpoch(_)
+            | Message::Sync(_)
+            | Message::NewLeader(_)
+            | Message::Propose(_)
+            | Message::Commit(_)
+            | Message::Inform(_)
     )
 }
 

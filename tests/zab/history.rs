@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
-use types::{Epoch, EpochName, ServerId, Zxid};
-use zab::{Change, Difference, Entry, History, Lineage, Payload, Snapshot, Storage, Term};
+use types::{Epoch, EpochId, ServerId, Zxid};
+use zab::{Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage};
 
 #[test]
 fn a_zxid_within_an_epoch_is_found_only_if_it_is_there() {
@@ -133,7 +133,7 @@ impl Naive {
     }
 
     /// Who decides after so many transactions, and who is to decide instead, from when on.
-    fn electorate(&self, count: usize) -> (Membership, Option<(Zxid, Membership)>) {
+    fn voter_config(&self, count: usize) -> (Membership, Option<(Zxid, Membership)>) {
         let (mut now, mut next) = (configured(), None);
         for entry in &self.all[..count] {
             match Numbers::change(&entry.txn) {
@@ -208,7 +208,7 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
         }
         Edit::Compact { at, retain, keep } => {
             let mut at = naive.snapshot + at % (naive.all.len() - naive.snapshot + 1);
-            while naive.electorate(at).1.is_some() {
+            while naive.voter_config(at).1.is_some() {
                 at -= 1; // A snapshot tells of one membership.
             }
             let keep = keep % (naive.all.len() + 1);
@@ -276,9 +276,9 @@ proptest! {
         let (naive, history) = build(&changes);
         let configured = configured();
         for count in naive.snapshot..=naive.all.len() {
-            let electorate = history.electorate_at(&configured, naive.zxid(count));
-            let next = electorate.next.map(|(zxid, next)| (zxid, next.clone()));
-            prop_assert_eq!((electorate.now.clone(), next), naive.electorate(count));
+            let voter_config = history.voter_config_at(&configured, naive.zxid(count));
+            let next = voter_config.next.map(|(zxid, next)| (zxid, next.clone()));
+            prop_assert_eq!((voter_config.now.clone(), next), naive.voter_config(count));
         }
         let later = naive.all[naive.snapshot..].iter();
         let later = later.filter_map(|entry| Some((entry.zxid, Numbers::change(&entry.txn)?)));
@@ -402,7 +402,7 @@ fn a_transaction_cannot_be_appended_out_of_order() {
 }
 
 /// A history of epoch 1 that ends there, where its server is in epoch 2, which goes on from 1.2.
-fn in_epoch_2(counters: u32, name: EpochName) -> Storage<Numbers> {
+fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Numbers> {
     let mut storage = Storage {
         current_epoch: Epoch(2),
         ..Storage::default()
@@ -410,9 +410,9 @@ fn in_epoch_2(counters: u32, name: EpochName) -> Storage<Numbers> {
     for counter in 1..=counters {
         storage.history.append(z(1, counter), counter);
     }
-    let term = |epoch, after| Term {
+    let term = |epoch, after| EpochRecord {
         epoch: Epoch(epoch),
-        name,
+        id: name,
         after,
         voters: ServerSet::EMPTY,
     };
@@ -423,13 +423,16 @@ fn in_epoch_2(counters: u32, name: EpochName) -> Storage<Numbers> {
 #[test]
 fn a_history_has_a_part_of_the_epoch_of_its_last_transaction_alone() {
     let leader = ServerId(3);
-    let [name, other] = [7, 8].map(|draw| EpochName { leader, draw });
+    let [name, other] = [7, 8].map(|incarnation| EpochId {
+        leader,
+        incarnation,
+    });
     let storage = in_epoch_2(2, name);
-    assert!(storage.has_part_of(Epoch(1), name));
-    assert!(!storage.has_part_of(Epoch(2), name) && !storage.has_part_of(Epoch(1), other));
-    let unnamed = in_epoch_2(2, EpochName::NONE);
+    assert!(storage.has_entries_of(Epoch(1), name));
+    assert!(!storage.has_entries_of(Epoch(2), name) && !storage.has_entries_of(Epoch(1), other));
+    let unnamed = in_epoch_2(2, EpochId::NONE);
     assert!(
-        !unnamed.has_part_of(Epoch(1), EpochName::NONE),
+        !unnamed.has_entries_of(Epoch(1), EpochId::NONE),
         "it may be any"
     );
 }
@@ -437,9 +440,9 @@ fn a_history_has_a_part_of_the_epoch_of_its_last_transaction_alone() {
 #[test]
 fn a_history_that_ends_before_the_beginning_of_its_epoch_misses_transactions() {
     let misses = |counters, current| {
-        let mut storage = in_epoch_2(counters, EpochName::NONE);
+        let mut storage = in_epoch_2(counters, EpochId::NONE);
         storage.current_epoch = Epoch(current);
-        storage.misses_beginning_of().is_some()
+        storage.incomplete_epoch().is_some()
     };
     assert!(misses(1, 2) && !misses(2, 2) && !misses(3, 2));
     assert!(!misses(1, 1), "it has not taken over the epoch yet");

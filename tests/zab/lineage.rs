@@ -6,14 +6,16 @@ use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters, z};
 use crate::sim::Sim;
 use std::collections::BTreeSet;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId, Zxid};
-use zab::{Config, Difference, Elections, Entry, Lineage, Memory, Message, Msg, Storage, Term};
+use types::{Epoch, EpochId, ServerId, Zxid};
+use zab::{
+    Config, Difference, DiskState, Elections, Entry, EpochRecord, Lineage, Message, Msg, Storage,
+};
 
 /// The disk of server `id` when it starts for the first time, with a number that it has drawn.
 fn new_disk(id: u8) -> Storage<Numbers> {
     Storage {
-        memory: Memory::New,
-        draw: u64::from(id) << 8,
+        disk_state: DiskState::New,
+        incarnation: u64::from(id) << 8,
         ..Storage::default()
     }
 }
@@ -36,11 +38,11 @@ fn set(ids: &[u8]) -> ServerSet {
 /// Puts an epoch that `leader` has begun, with these numbers as its transactions, behind the history of a disk.
 fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: &[u32]) {
     let disk = &mut sim.cluster.nodes.get_mut(&s(id)).expect("it is there").disk;
-    let term = Term {
+    let term = EpochRecord {
         epoch: Epoch(epoch),
-        name: EpochName {
+        id: EpochId {
             leader: s(leader),
-            draw: 7 + u64::from(leader),
+            incarnation: 7 + u64::from(leader),
         },
         after: disk.history.last_zxid(),
         voters: set(voters),
@@ -48,7 +50,7 @@ fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: 
     disk.lineage = disk.lineage.begin(term);
     disk.accepted_epoch = Epoch(epoch);
     disk.current_epoch = Epoch(epoch);
-    disk.memory = Memory::Kept;
+    disk.disk_state = DiskState::Intact;
     for (counter, number) in (1..).zip(numbers) {
         disk.history.append(z(epoch, counter), *number);
     }
@@ -151,15 +153,15 @@ fn a_newcomer_counts_once_something_later_is_committed_without_it() {
     sim.until("all have it", |sim| {
         [1, 2, 3].iter().all(|id| has(sim, *id) == [11])
     });
-    let memory = |sim: &Sim| sim.cluster.state(s(2)).storage().memory;
+    let disk_state = |sim: &Sim| sim.cluster.state(s(2)).storage().disk_state;
     sim.run_ms(2_000);
     assert_eq!(
-        memory(&sim),
-        Memory::Forgot,
+        disk_state(&sim),
+        DiskState::Wiped,
         "nothing was proposed since it came"
     );
     assert!(sim.write(12));
-    sim.until("it counts", |sim| memory(sim) == Memory::Kept);
+    sim.until("it counts", |sim| disk_state(sim) == DiskState::Intact);
 }
 
 #[test]
@@ -201,7 +203,7 @@ fn who_is_given_a_vote_keeps_the_promise_that_it_gave_without_one() {
     // As the service asks before it proposes members.
     sim.until("a quorum of the new members counts", |sim| {
         let counted = sim.cluster.nodes.values();
-        let counted = counted.filter(|node| node.disk.memory == Memory::Kept);
+        let counted = counted.filter(|node| node.disk.disk_state == DiskState::Intact);
         counted.count() >= 3
     });
     assert!(sim.write(voters(&[1, 2, 3, 4])));
@@ -211,7 +213,7 @@ fn who_is_given_a_vote_keeps_the_promise_that_it_gave_without_one() {
     let early = sim.sent.iter().filter(|(_, envelope)| {
         let gives = voters(&[1, 2, 3, 4]);
         let has_vote = has(&sim, 4).contains(&gives);
-        let of_old = matches!(envelope.message, Message::Ack { epoch, zxid }
+        let of_old = matches!(envelope.message, Message::Ack(zab::Ack { epoch, zxid })
             if epoch < Epoch(9) && zxid >= z(1, 3));
         has_vote && envelope.src == s(4) && of_old
     });
@@ -233,7 +235,7 @@ fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Clu
             &mut cluster,
             *from,
             id,
-            Message::FollowerInfo { accepted_epoch },
+            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
         );
     }
     cluster.flush(s(id), 1);
@@ -247,11 +249,11 @@ fn say(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Ef
 
 /// The promise of epoch 2 by a server that has this number in epoch 1, which `begun_by` has begun with these voters.
 fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
-    let term = Term {
+    let term = EpochRecord {
         epoch: Epoch(1),
-        name: EpochName {
+        id: EpochId {
             leader: s(begun_by),
-            draw: 7,
+            incarnation: 7,
         },
         after: Zxid::ZERO,
         voters: set(voters),
@@ -260,33 +262,33 @@ fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
         zxid: z(1, 1),
         txn: number,
     };
-    Message::AckEpoch {
+    Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(2),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         promise: true,
         lineage: Lineage::of(vec![term]),
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         newer: Some(Box::new(Difference::Diff {
             after: Zxid::ZERO,
             entries: [entry].into_iter().collect(),
         })),
-    }
+    })
 }
 
 /// The promise of an epoch by a server that has nothing.
-fn promise_of_nothing(epoch: Epoch, memory: Memory, draw: u64) -> Message<Numbers> {
-    Message::AckEpoch {
+fn promise_of_nothing(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Numbers> {
+    Message::AckEpoch(zab::AckEpoch {
         epoch,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise: true,
         lineage: Lineage::default(),
-        memory,
-        draw,
+        disk_state,
+        incarnation,
         newer: None,
-    }
+    })
 }
 
 #[test]
@@ -296,13 +298,13 @@ fn of_two_reports_that_are_not_one_history_that_of_a_quorum_is_taken() {
     let mut cluster = leader(3, 4, Storage::default(), &others);
     say(&mut cluster, 1, 3, promise(1, &[1], 91));
     say(&mut cluster, 4, 3, promise(2, &all, 11));
-    let begun = |cluster: &Cluster| cluster.state(s(3)).recency().current_epoch;
+    let begun = |cluster: &Cluster| cluster.state(s(3)).summary().current_epoch;
     assert_eq!(begun(&cluster), Epoch(0), "no three can go on with one");
     let effects = say(
         &mut cluster,
         2,
         3,
-        promise_of_nothing(Epoch(2), Memory::Kept, 0),
+        promise_of_nothing(Epoch(2), DiskState::Intact, 0),
     );
     assert_eq!(begun(&cluster), Epoch(2));
     let history = &cluster.state(s(3)).storage().history;
@@ -311,7 +313,7 @@ fn of_two_reports_that_are_not_one_history_that_of_a_quorum_is_taken() {
     let refused = effects
         .sent
         .iter()
-        .any(|envelope| envelope.dst == s(1) && matches!(envelope.message, Message::Refuse { .. }));
+        .any(|envelope| envelope.dst == s(1) && matches!(envelope.message, Message::Reject(_)));
     assert!(refused && cluster.state(s(3)).diverged().contains_key(&s(1)));
 }
 
@@ -323,28 +325,33 @@ fn who_was_kept_out_is_let_in_as_soon_as_it_reports_another_history() {
     let is_kept_out = |cluster: &Cluster| cluster.state(s(3)).diverged().contains_key(&s(1));
     let mut come = |report| {
         let accepted_epoch = Epoch(0);
-        let asks = say(&mut cluster, 1, 3, Message::FollowerInfo { accepted_epoch });
-        let is_answer = |sent: &Envelope| matches!(sent.message, Message::NewEpoch { .. });
+        let asks = say(
+            &mut cluster,
+            1,
+            3,
+            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+        );
+        let is_answer = |sent: &Envelope| matches!(sent.message, Message::NewEpoch(_));
         assert!(asks.sent.iter().any(is_answer), "it may compare");
         say(&mut cluster, 1, 3, report);
         is_kept_out(&cluster)
     };
     assert!(come(promise(1, &[1], 91)));
     assert!(come(promise(1, &[1], 91)), "it has the same still");
-    assert!(!come(promise_of_nothing(Epoch(2), Memory::Forgot, 5)));
+    assert!(!come(promise_of_nothing(Epoch(2), DiskState::Wiped, 5)));
 }
 
 #[test]
 fn a_founder_whose_promise_is_repeated_still_counts_and_one_with_another_disk_does_not() {
     let mut cluster = leader(3, 3, new_disk(3), &[(1, Epoch(0))]);
-    let mut counts = |draw| {
-        let promise = promise_of_nothing(Epoch(1), Memory::New, draw);
+    let mut counts = |incarnation| {
+        let promise = promise_of_nothing(Epoch(1), DiskState::New, incarnation);
         let effects = say(&mut cluster, 1, 3, promise);
         effects
             .sent
             .iter()
             .find_map(|envelope| match envelope.message {
-                Message::NewLeader { counts, .. } => Some(counts),
+                Message::NewLeader(zab::NewLeader { counts, .. }) => Some(counts),
                 _ => None,
             })
     };
@@ -367,8 +374,10 @@ fn an_epoch_of_a_lineage_goes_on_from_the_end_of_the_history_before() {
     // Who came after the first one was proposed counts with the second.
     assert!(sim.write(2));
     sim.until("all count", |sim| {
-        let memory = |id| sim.cluster.state(s(id)).storage().memory;
-        [1, 2, 3].iter().all(|id| memory(*id) == Memory::Kept)
+        let disk_state = |id| sim.cluster.state(s(id)).storage().disk_state;
+        [1, 2, 3]
+            .iter()
+            .all(|id| disk_state(*id) == DiskState::Intact)
     });
     sim.crash(leader, 0);
     sim.until("they have another one", |sim| {
@@ -377,9 +386,9 @@ fn an_epoch_of_a_lineage_goes_on_from_the_end_of_the_history_before() {
     let next = sim.leader().expect("it leads");
     let lineage: &Lineage = &sim.cluster.state(next).storage().lineage;
     let known: Vec<_> = lineage
-        .terms()
+        .records()
         .iter()
-        .map(|term| (term.epoch, term.name.leader, term.after))
+        .map(|term| (term.epoch, term.id.leader, term.after))
         .collect();
     let last = z(1, 2);
     assert_eq!(known[0], (Epoch(1), leader, Zxid::ZERO));

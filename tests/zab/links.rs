@@ -3,7 +3,9 @@
 use crate::cluster::{Cluster, Effects, Envelope, config, s};
 use crate::sim::Sim;
 use types::{Epoch, Round, ServerId};
-use zab::{Ignored, Message, Msg, Notification, Reaction, Role, Stance, Timer, Vote, WentLooking};
+use zab::{
+    ElectionReason, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome, Timer, Vote,
+};
 
 /// Server `id` is told that it can speak with these.
 fn links(cluster: &mut Cluster, id: u8, with: &[u8]) -> Effects {
@@ -12,21 +14,21 @@ fn links(cluster: &mut Cluster, id: u8, with: &[u8]) -> Effects {
 }
 
 /// The stances that a server has taken in what it sent.
-fn stances(effects: &Effects) -> Vec<Stance> {
-    let stance = |message: &Message<_>| match message {
-        Message::Notification(Notification { stance, .. }) => Some(*stance),
+fn stances(effects: &Effects) -> Vec<PeerState> {
+    let peer_state = |message: &Message<_>| match message {
+        Message::Notification(Notification { peer_state, .. }) => Some(*peer_state),
         _ => None,
     };
     let sent = effects.sent.iter();
-    sent.filter_map(|envelope| stance(&envelope.message))
+    sent.filter_map(|envelope| peer_state(&envelope.message))
         .collect()
 }
 
 fn vote_for(effects: &Effects) -> Option<ServerId> {
     stances(effects)
         .into_iter()
-        .find_map(|stance| match stance {
-            Stance::Looking(Vote { leader, .. }) => Some(leader),
+        .find_map(|peer_state| match peer_state {
+            PeerState::Looking(Vote { leader, .. }) => Some(leader),
             _ => None,
         })
 }
@@ -34,14 +36,20 @@ fn vote_for(effects: &Effects) -> Option<ServerId> {
 #[test]
 fn a_follower_that_loses_its_leader_looks_for_another_one_at_once() {
     let mut cluster = Sim::established(config(3, 0), 1).cluster;
-    assert_eq!(links(&mut cluster, 1, &[2, 3]).reaction, Reaction::Handled);
+    assert_eq!(
+        links(&mut cluster, 1, &[2, 3]).reaction,
+        StepOutcome::Handled
+    );
     let known = links(&mut cluster, 1, &[2, 3]);
-    assert_eq!(known.reaction, Reaction::Ignored(Ignored::Known));
+    assert_eq!(known.reaction, StepOutcome::Ignored(Ignored::Duplicate));
     let with = cluster.state(s(1)).links();
     assert_eq!(with, Some([2, 3].map(ServerId).into_iter().collect()));
-    assert_eq!(links(&mut cluster, 1, &[3]).reaction, Reaction::Handled);
+    assert_eq!(links(&mut cluster, 1, &[3]).reaction, StepOutcome::Handled);
     let lost = links(&mut cluster, 1, &[2]).reaction;
-    assert_eq!(lost, Reaction::WentLooking(WentLooking::LeaderSilent(s(3))));
+    assert_eq!(
+        lost,
+        StepOutcome::StartedElection(ElectionReason::LeaderTimeout(s(3)))
+    );
 }
 
 #[test]
@@ -49,12 +57,18 @@ fn a_leader_stays_as_long_as_a_quorum_and_it_hear_each_other() {
     let mut cluster = Sim::established(config(5, 0), 1).cluster;
     assert_eq!(
         links(&mut cluster, 5, &[1, 2, 3, 4]).reaction,
-        Reaction::Handled
+        StepOutcome::Handled
     );
-    assert_eq!(links(&mut cluster, 5, &[1, 2]).reaction, Reaction::Handled);
+    assert_eq!(
+        links(&mut cluster, 5, &[1, 2]).reaction,
+        StepOutcome::Handled
+    );
     assert!(cluster.state(s(5)).serving());
     let lost = links(&mut cluster, 5, &[1]).reaction;
-    assert_eq!(lost, Reaction::WentLooking(WentLooking::QuorumLost(s(2))));
+    assert_eq!(
+        lost,
+        StepOutcome::StartedElection(ElectionReason::QuorumLost(s(2)))
+    );
 }
 
 /// It is in discovery, where silence alone would not end its role.
@@ -67,7 +81,7 @@ fn a_leader_that_is_not_established_gives_up_without_a_quorum() {
     cluster.deliver(round.expect("it tells everybody of its vote"));
     let follows = Message::Notification(Notification {
         round: Round::first(Epoch(0)),
-        stance: Stance::Following(s(3)),
+        peer_state: PeerState::Following(s(3)),
     });
     for src in [s(1), s(2)] {
         cluster.deliver(&Envelope {
@@ -80,9 +94,13 @@ fn a_leader_that_is_not_established_gives_up_without_a_quorum() {
     let alone = links(&mut cluster, 3, &[]);
     assert_eq!(
         alone.reaction,
-        Reaction::WentLooking(WentLooking::OutOfTouch)
+        StepOutcome::StartedElection(ElectionReason::Isolated)
     );
-    assert!(stances(&alone).iter().all(|said| *said == Stance::Asking));
+    assert!(
+        stances(&alone)
+            .iter()
+            .all(|said| *said == PeerState::Asking)
+    );
 }
 
 #[test]
@@ -91,7 +109,11 @@ fn out_of_touch_a_server_does_not_stand_for_election_and_back_in_touch_it_does()
     cluster.start(s(1));
     let alone = links(&mut cluster, 1, &[]);
     assert!(!alone.sent.is_empty());
-    assert!(stances(&alone).iter().all(|said| *said == Stance::Asking));
+    assert!(
+        stances(&alone)
+            .iter()
+            .all(|said| *said == PeerState::Asking)
+    );
     assert_eq!(vote_for(&links(&mut cluster, 1, &[2])), Some(s(1)));
 }
 
@@ -104,7 +126,7 @@ fn nobody_votes_for_a_server_that_it_cannot_speak_with() {
     cluster.start(s(1));
     links(&mut cluster, 1, &[2]);
     let ignored = cluster.deliver(for_3);
-    assert_eq!(ignored.reaction, Reaction::Ignored(Ignored::OutOfReach));
+    assert_eq!(ignored.reaction, StepOutcome::Ignored(Ignored::Unreachable));
     links(&mut cluster, 1, &[2, 3]);
     assert_eq!(vote_for(&cluster.deliver(for_3)), Some(s(3)));
 }
@@ -120,7 +142,7 @@ fn who_cannot_speak_with_the_server_that_it_votes_for_begins_another_round() {
     let still = links(&mut cluster, 1, &[2, 3, 5]);
     assert!(still.sent.is_empty());
     assert_eq!(vote_for(&links(&mut cluster, 1, &[2, 3])), Some(s(1)));
-    let known = cluster.stand_aside(s(1), false);
+    let known = cluster.decline_leadership(s(1), false);
     assert!(!known.changed, "it does not stand aside");
 }
 
@@ -155,7 +177,7 @@ fn out_of_touch_a_server_supports_whoever_asks_it() {
     cluster.start(s(1));
     let asks = Message::Notification(Notification {
         round,
-        stance: Stance::Asking,
+        peer_state: PeerState::Asking,
     });
     let said = cluster.deliver(&Envelope {
         src: s(5),

@@ -11,8 +11,8 @@ use std::collections::HashSet;
 use types::{Epoch, Round, ServerId};
 use zab::obsolete::{Hazards, Peer, Sender};
 use zab::{
-    Config, DurableMark, Elections, Leader, Message, Msg, Notification, Out, Role, Stance, State,
-    Storage, Variant, Zab,
+    Config, DurableMark, Elections, Leader, Message, Msg, Mutant, Notification, Out, PeerState,
+    Role, State, Storage, Zab,
 };
 
 fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Numbers> {
@@ -233,7 +233,7 @@ fn what_every_follower_has_made_durable_is_obsolete() {
     };
     let mut proposals = 0;
     for (_, Envelope { src, dst, message }) in &sim.sent {
-        if let Message::Propose { .. } | Message::NewLeader { .. } | Message::Ack { .. } = message {
+        if let Message::Propose(_) | Message::NewLeader(_) | Message::Ack(_) = message {
             proposals += 1;
             let sender = Sender {
                 id: *src,
@@ -277,7 +277,7 @@ fn what_a_leader_says_later_supersedes_what_it_has_said_where_it_leads_to_the_sa
     let says = |round, established| {
         Message::<Numbers>::Notification(Notification {
             round,
-            stance: Stance::Leading { established },
+            peer_state: PeerState::Leading { established },
         })
     };
     let superseded = |variant, message, other| {
@@ -302,9 +302,9 @@ fn what_a_leader_says_later_supersedes_what_it_has_said_where_it_leads_to_the_sa
         (established(0), established(0), false),
         (says(round(0), false), established(0), true),
     ] {
-        let found = superseded(Variant::Faithful, message.clone(), other.clone());
+        let found = superseded(Mutant::Unmodified, message.clone(), other.clone());
         assert_eq!(found, expected, "{message:?} {other:?}");
-        let found = superseded(Variant::JoinInsistsOnRound, message, other);
+        let found = superseded(Mutant::JoinInsistsOnRound, message, other);
         assert!(
             !found,
             "nothing is certain where rounds mean something else"
@@ -346,10 +346,10 @@ fn an_old_acknowledgement_is_not_obsolete_while_it_is_answered_with_a_snapshot_t
             follows: true,
         };
         learner.durable.last_zxid = durable;
-        let ack = Message::Ack {
+        let ack = Message::Ack(zab::Ack {
             epoch: Epoch(1),
             zxid: acknowledged,
-        };
+        });
         let zab = &sim.cluster.zab;
         let found = zab.is_obsolete(learner, &peer(leader), &ack, Hazards::default());
         assert_eq!(found, obsolete, "{acknowledged} {durable}");

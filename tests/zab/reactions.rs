@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochName, ServerId, Zxid};
+use types::{Epoch, EpochId, ServerId, Zxid};
 use zab::{
-    Entry, Lineage, Message, Notification, Role, Stage, Stance, State, Term, Timer, display,
+    Entry, EpochRecord, Lineage, Message, Notification, PeerState, Role, Stage, State, Timer,
+    display,
 };
 
 /// A message from that server, with what is special about it, if its name does not say so.
@@ -91,21 +92,23 @@ fn outcome(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -
 /// What the name of a message leaves out: the epochs of its lineage, and the round of a question.
 fn more(message: &Message<Numbers>) -> String {
     match message {
-        Message::NewEpoch { lineage, name, .. } => {
+        Message::NewEpoch(zab::NewEpoch {
+            lineage, id: name, ..
+        }) => {
             format!(
                 " [begun by {}, {} terms before]",
                 name.leader,
-                lineage.terms().len()
+                lineage.records().len()
             )
         }
         Message::Notification(Notification {
             round,
-            stance: Stance::Asking,
+            peer_state: PeerState::Asking,
         }) => format!(" [round {round}]"),
-        Message::AckEpoch { lineage, .. }
-        | Message::Sync { lineage, .. }
-        | Message::NewLeader { lineage, .. } => {
-            let epochs = lineage.terms().iter().map(|term| term.epoch.to_string());
+        Message::AckEpoch(zab::AckEpoch { lineage, .. })
+        | Message::Sync(zab::SyncStep { lineage, .. })
+        | Message::NewLeader(zab::NewLeader { lineage, .. }) => {
+            let epochs = lineage.records().iter().map(|term| term.epoch.to_string());
             format!(" [epochs {}]", epochs.collect::<Vec<_>>().join(" "))
         }
         _ => String::new(),
@@ -123,23 +126,23 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
     let of_role = match state.role() {
         Role::Looking(_) => "has no leader".to_owned(),
         Role::Following(follower) => {
-            let has = follower.leader_has;
+            let has = follower.leader_summary;
             let (epoch, zxid) = (has.current_epoch, has.last_zxid);
             let promised = if follower.promised { "promised, " } else { "" };
             format!("{promised}its leader has {epoch}/{zxid}")
         }
         Role::Leading(leader) => {
             let none = BTreeMap::new();
-            let newcomers = match &leader.stage {
-                Stage::Broadcast(epoch) => &epoch.newcomers,
+            let recovering = match &leader.stage {
+                Stage::Broadcast(epoch) => &epoch.recovering,
                 Stage::Discovery { .. } | Stage::NewEpoch { .. } => &none,
             };
-            let newcomers = newcomers.iter().map(|(sid, mark)| match mark.0 {
+            let recovering = recovering.iter().map(|(sid, mark)| match mark.0 {
                 u64::MAX => format!("; {sid} does not count"),
                 _ => format!("; {sid} counts after {mark}"),
             });
-            let newcomers: String = newcomers.collect();
-            format!("is followed by {}{newcomers}", names(&leader.active))
+            let recovering: String = recovering.collect();
+            format!("is followed by {}{recovering}", names(&leader.active))
         }
     };
     vec![
@@ -153,8 +156,8 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
         ),
         format!("snapshot {}", storage.history.snapshot().zxid),
         format!("commits {}", state.committed()),
-        format!("{} terms", storage.lineage.terms().len()),
-        format!("memory {:?}", storage.memory),
+        format!("{} terms", storage.lineage.records().len()),
+        format!("memory {:?}", storage.disk_state),
         match state.diverged().is_empty() {
             true => "keeps out nobody".to_owned(),
             false => format!("keeps out {}", diverged.collect::<Vec<_>>().join(", ")),
@@ -171,17 +174,20 @@ fn names(of: &ServerSet) -> String {
 }
 
 /// An epoch that server 3 has begun when it had drawn this number.
-fn term(epoch: u32, draw: u64, after: Zxid) -> Term {
-    Term {
+fn term(epoch: u32, incarnation: u64, after: Zxid) -> EpochRecord {
+    EpochRecord {
         epoch: Epoch(epoch),
-        name: name(draw),
+        id: name(incarnation),
         after,
         voters: [1, 2, 3].map(ServerId).into_iter().collect(),
     }
 }
 
-fn name(draw: u64) -> EpochName {
-    EpochName { leader: s(3), draw }
+fn name(incarnation: u64) -> EpochId {
+    EpochId {
+        leader: s(3),
+        incarnation,
+    }
 }
 
 /// The lineage of a history that begins with epoch 1.
@@ -209,7 +215,7 @@ fn give(cluster: &mut Cluster, id: u8, counters: u32, current: u32, accepted: u3
         disk.history.append(zxid, txn);
     }
     disk.lineage = ours();
-    disk.draw = 7;
+    disk.incarnation = 7;
     disk.current_epoch = Epoch(current);
     disk.accepted_epoch = Epoch(accepted);
 }

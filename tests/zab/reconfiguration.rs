@@ -9,13 +9,13 @@ use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::invariants;
-use zab::{Change, Config, Difference, Elections, Entry, Lineage, Memory, Message, Msg};
+use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg};
 
 /// An ensemble of `count` voters with ids from 1 that serves, with newcomers up to `all`.
 fn serving(count: u8, all: u8) -> Sim {
     let mut sim = Sim::new(config(count, 0), 1);
-    let newcomers: Vec<u8> = (count + 1..=all).collect();
-    sim.cluster = sim.cluster.with_newcomers(&newcomers);
+    let recovering: Vec<u8> = (count + 1..=all).collect();
+    sim.cluster = sim.cluster.with_newcomers(&recovering);
     for id in sim.cluster.ids() {
         sim.start(id);
     }
@@ -25,9 +25,9 @@ fn serving(count: u8, all: u8) -> Sim {
 
 /// Whether a server counts by these voters alone.
 fn counts_by(sim: &Sim, id: u8, ids: &[u8]) -> bool {
-    let electorate = sim.cluster.zab.electorate(sim.cluster.state(s(id)));
+    let voter_config = sim.cluster.zab.voter_config(sim.cluster.state(s(id)));
     let expected = ids.iter().map(|id| s(*id)).collect();
-    electorate.next.is_none() && electorate.now.voters == expected
+    voter_config.next.is_none() && voter_config.now.voters == expected
 }
 
 /// Replaces the voters, and waits until everybody knows.
@@ -104,7 +104,7 @@ fn a_leader_leaves_nobody_behind_but_who_loses_its_vote() {
     assert!(sim.write(voters(&[2, 3])));
     let has_vote = |sim: &Sim| {
         let state = sim.cluster.state(leader);
-        sim.cluster.zab.electorate(state).votes(s(1))
+        sim.cluster.zab.voter_config(state).votes(s(1))
     };
     // The step of the leader that takes the vote from 1.
     let (before, told) = loop {
@@ -243,35 +243,39 @@ fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
             cluster.deliver(&Envelope { src, dst, message });
         };
         let accepted_epoch = Epoch(1);
-        say(&mut cluster, 1, Message::FollowerInfo { accepted_epoch });
+        say(
+            &mut cluster,
+            1,
+            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+        );
         cluster.flush(s(2), 1);
         let newer = Difference::Diff {
             after: Zxid::ZERO,
             entries: [later].into_iter().collect(),
         };
-        let of_newcomer = Message::AckEpoch {
+        let of_newcomer = Message::AckEpoch(zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
-            memory: Memory::Kept,
-            draw: 0,
+            disk_state: DiskState::Intact,
+            incarnation: 0,
             current_epoch: Epoch(1),
             last_zxid: z(1, 1),
             promise,
             newer: Some(Box::new(newer)),
-        };
+        });
         say(&mut cluster, 3, of_newcomer);
-        let of_voter = Message::AckEpoch {
+        let of_voter = Message::AckEpoch(zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
-            memory: Memory::Kept,
-            draw: 0,
+            disk_state: DiskState::Intact,
+            incarnation: 0,
             current_epoch: Epoch(0),
             last_zxid: Zxid::ZERO,
             promise: true,
             newer: None,
-        };
+        });
         say(&mut cluster, 1, of_voter);
-        let leads = cluster.state(s(2)).recency();
+        let leads = cluster.state(s(2)).summary();
         assert_eq!(leads.current_epoch, Epoch(2));
         leads.last_zxid
     };
@@ -294,8 +298,8 @@ fn whatever_happens_while_memberships_replace_each_other_somebody_serves_in_the_
             ..config(count, 0)
         };
         let mut sim = Sim::new(config, random.next());
-        let newcomers: Vec<u8> = (count + 1..=5).collect();
-        sim.cluster = sim.cluster.with_newcomers(&newcomers);
+        let recovering: Vec<u8> = (count + 1..=5).collect();
+        sim.cluster = sim.cluster.with_newcomers(&recovering);
         sim.faults = Faults {
             loss: [0, 10, 30][random.below(3)],
             duplicate: 10,
@@ -338,7 +342,7 @@ fn whatever_happens_while_memberships_replace_each_other_somebody_serves_in_the_
         assert!(
             sim.cluster
                 .zab
-                .electorate(sim.cluster.state(leader))
+                .voter_config(sim.cluster.state(leader))
                 .votes(leader)
         );
     });

@@ -260,8 +260,8 @@ impl Sim {
     }
 
     /// The service of a server has found that it must not lead, or may again.
-    pub fn stand_aside(&mut self, id: ServerId, stands_aside: bool) {
-        let effects = self.cluster.stand_aside(id, stands_aside);
+    pub fn decline_leadership(&mut self, id: ServerId, stands_aside: bool) {
+        let effects = self.cluster.decline_leadership(id, stands_aside);
         self.carry_out(id, effects);
     }
 

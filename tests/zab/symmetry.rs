@@ -125,11 +125,11 @@ fn renaming_there_and_back_changes_nothing() {
 #[test]
 fn a_message_that_names_a_server_is_renamed_inside() {
     use types::{Epoch, Round};
-    use zab::{Notification, Stance, Vote};
-    let notification = |stance| -> Message<Numbers> {
+    use zab::{Notification, PeerState, Vote};
+    let notification = |peer_state| -> Message<Numbers> {
         Message::Notification(Notification {
             round: Round::first(Epoch(0)),
-            stance,
+            peer_state,
         })
     };
     let vote = |leader| Vote {
@@ -137,13 +137,13 @@ fn a_message_that_names_a_server_is_renamed_inside() {
         current_epoch: Epoch(1),
         last_zxid: crate::cluster::z(1, 1),
         change: crate::cluster::z(0, 0),
-        tells_members: false,
+        has_membership: false,
     };
     let names = |id: ServerId| ServerId(id.0 + 1);
     let (a, b) = (ServerId(1), ServerId(2));
     for (before, after) in [
-        (Stance::Looking(vote(a)), Stance::Looking(vote(b))),
-        (Stance::Following(a), Stance::Following(b)),
+        (PeerState::Looking(vote(a)), PeerState::Looking(vote(b))),
+        (PeerState::Following(a), PeerState::Following(b)),
     ] {
         assert_eq!(notification(before).renamed(&names), notification(after));
     }
@@ -158,7 +158,12 @@ fn renaming_and_then_stepping_is_stepping_and_then_renaming() {
             // Epochs have names from the next start on, in which their leaders stand.
             for id in walk.cluster.ids() {
                 walk.take(&Step::Crash(id, 0));
-                walk.cluster.nodes.get_mut(&id).expect("a server").disk.draw = 1;
+                walk.cluster
+                    .nodes
+                    .get_mut(&id)
+                    .expect("a server")
+                    .disk
+                    .incarnation = 1;
                 walk.take(&Step::Start(id));
             }
         }

@@ -4,9 +4,9 @@ use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
 use crate::sim::{Faults, Sim};
 use std::collections::BTreeSet;
 use types::persistent::Vector;
-use types::{Epoch, EpochName, Zxid};
+use types::{Epoch, EpochId, Zxid};
 use zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
-use zab::{Lineage, Memory};
+use zab::{DiskState, Lineage};
 
 /// Three servers, of which 3 leads, with `count` transactions that everybody has delivered.
 fn with_writes(config: Config, count: u32) -> Sim {
@@ -29,7 +29,9 @@ fn steps(sim: &Sim, to: u8) -> Vec<Difference<Numbers>> {
         .sent
         .iter()
         .filter_map(|(_, envelope)| match &envelope.message {
-            Message::Sync { step, .. } if envelope.dst == s(to) => Some(step.clone()),
+            Message::Sync(zab::SyncStep { step, .. }) if envelope.dst == s(to) => {
+                Some(step.clone())
+            }
             _ => None,
         });
     let mut steps: Vec<_> = steps.collect();
@@ -227,17 +229,17 @@ fn from_leader(cluster: &mut Cluster, message: Message<Numbers>) -> Effects {
 }
 
 fn new_epoch() -> Message<Numbers> {
-    Message::NewEpoch {
+    Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(2),
-        name: EpochName::NONE,
+        id: EpochId::NONE,
         lineage: Lineage::default(),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
-    }
+    })
 }
 
 fn sync() -> Message<Numbers> {
-    Message::Sync {
+    Message::Sync(zab::SyncStep {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         step: Difference::Diff {
@@ -247,16 +249,16 @@ fn sync() -> Message<Numbers> {
                 txn: 7,
             }],
         },
-    }
+    })
 }
 
 fn new_leader() -> Message<Numbers> {
-    Message::NewLeader {
+    Message::NewLeader(zab::NewLeader {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         counts: true,
         last_zxid: z(1, 1),
-    }
+    })
 }
 
 #[test]
@@ -273,9 +275,9 @@ fn a_leader_proposes_an_epoch_above_all_that_its_followers_have_accepted() {
         cluster.deliver(&Envelope {
             src: s(from),
             dst: s(5),
-            message: Message::FollowerInfo {
+            message: Message::FollowerInfo(zab::FollowerInfo {
                 accepted_epoch: Epoch(accepted),
-            },
+            }),
         });
     }
     assert_eq!(cluster.state(s(5)).epoch(), Some(Epoch(8)));
@@ -294,7 +296,7 @@ fn a_leader_repeats_its_epoch_to_a_learner_that_has_come_late() {
     sim.cluster.deliver(&Envelope {
         src: s(1),
         dst: leader,
-        message: Message::FollowerInfo { accepted_epoch },
+        message: Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
     });
     assert_eq!(to_it(ticks(&mut sim)), 1);
 }
@@ -317,18 +319,18 @@ fn a_learner_says_what_the_leader_lacks_if_its_own_history_is_the_more_recent() 
         disk.history.append(z(1, 1), 7);
         cluster.start(s(1));
         cluster.input(s(1), Msg::Elected(s(2)));
-        let new_epoch = Message::NewEpoch {
+        let new_epoch = Message::NewEpoch(zab::NewEpoch {
             epoch: Epoch(3),
-            name: EpochName::NONE,
+            id: EpochId::NONE,
             lineage: Lineage::default(),
             current_epoch,
             last_zxid,
-        };
+        });
         from_leader(&mut cluster, new_epoch);
         let sent = cluster.flush(s(1), 1).sent;
         let [
             Envelope {
-                message: Message::AckEpoch { newer, .. },
+                message: Message::AckEpoch(zab::AckEpoch { newer, .. }),
                 ..
             },
         ] = &sent[..]
@@ -357,11 +359,11 @@ fn the_accepted_epoch_is_durable_before_ack_epoch() {
     assert!(matches!(
         effects.sent[..],
         [Envelope {
-            message: Message::AckEpoch {
+            message: Message::AckEpoch(zab::AckEpoch {
                 epoch: Epoch(2),
                 promise: true,
                 ..
-            },
+            }),
             ..
         }]
     ));
@@ -385,10 +387,10 @@ fn the_history_is_durable_before_the_current_epoch_and_that_before_the_acknowled
     assert!(history.sent.is_empty() && epoch.sent.is_empty());
     assert_eq!(cluster.flush(s(1), 1).sent, [], "the epoch is not durable");
     let effects = cluster.flush(s(1), 1);
-    let ack = Message::Ack {
+    let ack = Message::Ack(zab::Ack {
         epoch: Epoch(2),
         zxid: z(1, 1),
-    };
+    });
     assert_eq!(effects.sent.len(), 1);
     assert_eq!(effects.sent[0].message, ack);
 }
@@ -464,7 +466,11 @@ fn proposing(last: u8) -> Cluster {
     cluster.input(s(5), Msg::Elected(s(5)));
     for id in 1..=last {
         let accepted_epoch = Epoch(0);
-        say(&mut cluster, id, Message::FollowerInfo { accepted_epoch });
+        say(
+            &mut cluster,
+            id,
+            Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+        );
     }
     cluster.flush(s(5), 1);
     cluster
@@ -480,16 +486,16 @@ fn say(cluster: &mut Cluster, from: u8, message: Message<Numbers>) -> Effects {
 }
 
 fn ack_epoch(epoch: u32, promise: bool) -> Message<Numbers> {
-    Message::AckEpoch {
+    Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(epoch),
         lineage: Lineage::default(),
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise,
         newer: None,
-    }
+    })
 }
 
 #[test]
@@ -502,7 +508,7 @@ fn a_follower_that_restarts_after_its_promise_does_not_depose_the_leader() {
         "1 has promised it this epoch"
     );
     say(&mut cluster, 2, ack_epoch(1, true));
-    assert_eq!(cluster.state(s(5)).recency().current_epoch, Epoch(1));
+    assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(1));
 }
 
 #[test]
@@ -511,7 +517,7 @@ fn a_follower_that_cannot_promise_the_epoch_keeps_no_others_from_it() {
     say(&mut cluster, 1, ack_epoch(1, false));
     say(&mut cluster, 2, ack_epoch(1, true));
     let begun = say(&mut cluster, 3, ack_epoch(1, true));
-    assert_eq!(cluster.state(s(5)).recency().current_epoch, Epoch(1));
+    assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(1));
     let to: Vec<_> = begun.sent.iter().map(|envelope| envelope.dst).collect();
     assert!(to.contains(&s(1)), "it follows all the same: {to:?}");
 }
@@ -532,7 +538,7 @@ fn a_leader_whose_epoch_too_few_can_promise_proposes_the_next_one() {
     for id in 1..=2 {
         say(&mut cluster, id, ack_epoch(2, true));
     }
-    assert_eq!(cluster.state(s(5)).recency().current_epoch, Epoch(2));
+    assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(2));
 }
 
 #[test]
@@ -544,7 +550,11 @@ fn a_leader_that_loses_followers_proposes_no_other_epoch_if_that_would_not_help(
 
     let mut cluster = proposing(2);
     let accepted_epoch = Epoch(0);
-    say(&mut cluster, 6, Message::FollowerInfo { accepted_epoch });
+    say(
+        &mut cluster,
+        6,
+        Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
+    );
     say(&mut cluster, 6, ack_epoch(1, false));
     cluster.fire(s(5), Timer::Peer(s(2)));
     assert_eq!(proposed(&cluster), Epoch(1), "an observer promises nothing");
@@ -565,11 +575,11 @@ fn the_limit_for_discovery_and_synchronization_ends_with_them() {
     cluster.flush(s(1), 3);
     let leaders_disk = &mut cluster.nodes.get_mut(&s(2)).expect("it is there").disk;
     leaders_disk.history.append(z(1, 1), 7);
-    let commit = Message::Commit {
+    let commit = Message::Commit(zab::Commit {
         epoch: Epoch(2),
         zxid: z(1, 1),
         counts: true,
-    };
+    });
     let ended = |effects: &Effects| effects.timers.contains(&(Timer::Establish, None));
     let first = from_leader(&mut cluster, commit.clone());
     assert!(first.changed && ended(&first));
@@ -622,22 +632,22 @@ fn a_snapshot_that_comes_late_takes_nothing_away() {
     let mut cluster = follower();
     let entry = |zxid: Zxid| Entry { zxid, txn: 7 };
     cluster.record.proposed.push(entry(z(2, 1)));
-    let snap = Message::Sync {
+    let snap = Message::Sync(zab::SyncStep {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         step: Difference::Snap {
             snapshot: Snapshot::default().into(),
             entries: vec![entry(z(1, 1))],
         },
-    };
+    });
     from_leader(&mut cluster, new_epoch());
     assert!(from_leader(&mut cluster, snap.clone()).changed);
     from_leader(&mut cluster, new_leader());
-    let proposal = Message::Propose {
+    let proposal = Message::Propose(zab::Proposal {
         epoch: Epoch(2),
         after: z(1, 1),
         entry: entry(z(2, 1)),
-    };
+    });
     assert!(from_leader(&mut cluster, proposal).changed);
     assert!(!from_leader(&mut cluster, snap).changed, "it has gone on");
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::{ServerId, Zxid};
-use zab::{Config, Msg, Reaction, State, Timer, display, invariants};
+use zab::{Config, Msg, State, StepOutcome, Timer, display, invariants};
 
 /// An ensemble whose datagrams wait until they are delivered, in the order in which they were sent.
 struct Stage {
@@ -57,8 +57,8 @@ impl Stage {
         let effects = step(&mut self.cluster);
         let mut happened = effects.changed || !effects.sent.is_empty();
         let why = match effects.reaction {
-            Reaction::WentLooking(why) => format!(": {why}"),
-            Reaction::Handled | Reaction::Ignored(_) => String::new(),
+            StepOutcome::StartedElection(why) => format!(": {why}"),
+            StepOutcome::Handled | StepOutcome::Ignored(_) => String::new(),
         };
         self.note(id, effects);
         while !self.slow.contains(&id) && !self.cluster.nodes[&id].unsaved.is_empty() {

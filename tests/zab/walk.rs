@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::collections::HashSet;
 use types::ServerId;
 use zab::obsolete::Hazards;
-use zab::{Config, Elections, Msg, Role, State, Timer, Variant};
+use zab::{Config, Elections, Msg, Mutant, Role, State, Timer};
 
 /// An ensemble and everything that was ever sent in it.
 pub struct Walk {
@@ -58,20 +58,20 @@ impl Step {
 impl Walk {
     /// An ensemble with everybody up, of a size and with settings that depend on the seed.
     pub fn new(seed: u64, elections: Elections) -> Self {
-        Self::of(seed, elections, Variant::Faithful)
+        Self::of(seed, elections, Mutant::Unmodified)
     }
 
     /// The same of a variant of the protocol.
-    fn of(seed: u64, elections: Elections, variant: Variant) -> Self {
+    fn of(seed: u64, elections: Elections, variant: Mutant) -> Self {
         Self::with(seed, elections, variant, seed % 4 > 1)
     }
 
     /// The same, where the voters stay what they are.
     pub fn of_the_same_voters(seed: u64, elections: Elections) -> Self {
-        Self::with(seed, elections, Variant::Faithful, false)
+        Self::with(seed, elections, Mutant::Unmodified, false)
     }
 
-    fn with(seed: u64, elections: Elections, variant: Variant, reconfigures: bool) -> Self {
+    fn with(seed: u64, elections: Elections, variant: Mutant, reconfigures: bool) -> Self {
         let mut random = Random(seed);
         let voters = [2, 3, 3, 3, 4, 5][random.below(6)];
         let observers = [0, 0, 1][random.below(3)];
@@ -279,7 +279,7 @@ fn a_walk_comes_by_the_witness_of_every_invariant_and_breaks_none() {
 }
 
 /// How many walks of a variant it takes until an invariant falls, and which.
-fn falls(variant: Variant) -> Option<(u64, BTreeSet<&'static str>)> {
+fn falls(variant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
     (0..1000).find_map(|seed| {
         let elections = match seed % 2 {
             0 => Elections::External,
@@ -301,39 +301,39 @@ fn falls(variant: Variant) -> Option<(u64, BTreeSet<&'static str>)> {
 
 /// What does nothing wrong that a walk sees. Its disks neither fail nor forget, and it has no strangers; that nothing good happens
 /// is no invariant; and what a step leaves unsaid the models alone write down.
-const ELSEWHERE: [Variant; 25] = [
-    Variant::Faithful,
-    Variant::DiskErrorIgnored,
-    Variant::DirectoryNotFlushed,
-    Variant::LineageAfterHistory,
-    Variant::StrangerBelieved,
-    Variant::VoterForgets,
-    Variant::EmptyDisksVote,
-    Variant::OldCommitBelieved,
-    Variant::NamesIgnored,
-    Variant::JoinInsistsOnRound,
-    Variant::AnyWordSupports,
-    Variant::MalformedVoteDeafens,
-    Variant::StandsOutOfTouch,
-    Variant::VotesOutOfReach,
-    Variant::UpsetByLinks,
-    Variant::RemovedGivesNoSupport,
-    Variant::LaterPromiseIgnored,
-    Variant::NewcomerNotCaughtUp,
-    Variant::NewcomerToldInitial,
+const ELSEWHERE: [Mutant; 25] = [
+    Mutant::Unmodified,
+    Mutant::DiskErrorIgnored,
+    Mutant::DirectoryNotFlushed,
+    Mutant::LineageAfterHistory,
+    Mutant::SpoofedSenderTrusted,
+    Mutant::VoterDiskWiped,
+    Mutant::EmptyDisksVote,
+    Mutant::StaleCommitReadmits,
+    Mutant::EpochIdsIgnored,
+    Mutant::JoinInsistsOnRound,
+    Mutant::AnyNotificationSupports,
+    Mutant::MalformedVoteHaltsElection,
+    Mutant::IsolatedCandidate,
+    Mutant::VotesForUnreachable,
+    Mutant::LinkChangeStepsDown,
+    Mutant::RemovedGivesNoSupport,
+    Mutant::LaterPromiseIgnored,
+    Mutant::LateJoinerNotCaughtUp,
+    Mutant::LateJoinerStaleCommit,
     // Every vote counts the same, and the voters stay what they are.
-    Variant::WeightsIgnored,
-    Variant::ReconfiguredByOld,
-    Variant::ReconfiguredByNew,
-    Variant::AcknowledgedByOld,
-    Variant::InForceWhenProposed,
-    Variant::ElectedByOld,
+    Mutant::WeightsIgnored,
+    Mutant::ReconfiguredByOld,
+    Mutant::ReconfiguredByNew,
+    Mutant::AcknowledgedByOld,
+    Mutant::ActivatedWhenProposed,
+    Mutant::ElectedByOld,
 ];
 
 #[test]
 fn a_walk_of_a_wrong_protocol_makes_an_invariant_fall() {
     let mut missed = Vec::new();
-    for variant in Variant::ALL.iter().filter(|v| !ELSEWHERE.contains(v)) {
+    for variant in Mutant::ALL.iter().filter(|v| !ELSEWHERE.contains(v)) {
         let found = falls(*variant);
         println!("{variant:?}: {found:?}");
         if found.is_none() {

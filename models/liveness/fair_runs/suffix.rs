@@ -195,10 +195,10 @@ impl Live<'_> {
                 is_alone || (is_quiescent && !follower.serving)
             }
             Role::Leading(leader) => {
-                let electorate = self.model.environment.zab.electorate(state);
+                let voter_config = self.model.environment.zab.voter_config(state);
                 let with_it = || contacts().union(&ServerSet::of(id));
                 match leader.established() {
-                    true => is_quiescent && !electorate.is_quorum(&with_it()),
+                    true => is_quiescent && !voter_config.is_quorum(&with_it()),
                     false => is_quiescent || !self.can_progress(world, (id, faulty), repeated),
                 }
             }
@@ -334,15 +334,15 @@ const KINDS: u8 = 9;
 
 fn kind(message: &Message<Writes>) -> u8 {
     match message {
-        Message::FollowerInfo { .. } => 0,
-        Message::NewEpoch { .. } => 1,
-        Message::AckEpoch { .. } => 2,
-        Message::Sync { .. } => 3,
-        Message::NewLeader { .. } => 4,
-        Message::Propose { .. } => 5,
-        Message::Ack { .. } => 6,
-        Message::Commit { .. } => 7,
+        Message::FollowerInfo(_) => 0,
+        Message::NewEpoch(_) => 1,
+        Message::AckEpoch(_) => 2,
+        Message::Sync(_) => 3,
+        Message::NewLeader(_) => 4,
+        Message::Propose(_) => 5,
+        Message::Ack(_) => 6,
+        Message::Commit(_) => 7,
         // Nobody is refused, and nobody observes here.
-        Message::Refuse { .. } | Message::Notification(_) | Message::Inform { .. } => 8,
+        Message::Reject(_) | Message::Notification(_) | Message::Inform(_) => 8,
     }
 }

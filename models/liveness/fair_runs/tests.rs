@@ -12,16 +12,16 @@ use search::fair::Branching;
 use std::collections::HashSet;
 use std::sync::Mutex;
 use types::ServerId;
-use zab::{Storage, Variant};
+use zab::{Mutant, Storage};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
 /// Without transactions.
-fn model(variant: Variant) -> Unbounded {
+fn model(variant: Mutant) -> Unbounded {
     Unbounded::for_liveness(Bounds::new(3, 0), variant)
 }
 
-fn report(variant: Variant, max_states: Option<usize>) -> Report {
+fn report(variant: Mutant, max_states: Option<usize>) -> Report {
     let limits = Limits {
         max_states,
         ..LIMITS
@@ -42,7 +42,7 @@ where
 
 #[test]
 fn the_ensemble_gets_to_work_whatever_has_happened() {
-    let report = report(Variant::Faithful, None);
+    let report = report(Mutant::Unmodified, None);
     assert!(report.is_complete);
     assert!(report.against.is_none());
     assert_eq!(report.faults, 1_082);
@@ -51,11 +51,11 @@ fn the_ensemble_gets_to_work_whatever_has_happened() {
 #[test]
 fn protocols_that_never_get_to_work_are_noticed() {
     for variant in [
-        Variant::NoNewEpoch,
-        Variant::LaterPromiseIgnored,
-        Variant::StaleEpochAccepted,
-        Variant::LeaderPromisesNothing,
-        Variant::HalfIsQuorum,
+        Mutant::NoNewEpoch,
+        Mutant::LaterPromiseIgnored,
+        Mutant::StaleEpochAccepted,
+        Mutant::LeaderPromisesNothing,
+        Mutant::HalfIsQuorum,
     ] {
         let report = report(variant, Some(300));
         let (property, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
@@ -68,7 +68,7 @@ fn protocols_that_never_get_to_work_are_noticed() {
 }
 
 /// With the election that the servers hold, and one epoch at a time as long as the faults go on.
-fn with_elections(variant: Variant, max_states: Option<usize>) -> Report {
+fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
     let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), variant);
     check(
         &model,
@@ -81,7 +81,7 @@ fn with_elections(variant: Variant, max_states: Option<usize>) -> Report {
 
 #[test]
 fn the_servers_find_a_leader_by_themselves_whatever_has_happened() {
-    let report = with_elections(Variant::Faithful, None);
+    let report = with_elections(Mutant::Unmodified, None);
     assert!(report.is_complete);
     assert!(report.against.is_none());
     assert_eq!(report.faults, 119_410);
@@ -91,10 +91,10 @@ fn the_servers_find_a_leader_by_themselves_whatever_has_happened() {
 #[test]
 fn elections_that_never_end_are_noticed_with_no_schedule_being_named() {
     for (variant, goes_round) in [
-        (Variant::VotesCycle, true),
-        (Variant::JoinInsistsOnRound, false),
-        (Variant::MalformedVoteDeafens, false),
-        (Variant::AnyWordSupports, true),
+        (Mutant::VotesCycle, true),
+        (Mutant::JoinInsistsOnRound, false),
+        (Mutant::MalformedVoteHaltsElection, false),
+        (Mutant::AnyNotificationSupports, true),
     ] {
         let report = with_elections(variant, Some(150_000));
         let (_, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
@@ -107,8 +107,8 @@ fn elections_that_never_end_are_noticed_with_no_schedule_being_named() {
 #[test]
 fn what_the_servers_are_called_makes_no_difference() {
     for (variant, holds) in [
-        (Variant::Faithful, true),
-        (Variant::LaterPromiseIgnored, false),
+        (Mutant::Unmodified, true),
+        (Mutant::LaterPromiseIgnored, false),
     ] {
         let model = model(variant);
         let worlds = all(&model);
@@ -129,7 +129,7 @@ fn what_the_servers_are_called_makes_no_difference() {
 /// have lost their roles must be among the states in which the faults can end.
 #[test]
 fn what_is_left_on_the_disks_is_asked_about() {
-    let model = model(Variant::Faithful);
+    let model = model(Mutant::Unmodified);
     let live = Live::new(&model, true);
     let explored = live.explore(all(&model).iter(), LIMITS);
     let known: HashSet<u64> = explored.states.iter().map(engine::fingerprint).collect();

@@ -40,7 +40,7 @@ use std::sync::Arc;
 use story::Told;
 use trace::{Received, Trace};
 use types::ServerId;
-use zab::{Difference, Entry, Message, Reaction, State, WentLooking};
+use zab::{Difference, ElectionReason, Entry, Message, State, StepOutcome};
 use znode::Txn;
 
 /// Which part of a run is written or drawn.
@@ -374,9 +374,9 @@ impl Run {
 }
 
 /// Why a server looks for a leader from now on, if it does.
-fn why(out: &Out<Replica>) -> Option<WentLooking> {
+fn why(out: &Out<Replica>) -> Option<ElectionReason> {
     out.iter().find_map(|command| match command {
-        Command::Send(_, Msg::Reaction(Reaction::WentLooking(why))) => Some(*why),
+        Command::Send(_, Msg::Reaction(StepOutcome::StartedElection(why))) => Some(*why),
         _ => None,
     })
 }
@@ -467,16 +467,19 @@ fn entries(message: &PeerMsg) -> Vec<Entry<Arc<Txn>>> {
         return Vec::new();
     };
     match message {
-        Message::Propose { entry, .. } | Message::Inform { entry, .. } => vec![entry.clone()],
-        Message::Sync { step, .. } => entries_of(step),
-        Message::AckEpoch { newer, .. } => newer.as_deref().map(entries_of).unwrap_or_default(),
+        Message::Propose(zab::Proposal { entry, .. })
+        | Message::Inform(zab::Inform { entry, .. }) => vec![entry.clone()],
+        Message::Sync(zab::SyncStep { step, .. }) => entries_of(step),
+        Message::AckEpoch(zab::AckEpoch { newer, .. }) => {
+            newer.as_deref().map(entries_of).unwrap_or_default()
+        }
         Message::Notification(_)
-        | Message::FollowerInfo { .. }
-        | Message::NewEpoch { .. }
-        | Message::Refuse { .. }
-        | Message::NewLeader { .. }
-        | Message::Ack { .. }
-        | Message::Commit { .. } => Vec::new(),
+        | Message::FollowerInfo(_)
+        | Message::NewEpoch(_)
+        | Message::Reject(_)
+        | Message::NewLeader(_)
+        | Message::Ack(_)
+        | Message::Commit(_) => Vec::new(),
     }
 }
 

@@ -156,7 +156,7 @@ impl Observer {
             .remove(&server)
             .expect("a server that is watched");
         for (_, message) in sent {
-            self.window.record.said_too_early |= !invariants::is_durable(disk, message);
+            self.window.record.sent_before_durable |= !invariants::is_durable(disk, message);
         }
         if let (Some(before), Some(after)) = (&before.state, state) {
             self.window.record.left_behind |=

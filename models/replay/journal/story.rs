@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::WentLooking;
+use zab::ElectionReason;
 use znode::TxnBody;
 
 /// Sessions that expire within this time of each other are told of together, in nanoseconds. Who ends so shortly before the last word of
@@ -94,7 +94,7 @@ pub struct Told<'a> {
     pub server: ServerId,
     pub state: Option<&'a State>,
     /// Why it looks for a leader, if it says so in this step.
-    pub why: Option<WentLooking>,
+    pub why: Option<ElectionReason>,
     /// With which servers it can speak from now on, if that has changed.
     pub links: Option<ServerSet>,
     /// When its next step comes; `None` if its journal ends.

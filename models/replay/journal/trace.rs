@@ -226,11 +226,11 @@ mod tests {
         });
         let epoch = types::Epoch(1);
         let zxid = types::Zxid::new(epoch, 1);
-        let commit = PeerMsg::Zab(zab::Message::Commit {
+        let commit = PeerMsg::Zab(zab::Message::Commit(zab::Commit {
             epoch,
             zxid,
             counts: true,
-        });
+        }));
         let letters = [second, third].map(|to| Letter::new(first, to, &commit));
         for letter in letters {
             trace.sent(letter, &commit);

@@ -29,10 +29,10 @@ fn with_whole_budgets(model: &Unbounded, mut world: World) -> World {
 /// Whether a datagram belongs to the offer of a snapshot that all have. That brings nothing which the answer to a learner's own report would not.
 fn offers_nothing(inbox: &[Interned<Envelope>], repeated: &Envelope) -> bool {
     let is_empty = |other: &Envelope| {
-        matches!(&other.message, Message::Sync { epoch, step: Difference::Snap { snapshot, .. }, .. }
+        matches!(&other.message, Message::Sync(zab::SyncStep { epoch, step: Difference::Snap { snapshot, .. }, .. })
             if snapshot.zxid == Zxid::ZERO && Some(*epoch) == repeated.message.epoch())
     };
-    let ends_it = matches!(repeated.message, Message::NewLeader { .. });
+    let ends_it = matches!(repeated.message, Message::NewLeader(_));
     is_empty(repeated) || (ends_it && inbox.iter().any(|other| is_empty(other)))
 }
 
@@ -140,7 +140,7 @@ fn epoch_starts(run: &Run) -> Vec<EpochStart> {
     });
     let begun = datagrams.clone().filter_map(|(at, by)| {
         let (first, leader) = (by.src, by.dst);
-        let Message::AckEpoch { epoch, .. } = by.message else {
+        let Message::AckEpoch(zab::AckEpoch { epoch, .. }) = by.message else {
             return None;
         };
         let begins = |at: usize| has_begun(&run[at].1, leader, epoch);
@@ -217,7 +217,7 @@ impl Shadow<'_> {
         let mut inbox = inbox.iter().copied();
         let proposal = inbox.find(|envelope| {
             envelope.src == leader
-                && matches!(envelope.message, Message::NewEpoch { epoch: of, .. } if of == epoch)
+                && matches!(envelope.message, Message::NewEpoch(zab::NewEpoch { epoch: of, .. }) if of == epoch)
         });
         if let Some(by) = proposal {
             let lost = self.loss(server);
@@ -239,7 +239,7 @@ impl Shadow<'_> {
             }
             steps::Action::Restart(_) | steps::Action::Elect { .. } => {}
             steps::Action::Deliver(by) => match by.message {
-                Message::NewEpoch { .. } => {
+                Message::NewEpoch(_) => {
                     if let Some(begins) = epoch_starts.iter().find(|b| b.promised == index) {
                         let lost = self.loss(begins.leader);
                         let first = (begins.first, self.loss(begins.first));
@@ -262,7 +262,7 @@ impl Shadow<'_> {
                         self.join(server, led);
                     }
                 }
-                Message::FollowerInfo { .. } | Message::AckEpoch { .. } => {}
+                Message::FollowerInfo(_) | Message::AckEpoch(_) => {}
                 _ if after.server(server) == run[index - 1].1.server(server) => {}
                 _ => {
                     // The same datagram, by the interner of the other model.
@@ -286,12 +286,11 @@ impl Shadow<'_> {
             ..disk.clone()
         };
         let matters = |envelope: &Interned<Envelope>| match envelope.message {
-            Message::FollowerInfo { .. } | Message::NewEpoch { .. } | Message::AckEpoch { .. } => {
-                false
-            }
-            Message::Sync { epoch, .. } | Message::NewLeader { epoch, .. } => epoch <= accepted,
+            Message::FollowerInfo(_) | Message::NewEpoch(_) | Message::AckEpoch(_) => false,
+            Message::Sync(zab::SyncStep { epoch, .. })
+            | Message::NewLeader(zab::NewLeader { epoch, .. }) => epoch <= accepted,
             // Of an epoch whose number was given out twice.
-            Message::Ack { epoch, .. } => has_begun(&self.world, id, epoch),
+            Message::Ack(zab::Ack { epoch, .. }) => has_begun(&self.world, id, epoch),
             _ => true,
         };
         let is_there =

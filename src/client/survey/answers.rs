@@ -195,9 +195,9 @@ mod tests {
         assert_eq!(epoch_in(&quor("Epoch: 7, accepted 8\n")), Some(7));
         let disk = trouble_in(&quor("Disk: was empty: counts in no quorum\n"));
         assert_eq!(disk.unwrap(), "disk: was empty: counts in no quorum");
-        let kept_out = trouble_in(&quor("Diverged from server 2: epoch 6 was begun twice\n"));
+        let peer_rejected = trouble_in(&quor("Diverged from server 2: epoch 6 was begun twice\n"));
         assert_eq!(
-            kept_out.unwrap(),
+            peer_rejected.unwrap(),
             "diverged from server 2: epoch 6 was begun twice"
         );
     }

@@ -7,7 +7,7 @@ use crate::transport::links::BEAT;
 use service::requests::forward::{Forward, StreamId};
 use types::quorum::Membership;
 use types::{Epoch, Zxid};
-use zab::{History, Snapshot, Stance, Vote};
+use zab::{History, PeerState, Snapshot, Vote};
 
 /// What fills the queue of a peer, and what is too long to be encoded at once, in bytes.
 const FULL: usize = 16 << 20;
@@ -223,23 +223,26 @@ fn a_link_that_is_lost_is_told_at_once_to_an_actor_that_knows_its_links() {
 
 #[test]
 fn only_a_word_of_the_leader_from_after_its_term_says_that_it_has_left() {
-    let looking = Stance::Looking(Vote {
+    let looking = PeerState::Looking(Vote {
         leader: PEER,
         current_epoch: EPOCH,
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     });
     // In the round before its election, in that one, and in the next.
-    let has_left = |scene: &Scene, peer, stance| {
-        [4, 5, 6].map(|count| farewell::is_said_by(&scene.state(), peer, &word(count, stance)))
+    let has_left = |scene: &Scene, peer, peer_state| {
+        [4, 5, 6].map(|count| farewell::is_said_by(&scene.state(), peer, &word(count, peer_state)))
     };
     let mut scene = Scene::following();
     assert_eq!(has_left(&scene, OTHER, looking), [false; 3]);
     assert_eq!(has_left(&scene, PEER, looking), [false, false, true]);
-    assert_eq!(has_left(&scene, PEER, Stance::Asking), [false, false, true]);
     assert_eq!(
-        has_left(&scene, PEER, Stance::Following(OTHER)),
+        has_left(&scene, PEER, PeerState::Asking),
+        [false, false, true]
+    );
+    assert_eq!(
+        has_left(&scene, PEER, PeerState::Following(OTHER)),
         [false, true, true]
     );
     scene.follower().epoch = Some(ROUND.epoch);
@@ -257,7 +260,10 @@ fn who_takes_a_follower_for_its_leader_is_told_whom_that_follows() {
     let mut scene = Scene::following();
     scene.follower().leader = OTHER;
     scene.hear(&follower_info());
-    assert_eq!(scene.sent(), [word(ROUND.count, Stance::Following(OTHER))]);
+    assert_eq!(
+        scene.sent(),
+        [word(ROUND.count, PeerState::Following(OTHER))]
+    );
 }
 
 #[test]
@@ -280,30 +286,30 @@ fn a_learner_that_is_given_up_hears_that_its_epoch_is_over_if_it_is() {
 
 #[test]
 fn a_leader_that_does_not_serve_is_alone_when_too_many_look_in_a_later_round() {
-    let other_says = |scene: &mut Scene, count, stance| {
-        let (state, word) = (scene.state(), word(count, stance));
+    let other_says = |scene: &mut Scene, count, peer_state| {
+        let (state, word) = (scene.state(), word(count, peer_state));
         let ahead = &mut scene.edge.ahead;
         ahead.leaves_alone(&scene.zab, &state, ME, OTHER, &word)
     };
     let mut scene = Scene::leading();
-    let asking = word(6, Stance::Asking);
+    let asking = word(6, PeerState::Asking);
     assert!(matches!(scene.hear(&asking), Some(Arrival::Message(..))));
-    assert!(!other_says(&mut scene, 5, Stance::Asking));
-    assert!(!other_says(&mut scene, 6, Stance::Following(PEER)));
-    assert!(other_says(&mut scene, 6, Stance::Asking));
+    assert!(!other_says(&mut scene, 5, PeerState::Asking));
+    assert!(!other_says(&mut scene, 6, PeerState::Following(PEER)));
+    assert!(other_says(&mut scene, 6, PeerState::Asking));
     assert!(matches!(scene.hear(&asking), Some(Arrival::Alone)));
     scene.leader().round.count = 6;
     assert!(
-        !other_says(&mut scene, 7, Stance::Asking),
+        !other_says(&mut scene, 7, PeerState::Asking),
         "the first one may join again"
     );
     scene.links = Some(ServerSet::of(OTHER));
     assert!(
-        other_says(&mut scene, 7, Stance::Asking),
+        other_says(&mut scene, 7, PeerState::Asking),
         "but not without a link"
     );
     scene.leader().serving = true;
-    assert!(!other_says(&mut scene, 7, Stance::Asking));
+    assert!(!other_says(&mut scene, 7, PeerState::Asking));
 }
 
 #[test]

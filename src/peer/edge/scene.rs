@@ -11,8 +11,8 @@ use std::time::Instant;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{
-    Broadcast, Difference, DurableMark, Entry, Follower, Leader, Lineage, Memory, Message,
-    Notification, Recency, Role, Stage, Stance, State, Storage, Zab,
+    Broadcast, Difference, DiskState, DurableMark, Entry, Follower, Leader, Lineage, Message,
+    Notification, PeerState, Role, Stage, State, StateSummary, Storage, Zab,
 };
 use znode::{SessionId, Txn, TxnBody};
 
@@ -71,7 +71,7 @@ impl Scene {
             round: ROUND,
             epoch: Some(EPOCH),
             promised: true,
-            leader_has: Recency::default(),
+            leader_summary: StateSummary::default(),
             serving: false,
         }))
     }
@@ -82,16 +82,16 @@ impl Scene {
             epoch: EPOCH,
             initial: Zxid::ZERO,
             acked: BTreeMap::new(),
-            newcomers: BTreeMap::new(),
-            draws: BTreeMap::new(),
+            recovering: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             established: false,
         });
         Self::new(Role::Leading(Leader {
             round: ROUND,
             active: ServerSet::of(PEER),
             serving: false,
-            had: Recency::default(),
-            had_lineage: Lineage::default(),
+            own_summary: StateSummary::default(),
+            own_lineage: Lineage::default(),
             stage,
         }))
     }
@@ -211,56 +211,56 @@ fn entry(counter: u32, bytes: usize) -> Entry<Arc<Txn>> {
 }
 
 pub fn proposal(counter: u32, bytes: usize) -> PeerMsg {
-    PeerMsg::Zab(Message::Propose {
+    PeerMsg::Zab(Message::Propose(zab::Proposal {
         epoch: EPOCH,
         after: zxid(counter - 1),
         entry: entry(counter, bytes),
-    })
+    }))
 }
 
 pub fn sync(bytes: usize) -> PeerMsg {
     let (after, entries) = (Zxid::ZERO, vec![entry(1, bytes)]);
-    PeerMsg::Zab(Message::Sync {
+    PeerMsg::Zab(Message::Sync(zab::SyncStep {
         epoch: EPOCH,
         step: Difference::Diff { after, entries },
         lineage: Lineage::default(),
-    })
+    }))
 }
 
 pub fn new_leader(epoch: Epoch, last_zxid: Zxid) -> PeerMsg {
-    PeerMsg::Zab(Message::NewLeader {
+    PeerMsg::Zab(Message::NewLeader(zab::NewLeader {
         epoch,
         last_zxid,
         lineage: Lineage::default(),
         counts: true,
-    })
+    }))
 }
 
 pub fn follower_info() -> PeerMsg {
     let accepted_epoch = Epoch(1);
-    PeerMsg::Zab(Message::FollowerInfo { accepted_epoch })
+    PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }))
 }
 
 pub fn ack_epoch() -> PeerMsg {
-    PeerMsg::Zab(Message::AckEpoch {
+    PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch {
         epoch: EPOCH,
         current_epoch: Epoch(1),
         last_zxid: Zxid::ZERO,
         promise: true,
         lineage: Lineage::default(),
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         newer: None,
-    })
+    }))
 }
 
 pub fn ack(epoch: Epoch) -> PeerMsg {
     let zxid = zxid(1);
-    PeerMsg::Zab(Message::Ack { epoch, zxid })
+    PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }))
 }
 
 /// A notification in a round of the same epoch as `ROUND`.
-pub fn word(count: u32, stance: Stance) -> PeerMsg {
+pub fn word(count: u32, peer_state: PeerState) -> PeerMsg {
     let round = Round { count, ..ROUND };
-    PeerMsg::Zab(Message::Notification(Notification { round, stance }))
+    PeerMsg::Zab(Message::Notification(Notification { round, peer_state }))
 }

@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{Memory, Storage, Zab};
+use zab::{DiskState, Storage, Zab};
 use znode::{Data, SessionId, acl};
 
 /// What a socket's buffer holds, in bytes: what comes beyond is lost.
@@ -165,7 +165,7 @@ impl World {
     /// Starts a server whose disk was emptied.
     pub fn restart_emptied(&mut self, sid: u8) {
         let disk = Storage {
-            memory: Memory::Forgot,
+            disk_state: DiskState::Wiped,
             ..Storage::default()
         };
         self.start(sid, Some(disk));
@@ -356,7 +356,7 @@ impl World {
                     continue;
                 }
             };
-            let is_transaction = matches!(message, PeerMsg::Zab(zab::Message::Propose { .. }));
+            let is_transaction = matches!(message, PeerMsg::Zab(zab::Message::Propose(_)));
             if is_transaction && self.deaf_to_transactions == Some(sid) {
                 continue;
             }

@@ -10,11 +10,11 @@ use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
 use std::sync::Arc;
-use types::{Epoch, EpochName, Round, Zxid};
+use types::{Epoch, EpochId, Round, Zxid};
 use zab::lineage::Reason;
 use zab::{
-    Difference, Divergence, Entry, Lineage, Memory, Message, Notification, Snapshot, Stance, Term,
-    Vote,
+    Difference, DiskState, Divergence, Entry, EpochRecord, Lineage, Message, Notification,
+    PeerState, Snapshot, Vote,
 };
 use znode::{AuthId, Data, ErrorCode, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 
@@ -131,13 +131,13 @@ fn writes() -> Vec<Write> {
 }
 
 fn zab_messages() -> Vec<Message<ZooKeeper>> {
-    let name = EpochName {
+    let name = EpochId {
         leader: ServerId(1),
-        draw: 8,
+        incarnation: 8,
     };
-    let lineage = Lineage::of(vec![Term {
+    let lineage = Lineage::of(vec![EpochRecord {
         epoch: EPOCH,
-        name,
+        id: name,
         after: AFTER,
         voters: [1, 2, 3].map(ServerId).into_iter().collect(),
     }]);
@@ -146,16 +146,17 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         current_epoch: EPOCH,
         last_zxid: ZXID,
         change: AFTER,
-        tells_members: true,
+        has_membership: true,
     };
     let stances = [
-        Stance::Looking(vote),
-        Stance::Asking,
-        Stance::Following(ServerId(1)),
-        Stance::Leading { established: true },
+        PeerState::Looking(vote),
+        PeerState::Asking,
+        PeerState::Following(ServerId(1)),
+        PeerState::Leading { established: true },
     ];
     let round = Round::first(EPOCH);
-    let notifications = stances.map(|stance| Message::Notification(Notification { round, stance }));
+    let notifications =
+        stances.map(|peer_state| Message::Notification(Notification { round, peer_state }));
     let steps = [
         Difference::Diff {
             after: AFTER,
@@ -174,72 +175,78 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             entries: Vec::new(),
         },
     ];
-    let syncs = steps.map(|step| Message::Sync {
-        epoch: EPOCH,
-        step,
-        lineage: lineage.clone(),
+    let syncs = steps.map(|step| {
+        Message::Sync(zab::SyncStep {
+            epoch: EPOCH,
+            step,
+            lineage: lineage.clone(),
+        })
     });
-    let refusals = [Reason::NumberTwice(EPOCH), Reason::Committed(ZXID)];
-    let refusals = refusals.map(|reason| Message::Refuse {
-        epoch: EPOCH,
-        current_epoch: EPOCH,
-        last_zxid: ZXID,
-        divergence: Divergence {
-            reason,
-            common: Zxid::ZERO,
-            last: AFTER,
-            other: ZXID,
-        },
+    let refusals = [Reason::DuplicateEpoch(EPOCH), Reason::Committed(ZXID)];
+    let refusals = refusals.map(|reason| {
+        Message::Reject(zab::Rejection {
+            epoch: EPOCH,
+            current_epoch: EPOCH,
+            last_zxid: ZXID,
+            divergence: Divergence {
+                reason,
+                common: Zxid::ZERO,
+                last: AFTER,
+                other: ZXID,
+            },
+        })
     });
-    let proposals = txns().into_iter().map(|body| Message::Propose {
-        epoch: EPOCH,
-        after: AFTER,
-        entry: entry(body),
+    let proposals = txns().into_iter().map(|body| {
+        Message::Propose(zab::Proposal {
+            epoch: EPOCH,
+            after: AFTER,
+            entry: entry(body),
+        })
     });
     let others = [
-        Message::FollowerInfo {
+        Message::FollowerInfo(zab::FollowerInfo {
             accepted_epoch: EPOCH,
-        },
-        Message::NewEpoch {
+        }),
+        Message::NewEpoch(zab::NewEpoch {
             epoch: EPOCH,
-            name,
+            id: name,
             current_epoch: EPOCH,
             last_zxid: ZXID,
             lineage: lineage.clone(),
-        },
-        Message::AckEpoch {
+        }),
+        Message::AckEpoch(zab::AckEpoch {
             epoch: EPOCH,
             current_epoch: EPOCH,
             last_zxid: ZXID,
             promise: true,
             lineage: lineage.clone(),
-            memory: Memory::Forgot,
-            draw: 8,
+            disk_state: DiskState::Wiped,
+            incarnation: 8,
             newer: Some(Box::new(Difference::Trunc {
                 from: ZXID,
                 to: AFTER,
             })),
-        },
-        Message::NewLeader {
+        }),
+        Message::NewLeader(zab::NewLeader {
             epoch: EPOCH,
             last_zxid: ZXID,
             lineage,
             counts: true,
-        },
-        Message::Ack {
+        }),
+        Message::Ack(zab::Ack {
             epoch: EPOCH,
             zxid: ZXID,
-        },
-        Message::Commit {
+        }),
+        Message::Commit(zab::Commit {
             epoch: EPOCH,
             zxid: ZXID,
             counts: true,
-        },
-        Message::Inform {
+        }),
+        Message::Inform(zab::Inform {
             epoch: EPOCH,
             after: AFTER,
             entry: entry(TxnBody::Activate),
-        },
+        }),
     ];
     let all = notifications.into_iter().chain(syncs).chain(refusals);
     all.chain(others).chain(proposals).collect()

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Change, History, Payload, Reaction, Role, Snapshot, Storage, Zab};
+use zab::{Change, History, Payload, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{SessionId, Tree, Txn, TxnBody};
 
 /// What Zab replicates in production.
@@ -54,7 +54,7 @@ impl Payload for ZooKeeper {
         }))
     }
 
-    fn nothing() -> Option<Arc<Txn>> {
+    fn noop() -> Option<Arc<Txn>> {
         Some(Arc::new(Txn {
             session: SessionId::default(),
             cxid: NO_CXID,
@@ -149,8 +149,8 @@ impl Replica {
     pub fn stats(&self, state: &State) -> Stats {
         let Config { sid, .. } = self.config;
         let zab = state.zab();
-        let electorate = self.zab.electorate(zab);
-        let (voters, observers) = (electorate.voters(), electorate.observers());
+        let voter_config = self.zab.voter_config(zab);
+        let (voters, observers) = (voter_config.voters(), voter_config.observers());
         let alone = self.config.members.is_none();
         let mode = match zab.role() {
             _ if state.service.is_read_only() => Mode::ReadOnly,
@@ -305,8 +305,8 @@ impl Replication for Below<'_> {
 
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus {
-            is_changing: self.actor.electorate(self.state).next.is_some(),
-            synchronized: self.actor.up_to_date(self.state, self.me),
+            is_changing: self.actor.voter_config(self.state).next.is_some(),
+            synchronized: self.actor.up_to_date_servers(self.state, self.me),
         }
     }
 
@@ -338,7 +338,7 @@ impl Below<'_> {
 
     fn stand_aside(&mut self, stands_aside: bool) {
         let me = self.me;
-        self.step(|zab, _, state, out| zab.stand_aside(me, state, stands_aside, out));
+        self.step(|zab, _, state, out| zab.decline_leadership(me, state, stands_aside, out));
     }
 
     /// Lets Zab do something, passes on what it wants done, and says why if nothing came of it.
@@ -349,12 +349,12 @@ impl Below<'_> {
             Id,
             &mut Cow<'static, zab::State<ZooKeeper>>,
             &mut Out<Zab<ZooKeeper>>,
-        ) -> Reaction,
+        ) -> StepOutcome,
     ) -> bool {
         let mut said = Out::new();
         let reaction = step(self.actor, self.id, self.state, &mut said);
         translate(said, self.out);
-        let is_handled = reaction == Reaction::Handled;
+        let is_handled = reaction == StepOutcome::Handled;
         if !is_handled {
             self.out.send(self.id, Msg::Reaction(reaction));
         }
@@ -388,7 +388,7 @@ impl<'a> ActorStep<'a> {
         match message {
             PeerMsg::Zab(message) => {
                 let commit = match &message {
-                    zab::Message::Commit { zxid, .. } => Some(*zxid),
+                    zab::Message::Commit(zab::Commit { zxid, .. }) => Some(*zxid),
                     _ => None,
                 };
                 // Zab takes it from the leader that it follows alone.

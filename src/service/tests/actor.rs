@@ -93,30 +93,32 @@ fn what_is_written_bears_the_time_that_the_clocks_have_told() {
 
 /// Server 3 leads an epoch that has begun without transactions, and says what is committed by and by.
 fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed: &[Zxid]) {
-    use zab::{Lineage, Message, Notification, Stance};
+    use zab::{Lineage, Message, Notification, PeerState};
     let begin = [
         Message::Notification(Notification {
             round: types::Round::default(),
-            stance: Stance::Leading { established: true },
+            peer_state: PeerState::Leading { established: true },
         }),
-        Message::NewEpoch {
+        Message::NewEpoch(zab::NewEpoch {
             epoch,
-            name: types::EpochName::NONE,
+            id: types::EpochId::NONE,
             current_epoch: Epoch(epoch.0 - 1),
             last_zxid: Zxid::ZERO,
             lineage: Lineage::default(),
-        },
-        Message::NewLeader {
+        }),
+        Message::NewLeader(zab::NewLeader {
             epoch,
             last_zxid: Zxid::ZERO,
             lineage: Lineage::default(),
             counts: true,
-        },
+        }),
     ];
-    let commits = committed.iter().map(|&zxid| Message::Commit {
-        epoch,
-        zxid,
-        counts: true,
+    let commits = committed.iter().map(|&zxid| {
+        Message::Commit(zab::Commit {
+            epoch,
+            zxid,
+            counts: true,
+        })
     });
     for message in begin.into_iter().chain(commits) {
         let input = Input::Peer(ServerId(3), PeerMsg::Zab(message));

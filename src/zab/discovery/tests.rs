@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::testing::{ALL, Numbers, at, history, started, term};
-use crate::{Memory, Msg};
+use crate::{DiskState, Msg};
 use stateright::actor::Command;
 
 const ME: ServerId = ServerId(1);
 const LEADER: ServerId = ServerId(2);
 
 /// Server 1 after server 2, which it follows, has proposed an epoch; and how it has reacted. It had accepted one epoch, and taken over another.
-fn proposed(epoch: u32, accepted: u32, current: u32, votes: bool) -> (State<Numbers>, Reaction) {
+fn proposed(epoch: u32, accepted: u32, current: u32, votes: bool) -> (State<Numbers>, StepOutcome) {
     let (mut zab, mut s) = started();
     if !votes {
         let voters: ServerSet = [2, 3, 4].map(ServerId).into_iter().collect();
@@ -22,11 +22,11 @@ fn proposed(epoch: u32, accepted: u32, current: u32, votes: bool) -> (State<Numb
     let mut out = Out::new();
     zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
     let mut s = Cow::Owned(s);
-    let had = Recency {
+    let had = StateSummary {
         current_epoch: Epoch(current),
         last_zxid: Zxid::ZERO,
     };
-    let proposal = (Epoch(epoch), EpochName::NONE);
+    let proposal = (Epoch(epoch), EpochId::NONE);
     let lineage = Lineage::default();
     let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
     (s.into_owned(), reaction)
@@ -36,7 +36,7 @@ fn proposed(epoch: u32, accepted: u32, current: u32, votes: bool) -> (State<Numb
 fn an_epoch_is_promised_once() {
     let promises = |epoch, accepted| {
         let (s, reaction) = proposed(epoch, accepted, 1, true);
-        assert_eq!(reaction, Reaction::Handled);
+        assert_eq!(reaction, StepOutcome::Handled);
         assert_eq!(s.storage.accepted_epoch, Epoch(epoch));
         s.follower().is_some_and(|follower| follower.promised)
     };
@@ -52,15 +52,15 @@ fn who_observes_does_not_go_back_to_an_earlier_epoch_either() {
         let epoch = s.follower().and_then(|follower| follower.epoch);
         (epoch.is_some(), reaction)
     };
-    let refused = Reaction::Ignored(Ignored::LaterEpochAccepted);
+    let refused = StepOutcome::Ignored(Ignored::LaterEpochAccepted);
     assert_eq!(follows(1), (false, refused));
-    assert_eq!(follows(2), (true, Reaction::Handled));
+    assert_eq!(follows(2), (true, StepOutcome::Handled));
 }
 
 /// What a server says of a history of these transactions of epoch 1, in an ensemble that knows their names. The leader has those up to `common`.
-fn report(txns: &[u8], draw: u64, common: Zxid) -> Report<Numbers> {
+fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
     let mut begun = term(1, Zxid::ZERO, &[]);
-    begun.name.draw = draw;
+    begun.id.incarnation = incarnation;
     let last_zxid = at(txns.len() as u32);
     let difference = history(txns).difference(common, last_zxid);
     Report {
@@ -68,8 +68,8 @@ fn report(txns: &[u8], draw: u64, common: Zxid) -> Report<Numbers> {
         current_epoch: Epoch(1),
         last_zxid,
         lineage: Lineage::of(vec![begun]),
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         newer: difference.map(Box::new),
     }
 }
@@ -94,8 +94,8 @@ fn begins(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) -> Option<
         round: Round::default(),
         active: voters,
         serving: false,
-        had: own.recency(),
-        had_lineage: own.lineage,
+        own_summary: own.summary(),
+        own_lineage: own.lineage,
         stage: Stage::NewEpoch {
             epoch: Epoch(2),
             reports: reports.map(|(peer, has)| (ServerId(peer), has)).collect(),
@@ -151,11 +151,11 @@ fn the_history_of_a_server_without_a_vote_is_taken_over_if_it_says_that_it_has_o
 
 #[test]
 fn the_leaders_own_history_is_as_recent_as_it_was() {
-    let had = Recency {
+    let had = StateSummary {
         current_epoch: Epoch(3),
         last_zxid: at(4),
     };
-    assert_eq!(Source::<Numbers>::Leader(had).recency(), had);
+    assert_eq!(Source::<Numbers>::Leader(had).summary(), had);
 }
 
 #[test]
@@ -164,23 +164,23 @@ fn what_is_said_of_a_history_ends_with_it() {
     let [first, next] = [term(1, Zxid::ZERO, &[1]), term(2, at(2), &[1])];
     s.storage.history = history(&[1, 2]);
     s.storage.lineage = Lineage::of(vec![first, next]);
-    assert_eq!(s.storage.known_lineage().terms(), [first]);
+    assert_eq!(s.storage.known_lineage().records(), [first]);
 }
 
 /// A learner in epoch 1 whose leader has sent it a snapshot up to transaction 7, and the terms up to the leader's own.
 fn sent_a_snapshot(
     zab: &Zab<Numbers>,
     mut s: State<Numbers>,
-    terms: &[crate::Term],
+    terms: &[crate::EpochRecord],
 ) -> State<Numbers> {
     let mut out = Out::new();
     zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
     let mut s = Cow::Owned(s);
     let (epoch, lineage) = (Epoch(1), Lineage::of(terms.to_vec()));
-    let proposal = (epoch, EpochName::NONE);
-    let had = Recency::default();
+    let proposal = (epoch, EpochId::NONE);
+    let had = StateSummary::default();
     let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
-    assert_eq!(reaction, Reaction::Handled);
+    assert_eq!(reaction, StepOutcome::Handled);
     // The leader has served for a while, and does not keep what it began with.
     let step = Difference::Snap {
         snapshot: crate::Snapshot {
@@ -191,7 +191,7 @@ fn sent_a_snapshot(
         entries: Vec::new(),
     };
     let reaction = zab.on_sync(ME, &mut s, LEADER, epoch, step, &lineage, &mut out);
-    assert_eq!(reaction, Reaction::Handled);
+    assert_eq!(reaction, StepOutcome::Handled);
     s.into_owned()
 }
 
@@ -202,13 +202,13 @@ fn a_learner_does_not_send_back_what_its_leader_has_sent() {
     let mut out = Out::new();
     let saved = s.pending.len();
     let reaction = zab.on_saved(ME, &mut s, saved, &mut out);
-    assert_eq!(reaction, Reaction::Handled);
+    assert_eq!(reaction, StepOutcome::Handled);
     let said = out.iter().find_map(|command| match command {
         Command::Send(
             _,
-            Msg::Peer(Message::AckEpoch {
+            Msg::Peer(Message::AckEpoch(crate::AckEpoch {
                 last_zxid, newer, ..
-            }),
+            })),
         ) => Some((*last_zxid, newer.is_some())),
         _ => None,
     });
@@ -223,7 +223,7 @@ fn the_leaders_own_term_comes_with_its_epoch() {
         s.storage.accepted_epoch = Epoch(1);
         s.storage.current_epoch = Epoch(current);
         let s = sent_a_snapshot(&zab, s, &terms);
-        s.storage.lineage.terms().len()
+        s.storage.lineage.records().len()
     };
     assert_eq!((known(0), known(1)), (1, 2));
 }
@@ -247,12 +247,12 @@ fn who_has_a_part_of_the_epoch_already_is_one_with_its_leader() {
     let mut out = Out::new();
     zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
     let mut s = Cow::Owned(s);
-    let had = Recency {
+    let had = StateSummary {
         current_epoch: Epoch(2),
         last_zxid: zxid(2, 4),
     };
-    let (proposal, lineage) = ((Epoch(3), epoch.name), Lineage::of(vec![before]));
+    let (proposal, lineage) = ((Epoch(3), epoch.id), Lineage::of(vec![before]));
     let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
-    assert_eq!(reaction, Reaction::Handled);
+    assert_eq!(reaction, StepOutcome::Handled);
     assert_eq!(s.diverged().len(), 0);
 }

@@ -12,15 +12,15 @@ mod synchronization;
 
 pub use diagnosis::{Inquiry, Taken};
 pub use election::*;
-pub use lineage::{decided_alone_stays, kept_out};
+pub use lineage::{peer_rejected, standalone_writes_kept};
 pub use reconfiguration::{
-    in_force_once_committed, membership_in_force, reconfiguration_delivered, reconfigured_by_both,
+    activated_after_commit, membership_activated, reconfiguration_delivered, reconfigured_by_both,
 };
 pub use synchronization::*;
 
 use crate::{
-    Broadcast, Election, Entry, Leader, Message, Payload, Recency, Role, Stage, State, Storage,
-    Vote, Zab,
+    Broadcast, Election, Entry, Leader, Message, Payload, Role, Stage, State, StateSummary,
+    Storage, Vote, Zab,
 };
 use serde::{Deserialize, Serialize};
 use types::persistent::Vector;
@@ -63,7 +63,7 @@ pub struct Record<T> {
     /// The longest sequence of transactions that any server has delivered.
     pub delivered: Vec<Entry<T>>,
     /// Whether a server has said something that was not durable.
-    pub said_too_early: bool,
+    pub sent_before_durable: bool,
     /// Whether a server began to serve clients before it had delivered what its epoch began with.
     pub served_too_early: bool,
     /// Whether a leader has left a follower behind (see [`leaves_behind`]).
@@ -71,7 +71,7 @@ pub struct Record<T> {
     /// What servers have decided alone, outside of the ensemble.
     pub alone: Vec<(ServerId, Entry<T>)>,
     /// Whether a server won an election against a supporter that should have won itself.
-    pub weak_leader: bool,
+    pub lower_vote_won: bool,
 }
 
 impl<T> Default for Record<T> {
@@ -81,11 +81,11 @@ impl<T> Default for Record<T> {
             initial: Vec::new(),
             proposed: Vec::new(),
             delivered: Vec::new(),
-            said_too_early: false,
+            sent_before_durable: false,
             served_too_early: false,
             left_behind: false,
             alone: Vec::new(),
-            weak_leader: false,
+            lower_vote_won: false,
         }
     }
 }
@@ -114,7 +114,7 @@ impl<T: Clone + PartialEq> Record<T> {
         if let Role::Leading(leader) = after.role() {
             self.observe_leader(id, leader);
             if let Some(Role::Looking(election)) = before.map(State::role) {
-                self.weak_leader |= stronger(id, after, election, others).is_some();
+                self.lower_vote_won |= stronger(id, after, election, others).is_some();
             }
         }
         self.served_too_early |= synchronization::serves_too_early(&self.initial, before, after);
@@ -194,14 +194,14 @@ fn stronger<'a, P: Payload>(
         last_zxid,
         ..
     } = election.vote;
-    let said = Recency {
+    let said = StateSummary {
         current_epoch,
         last_zxid,
     };
-    if state.recency() != said {
+    if state.summary() != said {
         return None;
     }
-    let rank = |sid, state: &State<P>| (state.recency(), sid);
+    let rank = |sid, state: &State<P>| (state.summary(), sid);
     let is_stronger = |sid: &ServerId| {
         others(*sid).is_some_and(|other| match other.role() {
             // Who has no vote by its own history does not stand for election, nor does who leaves leading to others, as it may who
@@ -539,7 +539,7 @@ pub fn initial_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// A follower has taken over an epoch that did not begin with nothing.
-pub fn history_taken_over<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn history_adopted<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running()
         .filter(|(_, state)| !state.is_leading())
         .any(|(_, state)| {
@@ -573,26 +573,28 @@ pub fn epoch_promised<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// history in Ack. The checker asks this of every message as it is sent.
 pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
     match message {
-        Message::AckEpoch {
+        Message::AckEpoch(crate::AckEpoch {
             epoch, last_zxid, ..
-        } => disk.accepted_epoch >= *epoch && disk.history.covers(*last_zxid),
-        Message::Ack { epoch, zxid } => disk.current_epoch >= *epoch && disk.history.covers(*zxid),
+        }) => disk.accepted_epoch >= *epoch && disk.history.covers(*last_zxid),
+        Message::Ack(crate::Ack { epoch, zxid }) => {
+            disk.current_epoch >= *epoch && disk.history.covers(*zxid)
+        }
         // The leader's own promise.
-        Message::NewEpoch { epoch, .. } => disk.accepted_epoch >= *epoch,
+        Message::NewEpoch(crate::NewEpoch { epoch, .. }) => disk.accepted_epoch >= *epoch,
         Message::Notification(_)
-        | Message::FollowerInfo { .. }
-        | Message::Refuse { .. }
-        | Message::Sync { .. }
-        | Message::NewLeader { .. }
-        | Message::Propose { .. }
-        | Message::Commit { .. }
-        | Message::Inform { .. } => true,
+        | Message::FollowerInfo(_)
+        | Message::Reject(_)
+        | Message::Sync(_)
+        | Message::NewLeader(_)
+        | Message::Propose(_)
+        | Message::Commit(_)
+        | Message::Inform(_) => true,
     }
 }
 
 /// No server says what is not durable (see [`is_durable`]).
-pub fn durable_before_said<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.said_too_early
+pub fn durable_before_sent<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    !e.record.sent_before_durable
 }
 
 /// A leader has been established, which takes acknowledgements.
@@ -627,20 +629,20 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         primary_integrity of Server / proposal_after_older_delivery of Server,
         committed_survives of Ensemble / leader_after_delivery of Server,
         history_identified of Pair / histories_fork of Pair,
-        initial_history of Server / history_taken_over of Server,
+        initial_history of Server / history_adopted of Server,
         epochs_ordered of Pair / epoch_promised of Pair,
-        durable_before_said of Record / leader_established of Record,
-        initial_history_integrity of Server / epoch_with_a_past_is_over of Server,
+        durable_before_sent of Record / leader_established of Record,
+        initial_history_integrity of Server / nonempty_epoch_replaced of Server,
         history_consistency of Pair / leader_is_ahead of Pair,
         leader_completeness of Server / leader_after_delivery of Server,
         acknowledged_is_held of Pair / transaction_acknowledged of Pair,
         commit_held of Pair / follower_delivered of Pair,
-        up_to_date of Record / serving_what_was_taken_over of Server,
-        newcomer_told_everything of Record / newcomer_lacks_proposals of Pair,
+        up_to_date of Record / serving_adopted_history of Server,
+        late_joiner_caught_up of Record / late_joiner_behind of Pair,
         reconfigured_by_both of Ensemble / reconfiguration_delivered of Record,
-        decided_alone_stays of Server / kept_out of Pair,
-        in_force_once_committed of Server / membership_in_force of Server,
-        one_leader_a_round of Ensemble / leader_supported of Ensemble,
-        strongest_elected of Record / somebody_elected of Pair,
+        standalone_writes_kept of Server / peer_rejected of Pair,
+        activated_after_commit of Server / membership_activated of Server,
+        one_leader_per_round of Ensemble / leader_supported of Ensemble,
+        highest_vote_wins of Record / leader_elected of Pair,
     ]
 }

@@ -13,4 +13,4 @@ pub mod torn;
 mod variant;
 mod view;
 
-pub use variant::Variant;
+pub use variant::Mutant;

@@ -7,7 +7,7 @@
 use crate::{
     Difference, DurableMark, Election, Elections, Message, Notification, Payload, Role, Stage,
 };
-use crate::{Stance, State, Variant, Zab};
+use crate::{Mutant, PeerState, State, Zab};
 use std::cmp::Ordering;
 use types::{Epoch, Round, ServerId};
 
@@ -126,13 +126,14 @@ impl<P: Payload> Zab<P> {
                 Elections::Held => self.is_over(from, to, n, hazards),
             },
             // It may be counted in any later term of the recipient.
-            Message::FollowerInfo { .. } => false,
-            Message::NewEpoch { epoch, .. } | Message::Commit { epoch, .. } => least > *epoch,
-            Message::NewLeader { epoch, counts, .. } => {
+            Message::FollowerInfo(_) => false,
+            Message::NewEpoch(crate::NewEpoch { epoch, .. })
+            | Message::Commit(crate::Commit { epoch, .. }) => least > *epoch,
+            Message::NewLeader(crate::NewLeader { epoch, counts, .. }) => {
                 let may_admit = hazards.forgets && *counts && current == *epoch;
                 least > *epoch || (current >= *epoch && !may_admit)
             }
-            Message::Sync { epoch, step, .. } => {
+            Message::Sync(crate::SyncStep { epoch, step, .. }) => {
                 // Within an epoch only a snapshot that is ahead of everything is still taken.
                 let news = match step {
                     Difference::Diff { .. } | Difference::Trunc { .. } => false,
@@ -142,15 +143,16 @@ impl<P: Payload> Zab<P> {
                 };
                 least > *epoch || (current >= *epoch && !news)
             }
-            Message::Propose { epoch, entry, .. } | Message::Inform { epoch, entry, .. } => {
+            Message::Propose(crate::Proposal { epoch, entry, .. })
+            | Message::Inform(crate::Inform { epoch, entry, .. }) => {
                 let has_it = grows && to.durable.last_zxid >= entry.zxid;
                 least > *epoch || (current >= *epoch && has_it)
             }
             // It may still remind a leader that gave its sender up. So may the sender's FollowerInfo.
-            Message::Ack { epoch, zxid } => match stage(to, *epoch) {
-                Term::Over => true,
-                Term::Possible => false,
-                Term::Now(Stage::Broadcast(ours)) => {
+            Message::Ack(crate::Ack { epoch, zxid }) => match stage(to, *epoch) {
+                EpochRecord::Obsolete => true,
+                EpochRecord::Possible => false,
+                EpochRecord::Now(Stage::Broadcast(ours)) => {
                     // It is answered with what comes next: what was sent before; or a snapshot, if the rest is not kept any more;
                     // or proposals, if its sender has a vote by now, or was given up when they were made.
                     let snapshot_helps = to.state.is_some_and(|leader| {
@@ -161,20 +163,19 @@ impl<P: Payload> Zab<P> {
                     let misses_none = !hazards.compacts && !hazards.reconfigures && !hazards.parts;
                     known && misses_none && !snapshot_helps
                 }
-                Term::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
+                EpochRecord::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
             },
             // It is said once, where something is wrong already.
-            Message::Refuse { .. } => false,
-            Message::AckEpoch { epoch, .. } => match stage(to, *epoch) {
-                Term::Over => true,
+            Message::Reject(_) => false,
+            Message::AckEpoch(crate::AckEpoch { epoch, .. }) => match stage(to, *epoch) {
+                EpochRecord::Obsolete => true,
                 // Until discovery ends it counts, even if its sender has gone on to a later epoch;
                 // even counted, it will be answered once discovery has ended.
-                Term::Possible | Term::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => {
-                    false
-                }
+                EpochRecord::Possible
+                | EpochRecord::Now(Stage::Discovery { .. } | Stage::NewEpoch { .. }) => false,
                 // Who has gone on to a later epoch does not take the answer. Who has taken over this
                 // one still may: a snapshot, if the leader keeps the rest no more.
-                Term::Now(Stage::Broadcast(_)) => {
+                EpochRecord::Now(Stage::Broadcast(_)) => {
                     self.least_epoch(from.id, from.durable, hazards) > *epoch
                 }
             },
@@ -184,7 +185,7 @@ impl<P: Payload> Zab<P> {
     /// The least epoch in which a server may still follow: the one that it has accepted, as long as it has a vote. Without one it may
     /// follow in an earlier one.
     fn least_epoch(&self, id: ServerId, durable: DurableMark, hazards: Hazards) -> Epoch {
-        let has_vote = self.config.membership.voters.contains(id) && !durable.tells_members;
+        let has_vote = self.config.membership.voters.contains(id) && !durable.has_membership;
         match has_vote && !hazards.reconfigures {
             true => durable.accepted_epoch,
             false => durable.current_epoch,
@@ -200,11 +201,11 @@ impl<P: Payload> Zab<P> {
         }
         let (least, _) = to.election(hazards);
         let answered = !(hazards.spare_followers() && from.follows);
-        match n.stance {
-            Stance::Looking(_) => !answered && n.round < least,
-            Stance::Asking => !answered && n.round <= least,
-            Stance::Leading { established: true } => false,
-            Stance::Following(_) | Stance::Leading { established: false } => n.round < least,
+        match n.peer_state {
+            PeerState::Looking(_) => !answered && n.round < least,
+            PeerState::Asking => !answered && n.round <= least,
+            PeerState::Leading { established: true } => false,
+            PeerState::Following(_) | PeerState::Leading { established: false } => n.round < least,
         }
     }
 
@@ -224,10 +225,10 @@ impl<P: Payload> Zab<P> {
             return false;
         }
         let (least, election) = to.election(hazards);
-        match (n.stance, other.stance) {
+        match (n.peer_state, other.peer_state) {
             // One that cannot win the recipient any more brings about an answer, as any other does, once
             // the recipient follows or leads. While it is LOOKING, it has said all that it could answer.
-            (Stance::Looking(vote), Stance::Looking(late)) => {
+            (PeerState::Looking(vote), PeerState::Looking(late)) => {
                 let order = n.round.cmp(&other.round);
                 let is_earlier = order.then_with(|| vote.order(&late)) == Ordering::Less;
                 let is_lost = match election {
@@ -242,13 +243,16 @@ impl<P: Payload> Zab<P> {
                 };
                 is_earlier && is_lost
             }
-            (Stance::Leading { established }, Stance::Leading { established: true }) => {
+            (PeerState::Leading { established }, PeerState::Leading { established: true }) => {
                 let is_earlier = (n.round, established) < (other.round, true);
                 // Who follows it is in the later round of the two.
                 is_earlier && (n.round == other.round || other.round <= least)
             }
             (
-                Stance::Looking(_) | Stance::Asking | Stance::Following(_) | Stance::Leading { .. },
+                PeerState::Looking(_)
+                | PeerState::Asking
+                | PeerState::Following(_)
+                | PeerState::Leading { .. },
                 _,
             ) => false,
         }
@@ -276,46 +280,46 @@ impl<P: Payload> Zab<P> {
 /// Whether a message can have no effect on who follows `leader` and will do so for ever.
 fn is_lost_on_follower<P: Payload>(leader: ServerId, from: Sender, message: &Message<P>) -> bool {
     match message {
-        Message::Notification(n) => match n.stance {
+        Message::Notification(n) => match n.peer_state {
             // The answer is of no use to who follows for ever, too.
-            Stance::Looking(_) | Stance::Asking => from.follows,
-            Stance::Following(_) | Stance::Leading { .. } => true,
+            PeerState::Looking(_) | PeerState::Asking => from.follows,
+            PeerState::Following(_) | PeerState::Leading { .. } => true,
         },
         // For leaders.
-        Message::FollowerInfo { .. } | Message::AckEpoch { .. } | Message::Ack { .. } => true,
-        Message::Refuse { .. } => false,
+        Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) => true,
+        Message::Reject(_) => false,
         // From its leader.
-        Message::NewEpoch { .. }
-        | Message::Sync { .. }
-        | Message::NewLeader { .. }
-        | Message::Propose { .. }
-        | Message::Commit { .. }
-        | Message::Inform { .. } => from.id != leader,
+        Message::NewEpoch(_)
+        | Message::Sync(_)
+        | Message::NewLeader(_)
+        | Message::Propose(_)
+        | Message::Commit(_)
+        | Message::Inform(_) => from.id != leader,
     }
 }
 
 /// Whether a server leads an epoch, or may still come to.
-enum Term<'a, P: Payload> {
+enum EpochRecord<'a, P: Payload> {
     /// It has promised a later epoch, or this one without leading it: it never will.
-    Over,
+    Obsolete,
     Possible,
     Now(&'a Stage<P>),
 }
 
-fn stage<'a, P: Payload>(server: &Peer<'a, P>, epoch: Epoch) -> Term<'a, P> {
+fn stage<'a, P: Payload>(server: &Peer<'a, P>, epoch: Epoch) -> EpochRecord<'a, P> {
     if let Some(Role::Leading(leader)) = server.state.map(State::role)
         && leader.epoch() == Some(epoch)
     {
-        return Term::Now(&leader.stage);
+        return EpochRecord::Now(&leader.stage);
     }
     if server.durable.accepted_epoch >= epoch {
-        Term::Over
+        EpochRecord::Obsolete
     } else {
-        Term::Possible
+        EpochRecord::Possible
     }
 }
 
-impl Variant {
+impl Mutant {
     /// Whether a server of this variant holds elections as it should: it gives its vote to ever
     /// better ones, and an earlier round means nothing to it.
     fn keeps_rounds(self) -> bool {
@@ -323,8 +327,8 @@ impl Variant {
             self,
             Self::ZxidOnly
                 | Self::VotesCycle
-                | Self::AnyWordSupports
-                | Self::MalformedVoteDeafens
+                | Self::AnyNotificationSupports
+                | Self::MalformedVoteHaltsElection
                 | Self::JoinInsistsOnRound
         )
     }
@@ -334,7 +338,7 @@ impl Variant {
     fn keeps_histories(self) -> bool {
         !matches!(
             self,
-            Self::EpochBeforeHistory | Self::ProposalTwice | Self::CutToCommitted
+            Self::EpochBeforeHistory | Self::ProposalTwice | Self::TruncateToCommitted
         )
     }
 
@@ -347,7 +351,7 @@ impl Variant {
                 | Self::StaleEpochAccepted
                 | Self::StaleProposalAccepted
                 | Self::CurrentWithoutAccepted
-                | Self::FollowerCounts
+                | Self::FollowerAssignsZxids
                 | Self::GapAccepted
                 | Self::EpochsFromLog
                 | Self::LeaderPromisesNothing

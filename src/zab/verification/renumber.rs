@@ -6,8 +6,9 @@
 
 use super::invariants::{Record, Recorded};
 use crate::{
-    Broadcast, Diverged, Divergence, Election, Entry, Follower, History, Leader, Lineage, Message,
-    Notification, Recency, Report, Role, Snapshot, Stage, Stance, State, Storage, Term, Vote,
+    Broadcast, Diverged, Divergence, Election, Entry, EpochRecord, Follower, History, Leader,
+    Lineage, Message, Notification, PeerState, Report, Role, Snapshot, Stage, State, StateSummary,
+    Storage, Vote,
 };
 use crate::{Difference, DurableMark, lineage::Reason};
 use std::sync::Arc;
@@ -66,10 +67,10 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
         }
     }
 
-    fn recency(&self, recency: Recency) -> Recency {
-        Recency {
-            current_epoch: self.epoch(recency.current_epoch),
-            last_zxid: self.zxid(recency.last_zxid),
+    fn summary(&self, summary: StateSummary) -> StateSummary {
+        StateSummary {
+            current_epoch: self.epoch(summary.current_epoch),
+            last_zxid: self.zxid(summary.last_zxid),
         }
     }
 
@@ -84,12 +85,12 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
 
     /// The lineage of a server, with its current epoch.
     fn lineage(&self, lineage: &Lineage) -> Lineage {
-        let terms = lineage.terms();
+        let terms = lineage.records();
         let renumbered = terms.iter().enumerate().filter_map(|(place, term)| {
             let after = self.zxid(term.after);
             let end = terms.get(place + 1).map(|next| self.zxid(next.after));
             // Nothing is left of the others.
-            end.is_none_or(|end| after < end).then(|| Term {
+            end.is_none_or(|end| after < end).then(|| EpochRecord {
                 epoch: self.epoch(term.epoch),
                 after,
                 ..*term
@@ -106,9 +107,9 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
     fn divergence(&self, divergence: Divergence) -> Divergence {
         Divergence {
             reason: match divergence.reason {
-                Reason::NumberTwice(epoch) => Reason::NumberTwice(self.epoch(epoch)),
+                Reason::DuplicateEpoch(epoch) => Reason::DuplicateEpoch(self.epoch(epoch)),
                 Reason::Committed(zxid) => Reason::Committed(self.zxid(zxid)),
-                apart @ Reason::Apart(..) => apart,
+                apart @ Reason::DisjointQuorums(..) => apart,
             },
             common: self.zxid(divergence.common),
             last: self.zxid(divergence.last),
@@ -214,8 +215,8 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
                     .iter()
                     .map(|(peer, zxid)| (*peer, self.zxid(*zxid)))
                     .collect(),
-                newcomers: ours
-                    .newcomers
+                recovering: ours
+                    .recovering
                     .iter()
                     .map(|(peer, mark)| (*peer, self.zxid(*mark)))
                     .collect(),
@@ -224,8 +225,8 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
         };
         Leader {
             round: self.round(leader.round),
-            had: self.recency(leader.had),
-            had_lineage: self.known_lineage(&leader.had_lineage, leader.had.last_zxid),
+            own_summary: self.summary(leader.own_summary),
+            own_lineage: self.known_lineage(&leader.own_lineage, leader.own_summary.last_zxid),
             stage,
             ..*leader
         }
@@ -241,7 +242,7 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Numbers<F, G> {
             Role::Following(follower) => Role::Following(Follower {
                 round: self.round(follower.round),
                 epoch: follower.epoch.map(|epoch| self.epoch(epoch)),
-                leader_has: self.recency(follower.leader_has),
+                leader_summary: self.summary(follower.leader_summary),
                 ..*follower
             }),
             Role::Leading(leader) => Role::Leading(self.leader(leader)),
@@ -282,7 +283,7 @@ impl<P: Recorded> State<P> {
         let diverged = self.diverged.iter().map(|(peer, diverged)| {
             let diverged = Diverged {
                 divergence: to.divergence(diverged.divergence),
-                had: to.recency(diverged.had),
+                had: to.summary(diverged.had),
                 round: to.round(diverged.round),
             };
             (*peer, diverged)
@@ -323,7 +324,7 @@ impl<P: Recorded> State<P> {
     }
 
     /// The state with [`Storage::without_hearsay`].
-    pub fn with_plain_storage(mut self) -> Self {
+    pub fn with_normalized_storage(mut self) -> Self {
         self.storage = self.storage.without_hearsay();
         self
     }
@@ -338,13 +339,13 @@ impl<P: Recorded> State<P> {
         let current = self.storage.current_epoch;
         match &mut self.role {
             Role::Following(follower) if follower.epoch == Some(current) => {
-                follower.leader_has = Recency::default();
+                follower.leader_summary = StateSummary::default();
                 follower.promised = true;
             }
             Role::Leading(leader) => {
                 if let Stage::Broadcast(_) = leader.stage {
-                    leader.had = Recency::default();
-                    leader.had_lineage = Lineage::default();
+                    leader.own_summary = StateSummary::default();
+                    leader.own_lineage = Lineage::default();
                 }
             }
             Role::Looking(_) | Role::Following(_) => {}
@@ -362,108 +363,112 @@ impl<P: Recorded> Message<P> {
         Some(match self {
             Self::Notification(n) => Self::Notification(Notification {
                 round: to.round(n.round),
-                stance: match n.stance {
-                    Stance::Looking(vote) => Stance::Looking(to.vote(vote)),
-                    Stance::Asking | Stance::Following(_) | Stance::Leading { .. } => n.stance,
+                peer_state: match n.peer_state {
+                    PeerState::Looking(vote) => PeerState::Looking(to.vote(vote)),
+                    PeerState::Asking | PeerState::Following(_) | PeerState::Leading { .. } => {
+                        n.peer_state
+                    }
                 },
             }),
-            Self::FollowerInfo { accepted_epoch } => Self::FollowerInfo {
-                accepted_epoch: to.promised(*accepted_epoch),
-            },
-            Self::Refuse {
+            Self::FollowerInfo(crate::FollowerInfo { accepted_epoch }) => {
+                Self::FollowerInfo(crate::FollowerInfo {
+                    accepted_epoch: to.promised(*accepted_epoch),
+                })
+            }
+            Self::Reject(crate::Rejection {
                 epoch,
                 current_epoch,
                 last_zxid,
                 divergence,
-            } => Self::Refuse {
+            }) => Self::Reject(crate::Rejection {
                 epoch: to.epoch(*epoch),
                 current_epoch: to.epoch(*current_epoch),
                 last_zxid: to.zxid(*last_zxid),
                 divergence: to.divergence(*divergence),
-            },
-            Self::NewEpoch {
+            }),
+            Self::NewEpoch(crate::NewEpoch {
                 epoch,
-                name,
+                id: name,
                 current_epoch,
                 last_zxid,
                 lineage,
-            } => Self::NewEpoch {
+            }) => Self::NewEpoch(crate::NewEpoch {
                 epoch: to.epoch(*epoch),
-                name: *name,
+                id: *name,
                 current_epoch: to.epoch(*current_epoch),
                 last_zxid: to.zxid(*last_zxid),
                 lineage: to.known_lineage(lineage, *last_zxid),
-            },
-            Self::AckEpoch {
+            }),
+            Self::AckEpoch(crate::AckEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
                 promise,
                 lineage,
-                memory,
-                draw,
+                disk_state,
+                incarnation,
                 newer,
-            } => Self::AckEpoch {
+            }) => Self::AckEpoch(crate::AckEpoch {
                 epoch: to.epoch(*epoch),
                 current_epoch: to.epoch(*current_epoch),
                 last_zxid: to.zxid(*last_zxid),
                 promise: *promise,
                 lineage: to.known_lineage(lineage, *last_zxid),
-                memory: *memory,
-                draw: *draw,
+                disk_state: *disk_state,
+                incarnation: *incarnation,
                 newer: to.newer(newer.as_deref()),
-            },
-            Self::Sync {
+            }),
+            Self::Sync(crate::SyncStep {
                 epoch,
                 step,
                 lineage,
-            } => Self::Sync {
+            }) => Self::Sync(crate::SyncStep {
                 epoch: to.epoch(*epoch),
                 step: to.difference(step),
                 lineage: to.lineage(lineage),
-            },
-            Self::NewLeader {
+            }),
+            Self::NewLeader(crate::NewLeader {
                 epoch,
                 last_zxid,
                 lineage,
                 counts,
-            } => Self::NewLeader {
+            }) => Self::NewLeader(crate::NewLeader {
                 epoch: to.epoch(*epoch),
                 last_zxid: to.zxid(*last_zxid),
                 lineage: to.lineage(lineage),
                 counts: *counts,
-            },
-            Self::Propose {
+            }),
+            Self::Propose(crate::Proposal {
                 epoch,
                 after,
                 entry,
-            } => Self::Propose {
+            }) => Self::Propose(crate::Proposal {
                 epoch: to.epoch(*epoch),
                 after: to.zxid(*after),
                 entry: to.entry(entry)?,
-            },
-            Self::Ack { epoch, zxid } => Self::Ack {
+            }),
+            Self::Ack(crate::Ack { epoch, zxid }) => Self::Ack(crate::Ack {
                 epoch: to.epoch(*epoch),
                 zxid: to.zxid(*zxid),
-            },
-            Self::Commit {
+            }),
+            Self::Commit(crate::Commit {
                 epoch,
                 zxid,
                 counts,
-            } => Self::Commit {
+            }) => Self::Commit(crate::Commit {
                 epoch: to.epoch(*epoch),
                 zxid: to.zxid(*zxid),
                 counts: *counts,
-            },
-            Self::Inform {
+            }),
+            Self::Inform(crate::Inform {
                 epoch,
                 after,
                 entry,
-            } => Self::Inform {
+            }) => Self::Inform(crate::Inform {
                 epoch: to.epoch(*epoch),
                 after: to.zxid(*after),
                 entry: to.entry(entry)?,
-            },
+            }),
         })
     }
 }

@@ -5,13 +5,13 @@
 //! them. What it must never do: leave an id unchanged inside (a test renames there and back).
 
 use crate::{
-    Broadcast, Election, Follower, Leader, Lineage, Message, Notification, Payload, Report, Role,
-    Stage, Stance, State, Storage, Term, Vote,
+    Broadcast, Election, EpochRecord, Follower, Leader, Lineage, Message, Notification, Payload,
+    PeerState, Report, Role, Stage, State, Storage, Vote,
 };
 use crate::{Diverged, Divergence, lineage::Reason};
 use std::collections::BTreeMap;
 use types::quorum::Names;
-use types::{EpochName, ServerId};
+use types::{EpochId, ServerId};
 
 impl<P: Payload> State<P> {
     /// The state with every server renamed.
@@ -57,24 +57,27 @@ impl<P: Payload> Storage<P> {
 impl Lineage {
     /// The lineage with every server renamed. Most often that is the same one: who voted is everybody.
     pub fn renamed(&self, names: &impl Names) -> Self {
-        let rename = |term: &Term| Term {
-            name: rename_epoch(term.name, names),
+        let rename = |term: &EpochRecord| EpochRecord {
+            id: rename_epoch(term.id, names),
             voters: term.voters.renamed(names),
             ..*term
         };
-        match self.terms().iter().all(|term| rename(term) == *term) {
+        match self.records().iter().all(|term| rename(term) == *term) {
             true => self.clone(),
-            false => Self::of(self.terms().iter().map(rename).collect()),
+            false => Self::of(self.records().iter().map(rename).collect()),
         }
     }
 }
 
-fn rename_epoch(name: EpochName, names: &impl Names) -> EpochName {
+fn rename_epoch(name: EpochId, names: &impl Names) -> EpochId {
     match name {
-        EpochName::NONE => name,
-        EpochName { leader, draw } => EpochName {
+        EpochId::NONE => name,
+        EpochId {
+            leader,
+            incarnation,
+        } => EpochId {
             leader: names(leader),
-            draw,
+            incarnation,
         },
     }
 }
@@ -82,8 +85,10 @@ fn rename_epoch(name: EpochName, names: &impl Names) -> EpochName {
 impl Divergence {
     fn renamed(self, names: &impl Names) -> Self {
         let reason = match self.reason {
-            Reason::Apart(one, other) => Reason::Apart(one.renamed(names), other.renamed(names)),
-            Reason::NumberTwice(_) | Reason::Committed(_) => self.reason,
+            Reason::DisjointQuorums(one, other) => {
+                Reason::DisjointQuorums(one.renamed(names), other.renamed(names))
+            }
+            Reason::DuplicateEpoch(_) | Reason::Committed(_) => self.reason,
         };
         Self { reason, ..self }
     }
@@ -111,14 +116,14 @@ impl<P: Payload> Leader<P> {
             },
             Stage::Broadcast(ours) => Stage::Broadcast(Broadcast {
                 acked: rename_keys(ours.acked, names),
-                newcomers: rename_keys(ours.newcomers, names),
-                draws: rename_keys(ours.draws, names),
+                recovering: rename_keys(ours.recovering, names),
+                incarnations: rename_keys(ours.incarnations, names),
                 ..ours
             }),
         };
         Self {
             active: self.active.renamed(names),
-            had_lineage: self.had_lineage.renamed(names),
+            own_lineage: self.own_lineage.renamed(names),
             stage,
             ..self.clone()
         }
@@ -156,24 +161,30 @@ impl<P: Payload> Message<P> {
     pub fn renamed(&self, names: &impl Names) -> Self {
         let mut renamed = self.clone();
         match &mut renamed {
-            Self::Notification(Notification { stance, .. }) => match stance {
-                Stance::Looking(vote) => *vote = vote.renamed(names),
-                Stance::Following(leader) => *leader = names(*leader),
-                Stance::Asking | Stance::Leading { .. } => {}
+            Self::Notification(Notification { peer_state, .. }) => match peer_state {
+                PeerState::Looking(vote) => *vote = vote.renamed(names),
+                PeerState::Following(leader) => *leader = names(*leader),
+                PeerState::Asking | PeerState::Leading { .. } => {}
             },
-            Self::NewEpoch { name, lineage, .. } => {
+            Self::NewEpoch(crate::NewEpoch {
+                id: name, lineage, ..
+            }) => {
                 *name = rename_epoch(*name, names);
                 *lineage = lineage.renamed(names);
             }
-            Self::AckEpoch { lineage, .. }
-            | Self::Sync { lineage, .. }
-            | Self::NewLeader { lineage, .. } => *lineage = lineage.renamed(names),
-            Self::Refuse { divergence, .. } => *divergence = divergence.renamed(names),
-            Self::FollowerInfo { .. }
-            | Self::Propose { .. }
-            | Self::Ack { .. }
-            | Self::Commit { .. }
-            | Self::Inform { .. } => {}
+            Self::AckEpoch(crate::AckEpoch { lineage, .. })
+            | Self::Sync(crate::SyncStep { lineage, .. })
+            | Self::NewLeader(crate::NewLeader { lineage, .. }) => {
+                *lineage = lineage.renamed(names)
+            }
+            Self::Reject(crate::Rejection { divergence, .. }) => {
+                *divergence = divergence.renamed(names)
+            }
+            Self::FollowerInfo(_)
+            | Self::Propose(_)
+            | Self::Ack(_)
+            | Self::Commit(_)
+            | Self::Inform(_) => {}
         }
         renamed
     }

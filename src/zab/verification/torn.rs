@@ -4,16 +4,16 @@
 //! store leaves nothing else, whichever call fails and whatever is lost, and the checker starts servers from all of it. What
 //! it must never do: leave out anything that the store may leave.
 
-use crate::{History, Payload, Storage, Variant};
+use crate::{History, Mutant, Payload, Storage};
 use types::Zxid;
 
 /// Every storage that may be found while `before` becomes `after`, in the order in which the store makes them, but for these two.
 pub fn between<P: Payload>(
-    variant: Variant,
+    variant: Mutant,
     before: &Storage<P>,
     after: &Storage<P>,
 ) -> Vec<Storage<P>> {
-    let names_first = variant != Variant::LineageAfterHistory;
+    let names_first = variant != Mutant::LineageAfterHistory;
     let mut found = Vec::new();
     let mut note = |disk: &Storage<P>| {
         if disk != before && disk != after && !found.contains(disk) {
@@ -39,7 +39,7 @@ pub fn between<P: Payload>(
         }
     }
     disk.lineage = after.lineage.clone();
-    disk.memory = after.memory;
+    disk.disk_state = after.disk_state;
     note(&disk);
     for entry in after.history.after(disk.history.last_zxid()) {
         disk.history.append(entry.zxid, entry.txn.clone());
@@ -51,13 +51,9 @@ pub fn between<P: Payload>(
 }
 
 /// What is on a disk that held `before` when the save of `after` is reported.
-pub fn reported<P: Payload>(
-    variant: Variant,
-    before: &Storage<P>,
-    after: Storage<P>,
-) -> Storage<P> {
+pub fn reported<P: Payload>(variant: Mutant, before: &Storage<P>, after: Storage<P>) -> Storage<P> {
     match variant {
-        Variant::DirectoryNotFlushed => Storage {
+        Mutant::DirectoryNotFlushed => Storage {
             accepted_epoch: before.accepted_epoch,
             current_epoch: before.current_epoch,
             ..after
@@ -102,7 +98,7 @@ mod tests {
     }
 
     fn found(before: &Storage<Numbers>, after: &Storage<Numbers>) -> Vec<Storage<Numbers>> {
-        between(Variant::Faithful, before, after)
+        between(Mutant::Unmodified, before, after)
     }
 
     #[test]
@@ -178,9 +174,9 @@ mod tests {
         };
         let refused = |variant| {
             let mut found = between(variant, &before, &after).into_iter();
-            found.any(|disk| disk.misses_beginning_of().is_some())
+            found.any(|disk| disk.incomplete_epoch().is_some())
         };
-        assert!(!refused(Variant::Faithful));
-        assert!(refused(Variant::LineageAfterHistory));
+        assert!(!refused(Mutant::Unmodified));
+        assert!(refused(Mutant::LineageAfterHistory));
     }
 }

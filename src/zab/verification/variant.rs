@@ -1,6 +1,6 @@
 //! Variants of the protocol: each changes one decision, to show that the checker would notice.
 //!
-//! Spec: `spec/invariants.toml`, "mutants". Production runs [`Variant::Faithful`], which changes
+//! Spec: `spec/invariants.toml`, "mutants". Production runs [`Mutant::Unmodified`], which changes
 //! nothing; every other one is wrong on purpose and is used by `check mutants` and `check bugs` alone. What each decides stands
 //! in the file of its phase: functions that are handed the decision of the protocol, and return it or another one.
 
@@ -10,14 +10,14 @@ mod election;
 mod quorum;
 mod synchronization;
 
-/// Declares [`Variant`], and lists its values: a variant that is not in the list cannot be written.
+/// Declares [`Mutant`], and lists its values: a variant that is not in the list cannot be written.
 macro_rules! variants {
-    ($(#[$enum_meta:meta])* pub enum Variant { $($(#[$meta:meta])* $name:ident,)* }) => {
+    ($(#[$enum_meta:meta])* pub enum Mutant { $($(#[$meta:meta])* $name:ident,)* }) => {
         $(#[$enum_meta])*
-        pub enum Variant { $($(#[$meta])* $name,)* }
+        pub enum Mutant { $($(#[$meta])* $name,)* }
 
-        impl Variant {
-            /// Every variant, [`Variant::Faithful`] first.
+        impl Mutant {
+            /// Every variant, [`Mutant::Unmodified`] first.
             pub const ALL: &[Self] = &[$(Self::$name),*];
         }
     };
@@ -26,10 +26,10 @@ macro_rules! variants {
 variants! {
 /// One decision of the protocol, changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Variant {
+pub enum Mutant {
     /// The protocol as it should be.
     #[default]
-    Faithful,
+    Unmodified,
     /// The leader commits what it alone has.
     CommitWithoutQuorum,
     /// Half of the voters are taken for a quorum.
@@ -43,7 +43,7 @@ pub enum Variant {
     /// What follows a reconfiguration is acknowledged by the old membership.
     AcknowledgedByOld,
     /// A membership is put in force when it is proposed.
-    InForceWhenProposed,
+    ActivatedWhenProposed,
     /// Elections and promises count by the old membership until the new one is in force.
     ElectedByOld,
     /// A new leader takes the highest epoch that it has heard of, not one above it.
@@ -65,9 +65,9 @@ pub enum Variant {
     /// A server with an empty disk counts in a quorum although others have data.
     EmptyDisksVote,
     /// A server with an empty disk counts again as soon as a Commit says so, even one that was meant for the disk before.
-    OldCommitBelieved,
+    StaleCommitReadmits,
     /// Histories are compared by zxids alone, whoever began their epochs.
-    NamesIgnored,
+    EpochIdsIgnored,
     /// Votes are compared by the zxid alone, whatever the current epoch.
     ZxidOnly,
     /// The leader keeps its own history although a follower's is more recent.
@@ -77,7 +77,7 @@ pub enum Variant {
     /// The follower delivers a proposal before it is committed.
     DeliverProposal,
     /// The follower counts the proposals itself instead of taking the leader's zxids.
-    FollowerCounts,
+    FollowerAssignsZxids,
     /// The follower accepts a proposal of an earlier epoch, from whomever it comes.
     StaleProposalAccepted,
     /// The follower takes the current epoch for accepted without having accepted it.
@@ -89,34 +89,34 @@ pub enum Variant {
     /// The store changes the history before the lineage that belongs to it.
     LineageAfterHistory,
     /// The follower does not set back how much of its log is durable when the log is cut.
-    MarkOutlivesCut,
+    DurableMarkNotReset,
     /// What a stranger says in the name of another server is believed.
-    StrangerBelieved,
+    SpoofedSenderTrusted,
     /// The disk of a server with a vote is replaced by an empty one.
-    VoterForgets,
+    VoterDiskWiped,
     /// Of two votes with equal zxids the higher server id beats, whatever the epochs (ZOOKEEPER-1419).
     VotesCycle,
     /// A LOOKING server joins an established leader only in a round that is not below its own
     /// (ZOOKEEPER-1514).
     JoinInsistsOnRound,
     /// Whoever a LOOKING server hears from counts as a supporter of its vote (ZOOKEEPER-975).
-    AnyWordSupports,
+    AnyNotificationSupports,
     /// A vote for nobody of the ensemble makes its receiver deaf to notifications (ZOOKEEPER-3769).
-    MalformedVoteDeafens,
+    MalformedVoteHaltsElection,
     /// A server stands for election, and leads, although no quorum and it hear each other.
-    StandsOutOfTouch,
+    IsolatedCandidate,
     /// A server supports whoever has the best vote, and follows whoever leads, whether it can speak with them or not.
-    VotesOutOfReach,
+    VotesForUnreachable,
     /// A server gives up its role whenever it gains or loses contact with any other.
-    UpsetByLinks,
+    LinkChangeStepsDown,
     /// A server that gives up its role keeps only what it knows to be committed.
-    CutToCommitted,
+    TruncateToCommitted,
     /// A server that has no vote by its own history supports nobody, although others still count it.
     RemovedGivesNoSupport,
     /// The leader takes the end of the history that a learner reports for acknowledged.
-    ReportCounts,
+    ReportCountsAsAck,
     /// The leader counts acknowledgements of earlier epochs.
-    OldAnswerCounts,
+    StaleAckCounts,
 
     // Bugs of the past: `models/bugs/` tells of each.
     /// The follower serves clients with the first Commit and delivers what it says with the next.
@@ -132,9 +132,9 @@ pub enum Variant {
     /// The follower takes what its disk has for the end of its history, while writes are pending.
     QueueKept,
     /// A follower that is synchronized late is sent the proposals from then on, not those before.
-    NewcomerNotCaughtUp,
+    LateJoinerNotCaughtUp,
     /// A learner that is synchronized late is told that the initial history is committed, not more.
-    NewcomerToldInitial,
+    LateJoinerStaleCommit,
     /// The follower appends its last proposal again if it comes again.
     ProposalTwice,
 

@@ -15,8 +15,8 @@ impl<P: Payload> Storage<P> {
             current_epoch: self.current_epoch,
             history,
             lineage: self.lineage.clone(),
-            memory: self.memory,
-            draw: self.draw,
+            disk_state: self.disk_state,
+            incarnation: self.incarnation,
         }
     }
 }
@@ -47,8 +47,8 @@ impl<P: Payload> Leader<P> {
             round: self.round,
             active: self.active,
             serving: self.serving,
-            had: self.had,
-            had_lineage: self.had_lineage.clone(),
+            own_summary: self.own_summary,
+            own_lineage: self.own_lineage.clone(),
             stage: match &self.stage {
                 Stage::Discovery { highest } => Stage::Discovery { highest: *highest },
                 Stage::NewEpoch { epoch, reports } => Stage::NewEpoch {
@@ -71,8 +71,8 @@ impl<P: Payload> Report<P> {
             current_epoch: self.current_epoch,
             last_zxid: self.last_zxid,
             lineage: self.lineage.clone(),
-            memory: self.memory,
-            draw: self.draw,
+            disk_state: self.disk_state,
+            incarnation: self.incarnation,
             newer: None,
         }
     }

@@ -238,7 +238,7 @@ fn is_variant(expr: &Expr) -> bool {
 /// Whether a pattern asks for variants that break the protocol.
 fn names_variant(pattern: &Pat) -> bool {
     let text = pattern.to_token_stream().to_string();
-    text.contains("Variant ::") && !text.contains("Variant :: Faithful")
+    text.contains("Variant ::") && !text.contains("Variant :: Unmodified")
 }
 
 /// Whether an expression does nothing but say that nobody gets there.

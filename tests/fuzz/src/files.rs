@@ -43,7 +43,7 @@ fn has_empty_paths(txn: &Txn) -> bool {
 /// One of each kind.
 fn txns() -> Vec<Entry<Arc<Txn>>> {
     let proposed = peers::known().filter_map(|message| match message {
-        PeerMsg::Zab(Message::Propose { entry, .. }) => Some(entry),
+        PeerMsg::Zab(Message::Propose(zab::Proposal { entry, .. })) => Some(entry),
         _ => None,
     });
     proposed.collect()

@@ -129,7 +129,9 @@ pub fn deceived(world: &mut World) {
     let (leader, [sid, _]) = (world.leader(), world.followers());
     let (now, epoch) = (world.now, world.chronicle.epoch());
     let accepted_epoch = Epoch(epoch.0 + 1);
-    let lie = encode(&PeerMsg::Zab(Message::FollowerInfo { accepted_epoch }));
+    let lie = encode(&PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo {
+        accepted_epoch,
+    })));
     let mut forger = Transport::new(ServerId(sid), 0, false);
     forger.set_address(ServerId(leader), address(leader));
     forger.send(now, ServerId(leader), None, lie.expect("it is short"));

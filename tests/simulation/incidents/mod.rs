@@ -16,7 +16,7 @@ use super::trials::{ADMINISTERED, of};
 use super::{CLIENTS, Failure, Settings, World, judge};
 use jute::{Reconfiguration, Request};
 use std::time::Duration;
-use zab::Variant;
+use zab::Mutant;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Within so long comes about what nothing hinders.
@@ -111,7 +111,7 @@ impl Incident {
     ///
     /// # Errors
     /// If it does harm.
-    pub fn run(&self, seed: u64, variant: Variant) -> Result<(), Failure> {
+    pub fn run(&self, seed: u64, variant: Mutant) -> Result<(), Failure> {
         let act = |world: &mut World| {
             for client in &mut world.clients {
                 client.habit = Habit::Writes;

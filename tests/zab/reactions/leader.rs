@@ -5,8 +5,8 @@ use crate::cluster::{Cluster, Envelope, Numbers, config, s, voters, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use zab::{
-    Config, Difference, Divergence, Lineage, Memory, Message, Msg, Notification, Stance, Term,
-    Timer, lineage,
+    Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, Notification,
+    PeerState, Timer, lineage,
 };
 
 const LEADER: u8 = 3;
@@ -32,7 +32,7 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
     for voter in others.iter() {
         let supports = Notification {
             round: Round::first(Epoch(3)),
-            stance: Stance::Following(s(LEADER)),
+            peer_state: PeerState::Following(s(LEADER)),
         };
         say(&mut cluster, voter.0, Message::Notification(supports));
     }
@@ -71,16 +71,16 @@ fn say(cluster: &mut Cluster, from: u8, message: Message<Numbers>) {
 }
 
 fn follower_info(accepted: u32) -> Message<Numbers> {
-    Message::FollowerInfo {
+    Message::FollowerInfo(zab::FollowerInfo {
         accepted_epoch: Epoch(accepted),
-    }
+    })
 }
 
 fn ack(epoch: u32, zxid: Zxid) -> Message<Numbers> {
-    Message::Ack {
+    Message::Ack(zab::Ack {
         epoch: Epoch(epoch),
         zxid,
-    }
+    })
 }
 
 fn ack_epoch(
@@ -90,16 +90,16 @@ fn ack_epoch(
     lineage: Lineage,
     newer: Option<Difference<Numbers>>,
 ) -> Message<Numbers> {
-    Message::AckEpoch {
+    Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
         last_zxid: last,
         promise,
         lineage,
-        memory: Memory::Kept,
-        draw: 0,
+        disk_state: DiskState::Intact,
+        incarnation: 0,
         newer: newer.map(Box::new),
-    }
+    })
 }
 
 /// Of a server that has what the leader has.
@@ -122,21 +122,21 @@ fn of_another() -> Message<Numbers> {
 }
 
 /// Of a server whose disk was empty when others had data.
-fn of_nothing(draw: u64) -> Message<Numbers> {
-    Message::AckEpoch {
+fn of_nothing(incarnation: u64) -> Message<Numbers> {
+    Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(5),
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise: true,
         lineage: Lineage::default(),
-        memory: Memory::Forgot,
-        draw,
+        disk_state: DiskState::Wiped,
+        incarnation,
         newer: None,
-    }
+    })
 }
 
 /// Of a server that has gone on after the first transaction with these, which the leader lacks.
-fn gone_on(next: &[(u32, u32)], later: Term) -> Message<Numbers> {
+fn gone_on(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> {
     let entries: Vec<_> = next
         .iter()
         .map(|(epoch, counter)| entry(*epoch, *counter))
@@ -149,17 +149,17 @@ fn gone_on(next: &[(u32, u32)], later: Term) -> Message<Numbers> {
 }
 
 fn refuse(epoch: u32) -> Message<Numbers> {
-    Message::Refuse {
+    Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         divergence: Divergence {
-            reason: lineage::Reason::NumberTwice(Epoch(1)),
+            reason: lineage::Reason::DuplicateEpoch(Epoch(1)),
             common: Zxid::ZERO,
             last: z(1, 1),
             other: z(1, 2),
         },
-    }
+    })
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             title: "Server 3 has decided alone what it has; others may have gone on from the transaction before.",
             server: LEADER,
             make: || {
-                let alone = Term {
+                let alone = EpochRecord {
                     voters: [s(LEADER)].into_iter().collect(),
                     ..term(1, 7, Zxid::ZERO)
                 };

@@ -5,7 +5,8 @@ use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use zab::{
-    Difference, Divergence, Lineage, Message, Notification, Snapshot, Stance, Term, lineage,
+    Difference, Divergence, EpochRecord, Lineage, Message, Notification, PeerState, Snapshot,
+    lineage,
 };
 
 const OBSERVER: u8 = 4;
@@ -44,7 +45,7 @@ fn voter() -> Cluster {
 fn follow(cluster: &mut Cluster, learner: u8) {
     let leads = Notification {
         round: Round::default(),
-        stance: Stance::Leading { established: true },
+        peer_state: PeerState::Leading { established: true },
     };
     let (src, dst, message) = (s(3), s(learner), Message::Notification(leads));
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
@@ -57,13 +58,13 @@ fn say(cluster: &mut Cluster, message: Message<Numbers>) {
 }
 
 fn new_epoch(epoch: u32) -> Message<Numbers> {
-    Message::NewEpoch {
+    Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(epoch),
-        name: name(9),
+        id: name(9),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         lineage: ours(),
-    }
+    })
 }
 
 /// The lineage of the leader in epoch 5.
@@ -73,78 +74,78 @@ fn begun() -> Lineage {
 
 fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Numbers> {
     let entries = next.iter().map(|(epoch, counter)| entry(*epoch, *counter));
-    Message::Sync {
+    Message::Sync(zab::SyncStep {
         epoch: Epoch(epoch),
         step: Difference::Diff {
             after,
             entries: entries.collect(),
         },
         lineage: begun(),
-    }
+    })
 }
 
 fn snap(epoch: u32, zxid: Zxid) -> Message<Numbers> {
     let state = Default::default();
-    Message::Sync {
+    Message::Sync(zab::SyncStep {
         epoch: Epoch(epoch),
         step: Difference::Snap {
             snapshot: Snapshot { zxid, state }.into(),
             entries: Vec::new(),
         },
         lineage: begun(),
-    }
+    })
 }
 
 fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Numbers> {
-    Message::NewLeader {
+    Message::NewLeader(zab::NewLeader {
         epoch: Epoch(epoch),
         last_zxid,
         lineage: begun(),
         counts,
-    }
+    })
 }
 
 fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
-    Message::Inform {
+    Message::Inform(zab::Inform {
         epoch: Epoch(epoch),
         after,
         entry: entry(of, counter),
-    }
+    })
 }
 
 fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Numbers> {
-    Message::Propose {
+    Message::Propose(zab::Proposal {
         epoch: Epoch(epoch),
         after,
         entry: entry(of, counter),
-    }
+    })
 }
 
 fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Numbers> {
-    Message::Commit {
+    Message::Commit(zab::Commit {
         epoch: Epoch(epoch),
         zxid,
         counts,
-    }
+    })
 }
 
 fn refuse(epoch: u32) -> Message<Numbers> {
-    Message::Refuse {
+    Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(2),
         last_zxid: z(2, 1),
         divergence: Divergence {
-            reason: lineage::Reason::NumberTwice(Epoch(1)),
+            reason: lineage::Reason::DuplicateEpoch(Epoch(1)),
             common: Zxid::ZERO,
             last: z(1, 2),
             other: z(2, 1),
         },
-    }
+    })
 }
 
 /// Epoch 1, where server 1 alone had a vote.
-fn alone() -> Term {
-    Term {
+fn alone() -> EpochRecord {
+    EpochRecord {
         voters: [s(1)].into_iter().collect(),
         ..term(1, 7, Zxid::ZERO)
     }
@@ -164,68 +165,68 @@ fn decided_alone() -> Cluster {
 
 /// The epoch of a leader whose history went on from the first transaction with three voters.
 fn of_many() -> Message<Numbers> {
-    Message::NewEpoch {
+    Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(5),
-        name: name(9),
+        id: name(9),
         current_epoch: Epoch(2),
         last_zxid: z(2, 1),
         lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
-    }
+    })
 }
 
 /// What server 1 has decided alone is to be cut, and was gone on from with three voters.
 fn cut_by_many() -> Message<Numbers> {
-    Message::Sync {
+    Message::Sync(zab::SyncStep {
         epoch: Epoch(5),
         step: Difference::Trunc {
             from: z(1, 2),
             to: z(1, 1),
         },
         lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
-    }
+    })
 }
 
 fn begun_by_many() -> Message<Numbers> {
-    Message::NewLeader {
+    Message::NewLeader(zab::NewLeader {
         epoch: Epoch(5),
         last_zxid: z(1, 2),
         lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
         counts: true,
-    }
+    })
 }
 
 /// The same message with the lineage of another history.
 fn of_another(message: Message<Numbers>) -> Message<Numbers> {
     match message {
-        Message::Sync { epoch, step, .. } => Message::Sync {
+        Message::Sync(zab::SyncStep { epoch, step, .. }) => Message::Sync(zab::SyncStep {
             epoch,
             step,
             lineage: foreign(),
-        },
-        Message::NewLeader {
+        }),
+        Message::NewLeader(zab::NewLeader {
             epoch,
             last_zxid,
             counts,
             ..
-        } => Message::NewLeader {
+        }) => Message::NewLeader(zab::NewLeader {
             epoch,
             last_zxid,
             counts,
             lineage: foreign(),
-        },
-        Message::NewEpoch {
+        }),
+        Message::NewEpoch(zab::NewEpoch {
             epoch,
-            name,
+            id: name,
             current_epoch,
             last_zxid,
             ..
-        } => Message::NewEpoch {
+        }) => Message::NewEpoch(zab::NewEpoch {
             epoch,
-            name,
+            id: name,
             current_epoch,
             last_zxid,
             lineage: foreign(),
-        },
+        }),
         other => other,
     }
 }
@@ -375,13 +376,13 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             server: 1,
             make: || {
                 let mut cluster = decided_alone();
-                let proposed = Message::NewEpoch {
+                let proposed = Message::NewEpoch(zab::NewEpoch {
                     epoch: Epoch(5),
-                    name: name(9),
+                    id: name(9),
                     current_epoch: Epoch(1),
                     last_zxid: z(1, 2),
                     lineage: Lineage::of(vec![alone()]),
-                };
+                });
                 let (src, dst, message) = (s(3), s(1), proposed);
                 assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 cluster

@@ -4,7 +4,7 @@ use super::{Situation, give, hold};
 use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
-use zab::{Divergence, Message, Msg, Notification, Stance, Vote, lineage};
+use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
 
 /// Server 1 of five, which votes for server 3 in round 2.5. Server 6 observes.
 fn voting() -> Cluster {
@@ -17,27 +17,27 @@ fn voting() -> Cluster {
     cluster
 }
 
-fn says(count: u32, stance: Stance) -> Message<Numbers> {
+fn says(count: u32, peer_state: PeerState) -> Message<Numbers> {
     let round = Round {
         epoch: Epoch(2),
         count,
     };
-    Message::Notification(Notification { round, stance })
+    Message::Notification(Notification { round, peer_state })
 }
 
 /// Its sender has another history.
 fn refuse() -> Message<Numbers> {
-    Message::Refuse {
+    Message::Reject(zab::Rejection {
         epoch: Epoch(3),
         current_epoch: Epoch(1),
         last_zxid: z(1, 3),
         divergence: Divergence {
-            reason: lineage::Reason::NumberTwice(Epoch(1)),
+            reason: lineage::Reason::DuplicateEpoch(Epoch(1)),
             common: Zxid::ZERO,
             last: z(1, 3),
             other: z(1, 2),
         },
-    }
+    })
 }
 
 /// A vote for a server whose history of epoch 1 ends there.
@@ -47,14 +47,14 @@ fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
         current_epoch: Epoch(1),
         last_zxid,
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     };
-    says(count, Stance::Looking(vote))
+    says(count, PeerState::Looking(vote))
 }
 
 /// A vote for a server that has nothing.
 fn vote_for_nothing(count: u32, leader: u8) -> Message<Numbers> {
-    says(count, Stance::Looking(nothing(leader)))
+    says(count, PeerState::Looking(nothing(leader)))
 }
 
 fn nothing(leader: u8) -> Vote {
@@ -63,7 +63,7 @@ fn nothing(leader: u8) -> Vote {
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
-        tells_members: false,
+        has_membership: false,
     }
 }
 
@@ -72,10 +72,10 @@ fn vote_by_members(count: u32, leader: u8) -> Message<Numbers> {
     let vote = Vote {
         current_epoch: Epoch(1),
         last_zxid: z(1, 9),
-        tells_members: true,
+        has_membership: true,
         ..nothing(leader)
     };
-    says(count, Stance::Looking(vote))
+    says(count, PeerState::Looking(vote))
 }
 
 #[test]
@@ -98,17 +98,17 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (2, vote(5, 1, z(1, 9)), ""),
                 (2, vote(4, 1, z(1, 9)), ""),
                 (2, vote(6, 1, z(1, 9)), ""),
-                (2, says(5, Stance::Asking), ""),
-                (2, says(6, Stance::Asking), ""),
-                (6, says(6, Stance::Asking), ""),
-                (2, says(5, Stance::Following(s(3))), ""),
-                (2, says(6, Stance::Following(s(3))), ""),
-                (2, says(5, Stance::Following(s(4))), ""),
-                (2, says(5, Stance::Following(s(9))), ""),
-                (6, says(5, Stance::Following(s(3))), ""),
-                (2, says(4, Stance::Leading { established: false }), ""),
-                (2, says(4, Stance::Leading { established: true }), ""),
-                (2, says(5, Stance::Leading { established: false }), ""),
+                (2, says(5, PeerState::Asking), ""),
+                (2, says(6, PeerState::Asking), ""),
+                (6, says(6, PeerState::Asking), ""),
+                (2, says(5, PeerState::Following(s(3))), ""),
+                (2, says(6, PeerState::Following(s(3))), ""),
+                (2, says(5, PeerState::Following(s(4))), ""),
+                (2, says(5, PeerState::Following(s(9))), ""),
+                (6, says(5, PeerState::Following(s(3))), ""),
+                (2, says(4, PeerState::Leading { established: false }), ""),
+                (2, says(4, PeerState::Leading { established: true }), ""),
+                (2, says(5, PeerState::Leading { established: false }), ""),
             ],
         },
         Situation {
@@ -117,7 +117,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             make: || {
                 let mut cluster = voting();
                 cluster.input(s(1), Msg::Links([2, 3].map(s).into_iter().collect()));
-                cluster.stand_aside(s(1), true);
+                cluster.decline_leadership(s(1), true);
                 cluster
             },
             rows: vec![
@@ -127,9 +127,9 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (4, vote(9, 4, z(1, 9)), ""),
                 (2, vote(9, 1, z(1, 9)), ""),
                 (2, vote_for_nothing(6, 1), ""),
-                (2, says(9, Stance::Asking), ""),
-                (4, says(9, Stance::Leading { established: true }), ""),
-                (2, says(9, Stance::Following(s(4))), ""),
+                (2, says(9, PeerState::Asking), ""),
+                (4, says(9, PeerState::Leading { established: true }), ""),
+                (2, says(9, PeerState::Following(s(4))), ""),
             ],
         },
         Situation {
@@ -137,15 +137,18 @@ fn servers_react_to_notifications_as_is_written_down() {
             server: 1,
             make: || {
                 let mut cluster = voting();
-                let (src, dst, message) =
-                    (s(3), s(1), says(5, Stance::Leading { established: true }));
+                let (src, dst, message) = (
+                    s(3),
+                    s(1),
+                    says(5, PeerState::Leading { established: true }),
+                );
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
             },
             rows: vec![
                 (2, vote(6, 2, z(1, 4)), ""),
-                (6, says(0, Stance::Asking), ""),
-                (2, says(6, Stance::Following(s(3))), ""),
+                (6, says(0, PeerState::Asking), ""),
+                (2, says(6, PeerState::Following(s(3))), ""),
                 (3, refuse(), ""),
             ],
         },
@@ -155,7 +158,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             make: || {
                 let mut cluster = Cluster::new(config(3, 0));
                 cluster.start(s(3));
-                cluster.stand_aside(s(3), true);
+                cluster.decline_leadership(s(3), true);
                 cluster
             },
             rows: vec![(1, vote_for_nothing(9, 1), "")],
@@ -173,7 +176,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             },
             rows: vec![
                 (9, vote_by_members(4, 9), ""),
-                (2, says(5, Stance::Following(s(9))), ""),
+                (2, says(5, PeerState::Following(s(9))), ""),
             ],
         },
         Situation {
@@ -196,7 +199,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             server: 1,
             make: || {
                 let mut cluster = voting();
-                cluster.stand_aside(s(1), true);
+                cluster.decline_leadership(s(1), true);
                 let (src, dst, message) = (s(2), s(1), vote(9, 2, z(1, 1)));
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
@@ -221,8 +224,8 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (2, vote(0, 2, z(1, 1)), ""),
                 (2, vote(5, 2, z(1, 1)), ""),
                 (9, vote(5, 9, z(1, 1)), ""),
-                (2, says(5, Stance::Asking), ""),
-                (2, says(0, Stance::Following(s(9))), ""),
+                (2, says(5, PeerState::Asking), ""),
+                (2, says(0, PeerState::Following(s(9))), ""),
             ],
         },
         Situation {
@@ -230,7 +233,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             server: 1,
             make: || {
                 let mut cluster = voting();
-                for message in [says(5, Stance::Leading { established: true }), refuse()] {
+                for message in [says(5, PeerState::Leading { established: true }), refuse()] {
                     let (src, dst) = (s(3), s(1));
                     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 }
@@ -242,9 +245,9 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (6, vote(6, 3, z(1, 3)), ""),
                 (3, vote(6, 3, z(1, 4)), ""),
                 (2, vote(6, 3, z(1, 4)), ""),
-                (3, says(5, Stance::Leading { established: true }), ""),
-                (3, says(6, Stance::Leading { established: true }), ""),
-                (2, says(6, Stance::Leading { established: true }), ""),
+                (3, says(5, PeerState::Leading { established: true }), ""),
+                (3, says(6, PeerState::Leading { established: true }), ""),
+                (2, says(6, PeerState::Leading { established: true }), ""),
             ],
         },
     ];

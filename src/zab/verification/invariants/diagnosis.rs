@@ -58,8 +58,10 @@ impl<'a, P: Recorded> Inquiry<'a, P> {
     /// What each server has in memory and on disk.
     fn stored(&self) -> impl Iterator<Item = Stored<'a, P>> {
         self.ensemble.servers.iter().flat_map(|s| {
-            let memory = s.state.map(|state| (s.id, state.storage(), "in memory"));
-            memory.into_iter().chain([(s.id, s.disk, "on its disk")])
+            let disk_state = s.state.map(|state| (s.id, state.storage(), "in memory"));
+            disk_state
+                .into_iter()
+                .chain([(s.id, s.disk, "on its disk")])
         })
     }
 
@@ -221,7 +223,7 @@ pub(super) fn primary_integrity<P: Recorded>(q: &Inquiry<'_, P>) -> Option<Strin
     })
 }
 
-pub(super) fn decided_alone_stays<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+pub(super) fn standalone_writes_kept<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     let e = q.ensemble;
     e.record.alone.iter().find_map(|(sid, entry)| {
         let server = e.servers.iter().find(|s| s.id == *sid)?;
@@ -309,27 +311,31 @@ pub(super) fn epochs_ordered<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> 
     ))
 }
 
-pub(super) fn durable_before_said<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
-    q.of_step(q.ensemble.record.said_too_early, |step| {
+pub(super) fn durable_before_sent<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+    q.of_step(q.ensemble.record.sent_before_durable, |step| {
         let now = q.ensemble.servers.iter().find(|s| s.id == step.server)?;
         let said_on = |disk| step.sent.iter().find(|(_, said)| !is_durable(disk, said));
         let (disk, (to, said)) = said_on(now.disk)
             .map(|said| (now.disk, said))
             .or_else(|| said_on(step.disk).map(|said| (step.disk, said)))?;
         let said = match said {
-            Message::Ack { epoch, zxid } => format!("that it has epoch {epoch} up to {zxid}"),
-            Message::AckEpoch {
+            Message::Ack(crate::Ack { epoch, zxid }) => {
+                format!("that it has epoch {epoch} up to {zxid}")
+            }
+            Message::AckEpoch(crate::AckEpoch {
                 epoch, last_zxid, ..
-            } => format!("that it has promised epoch {epoch} and holds all up to {last_zxid}"),
-            Message::NewEpoch { epoch, .. } => format!("that it proposes epoch {epoch}"),
+            }) => format!("that it has promised epoch {epoch} and holds all up to {last_zxid}"),
+            Message::NewEpoch(crate::NewEpoch { epoch, .. }) => {
+                format!("that it proposes epoch {epoch}")
+            }
             Message::Notification(_)
-            | Message::FollowerInfo { .. }
-            | Message::Refuse { .. }
-            | Message::Sync { .. }
-            | Message::NewLeader { .. }
-            | Message::Propose { .. }
-            | Message::Commit { .. }
-            | Message::Inform { .. } => "something".to_owned(),
+            | Message::FollowerInfo(_)
+            | Message::Reject(_)
+            | Message::Sync(_)
+            | Message::NewLeader(_)
+            | Message::Propose(_)
+            | Message::Commit(_)
+            | Message::Inform(_) => "something".to_owned(),
         };
         let (server, epochs, has) = (step.server, epochs(disk), q.list(whole(disk)));
         Some(format!(
@@ -338,13 +344,13 @@ pub(super) fn durable_before_said<P: Recorded>(q: &Inquiry<'_, P>) -> Option<Str
     })
 }
 
-pub(super) fn one_leader_a_round<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+pub(super) fn one_leader_per_round<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     let e = q.ensemble;
     q.pairs().find_map(|((i, a), (j, b))| {
         let round = leading_round(a).filter(|round| leading_round(b) == Some(*round))?;
         let both = is_supported(e, i, a, round)
             && is_supported(e, j, b, round)
-            && e.zab.electorate(a).shares_with(e.zab.electorate(b));
+            && e.zab.voter_config(a).shares_with(e.zab.voter_config(b));
         both.then(|| {
             let by = |id| servers(supporters(e, id, round).iter());
             let (by_i, by_j) = (by(i), by(j));
@@ -356,8 +362,8 @@ pub(super) fn one_leader_a_round<P: Recorded>(q: &Inquiry<'_, P>) -> Option<Stri
     })
 }
 
-pub(super) fn strongest_elected<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
-    q.of_step(q.ensemble.record.weak_leader, |step| {
+pub(super) fn highest_vote_wins<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+    q.of_step(q.ensemble.record.lower_vote_won, |step| {
         let Role::Looking(election) = step.before?.role() else {
             return None;
         };
@@ -366,8 +372,8 @@ pub(super) fn strongest_elected<P: Recorded>(q: &Inquiry<'_, P>) -> Option<Strin
         let others = |id| Some(state(id)?.1);
         let (id, other) = state(super::stronger(winner, won, election, others)?)?;
         let has = |state: &State<P>| {
-            let recency = state.recency();
-            format!("{}/{}", recency.current_epoch, recency.last_zxid)
+            let summary = state.summary();
+            format!("{}/{}", summary.current_epoch, summary.last_zxid)
         };
         let (round, won, other) = (election.round, has(won), has(other));
         Some(format!(
@@ -437,7 +443,7 @@ pub(super) fn reconfigured_by_both<P: Recorded>(q: &Inquiry<'_, P>) -> Option<St
     })
 }
 
-pub(super) fn in_force_once_committed<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+pub(super) fn activated_after_commit<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     let e = q.ensemble;
     let delivered = e.record.delivered.last().map_or(Zxid::ZERO, |t| t.zxid);
     let mut early = reconfiguration::put_in_force(e).filter(|(_, proposed)| *proposed > delivered);
@@ -463,7 +469,7 @@ pub(super) fn leader_completeness<P: Recorded>(q: &Inquiry<'_, P>) -> Option<Str
 pub(super) fn acknowledged_is_held<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     let e = q.ensemble;
     e.terms().find_map(|(id, state, term)| {
-        let votes = |peer| e.zab.electorate(state).votes(peer);
+        let votes = |peer| e.zab.voter_config(state).votes(peer);
         let mut acked = term.acked.iter().filter(|(peer, _)| votes(**peer));
         acked.find_map(|(peer, zxid)| {
             let disk = e.servers.iter().find(|s| s.id == *peer)?.disk;
@@ -507,7 +513,7 @@ pub(super) fn up_to_date<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     })
 }
 
-pub(super) fn newcomer_told_everything<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
+pub(super) fn late_joiner_caught_up<P: Recorded>(q: &Inquiry<'_, P>) -> Option<String> {
     q.of_step(q.ensemble.record.left_behind, |step| {
         let mut up = q.ensemble.running();
         let (id, after) = up.find(|(id, _)| *id == step.server)?;

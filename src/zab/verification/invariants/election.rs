@@ -9,7 +9,7 @@ use types::{Round, ServerId};
 
 /// In a round, at most one leader is supported by a quorum at any one time, of those that count by the same
 /// membership. What a quorum is, the servers themselves decide.
-pub fn one_leader_a_round<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn one_leader_per_round<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running().all(|(i, a)| {
         leading_round(a).is_none_or(|round| {
             !is_supported(e, i, a, round)
@@ -17,7 +17,7 @@ pub fn one_leader_a_round<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
                     i >= j
                         || leading_round(b) != Some(round)
                         || !is_supported(e, j, b, round)
-                        || !e.zab.electorate(a).shares_with(e.zab.electorate(b))
+                        || !e.zab.voter_config(a).shares_with(e.zab.voter_config(b))
                 })
         })
     })
@@ -44,7 +44,7 @@ pub(super) fn is_supported<P: Recorded>(
     leader: &State<P>,
     round: Round,
 ) -> bool {
-    let membership = e.zab.electorate(leader);
+    let membership = e.zab.voter_config(leader);
     e.zab.is_quorum(membership, &supporters(e, id, round))
 }
 
@@ -63,11 +63,11 @@ pub(super) fn supporters<P: Recorded>(
 }
 
 /// Who wins an election has the highest vote of those who support it.
-pub fn strongest_elected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
-    !e.record.weak_leader
+pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    !e.record.lower_vote_won
 }
 
 /// Somebody has won an election.
-pub fn somebody_elected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn leader_elected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running().any(|(_, state)| state.is_leading())
 }

@@ -6,7 +6,7 @@ use super::{Ensemble, Recorded, whole};
 use crate::State;
 
 /// What a server has decided alone stays in its history, in memory and on disk: to cut it is for whoever runs it to say.
-pub fn decided_alone_stays<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn standalone_writes_kept<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.servers.iter().all(|s| {
         let mut storages = s.state.map(State::storage).into_iter().chain([s.disk]);
         let mut alone = e.record.alone.iter().filter(|(sid, _)| *sid == s.id);
@@ -15,6 +15,6 @@ pub fn decided_alone_stays<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// A server is kept out because it has another history.
-pub fn kept_out<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn peer_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running().any(|(_, state)| !state.diverged().is_empty())
 }

@@ -87,13 +87,13 @@ pub fn reconfiguration_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// A membership is put in force, in memory or on a disk, only after somebody has delivered it.
-pub fn in_force_once_committed<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn activated_after_commit<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     let delivered = e.record.delivered.last().map_or(Zxid::ZERO, |t| t.zxid);
     put_in_force(e).all(|(_, proposed)| proposed <= delivered)
 }
 
 /// A server has the transaction that puts a membership in force.
-pub fn membership_in_force<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     put_in_force(e).next().is_some()
 }
 

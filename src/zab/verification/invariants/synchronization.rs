@@ -22,8 +22,8 @@ impl<'a, P: Recorded> Ensemble<'a, P> {
         self.servers
             .iter()
             .flat_map(|s| {
-                let memory = s.state.map(State::storage);
-                memory
+                let disk_state = s.state.map(State::storage);
+                disk_state
                     .into_iter()
                     .chain([s.disk])
                     .map(|storage| (s.id, storage))
@@ -63,7 +63,7 @@ pub fn initial_history_integrity<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// A leader is established after an epoch that did not begin with nothing.
-pub fn epoch_with_a_past_is_over<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn nonempty_epoch_replaced<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.established().any(|(_, later, _)| {
         e.initial_histories()
             .any(|(epoch, zxid)| epoch < later && zxid > Zxid::ZERO)
@@ -111,7 +111,7 @@ pub fn leader_completeness<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 /// epoch, until that server promises a later one. (The disk of an observer may be replaced.)
 pub fn acknowledged_is_held<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.terms().all(|(_, state, term)| {
-        let votes = |peer| e.zab.electorate(state).votes(peer);
+        let votes = |peer| e.zab.voter_config(state).votes(peer);
         let acked = term.acked.iter().filter(|(peer, _)| votes(**peer));
         acked.into_iter().all(|(peer, zxid)| {
             e.servers.iter().filter(|s| s.id == *peer).all(|s| {
@@ -141,7 +141,7 @@ pub fn up_to_date<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// A follower serves in an epoch that did not begin with nothing.
-pub fn serving_what_was_taken_over<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn serving_adopted_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running()
         .filter(|(_, state)| !state.is_leading() && state.serving())
         .any(|(_, state)| {
@@ -167,12 +167,12 @@ pub(super) fn serves_too_early<P: Recorded>(
 
 /// A server that a leader counts as synchronized has been sent every proposal after what it has
 /// acknowledged, and how far they were committed.
-pub fn newcomer_told_everything<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.left_behind
 }
 
 /// A leader has proposed something to a server that has acknowledged no more than the initial history.
-pub fn newcomer_lacks_proposals<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+pub fn late_joiner_behind<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.terms().any(|(_, state, term)| {
         term.established
             && state.storage().history.last_zxid() > term.initial
@@ -212,7 +212,7 @@ pub(super) fn left_behind<P: Payload>(
         return None;
     }
     let acked = new.acked.iter();
-    let votes = |peer| zab.electorate(before).votes(peer) && zab.electorate(after).votes(peer);
+    let votes = |peer| zab.voter_config(before).votes(peer) && zab.voter_config(after).votes(peer);
     let mut voters = acked.filter(|(peer, _)| votes(**peer));
     voters.find_map(|(peer, zxid)| {
         let known = old.acked.contains_key(peer);
@@ -227,17 +227,17 @@ pub(super) fn left_behind<P: Payload>(
         };
         let unsent = after.storage().history.after(from).find(|t| {
             !to_peer().any(|message| match message {
-                Message::Propose { entry, .. } => entry.zxid == t.zxid,
-                Message::Sync {
+                Message::Propose(crate::Proposal { entry, .. }) => entry.zxid == t.zxid,
+                Message::Sync(crate::SyncStep {
                     step: Difference::Snap { .. },
                     ..
-                } => true, // The rest follows when it has acknowledged that.
+                }) => true, // The rest follows when it has acknowledged that.
                 _ => false,
             })
         });
         let committed = before.committed();
         let told = to_peer()
-            .any(|message| matches!(message, Message::Commit { zxid, .. } if *zxid >= committed));
+            .any(|message| matches!(message, Message::Commit(crate::Commit { zxid, .. }) if *zxid >= committed));
         let lack = match unsent {
             Some(t) => Lack::Proposal(t.zxid),
             None if old.established && !known && !told => Lack::Commit(committed),

@@ -1,6 +1,6 @@
 //! What broken variants take for a quorum.
 
-use crate::{Electorate, Payload, Variant, Zab};
+use crate::{Mutant, Payload, VoterConfig, Zab};
 use types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
@@ -8,18 +8,18 @@ impl<P: Payload> Zab<P> {
     pub(crate) fn variant_quorum(
         &self,
         is_quorum: bool,
-        electorate: Electorate<'_>,
+        voter_config: VoterConfig<'_>,
         servers: &ServerSet,
     ) -> bool {
-        let mut memberships = electorate.memberships();
+        let mut memberships = voter_config.memberships();
         match self.config.variant {
-            Variant::HalfIsQuorum => memberships.all(|membership| {
+            Mutant::HalfIsQuorum => memberships.all(|membership| {
                 // As if one more of them were there.
                 let mut voters = membership.voters.iter();
                 let absent = voters.find(|voter| !servers.contains(*voter));
                 membership.is_quorum(&servers.iter().chain(absent).collect())
             }),
-            Variant::WeightsIgnored => {
+            Mutant::WeightsIgnored => {
                 memberships.all(|membership| servers.is_majority_of(&membership.voters))
             }
             _ => is_quorum,
@@ -27,23 +27,23 @@ impl<P: Payload> Zab<P> {
     }
 
     /// The memberships that decide.
-    pub(crate) fn variant_electorate<'a>(&self, electorate: Electorate<'a>) -> Electorate<'a> {
+    pub(crate) fn variant_electorate<'a>(&self, voter_config: VoterConfig<'a>) -> VoterConfig<'a> {
         match self.config.variant {
-            Variant::ElectedByOld => Electorate::alone(electorate.now),
-            _ => electorate,
+            Mutant::ElectedByOld => VoterConfig::alone(voter_config.now),
+            _ => voter_config,
         }
     }
 
     /// The memberships by which a leader counts acknowledgements.
     pub(crate) fn variant_commit_electorate<'a>(
         &'a self,
-        electorate: Electorate<'a>,
-    ) -> Electorate<'a> {
-        match (self.config.variant, electorate.next) {
-            (Variant::ReconfiguredByOld, Some(_)) => Electorate::alone(electorate.now),
-            (Variant::ReconfiguredByNew, Some((_, next))) => Electorate::alone(next),
-            (Variant::AcknowledgedByOld, None) => Electorate::alone(&self.config.membership),
-            _ => electorate,
+        voter_config: VoterConfig<'a>,
+    ) -> VoterConfig<'a> {
+        match (self.config.variant, voter_config.next) {
+            (Mutant::ReconfiguredByOld, Some(_)) => VoterConfig::alone(voter_config.now),
+            (Mutant::ReconfiguredByNew, Some((_, next))) => VoterConfig::alone(next),
+            (Mutant::AcknowledgedByOld, None) => VoterConfig::alone(&self.config.membership),
+            _ => voter_config,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What broken variants decide otherwise while a learner is synchronized.
 
 use crate::{
-    Difference, DurableMark, History, Message, Out, Payload, Role, State, Storage, Variant, Zab,
+    Difference, DurableMark, History, Message, Mutant, Out, Payload, Role, State, Storage, Zab,
     send,
 };
 use types::{Epoch, ServerId, Zxid};
@@ -10,7 +10,7 @@ impl<P: Payload> Zab<P> {
     /// Whether `zxid` is in the leader's history.
     pub(crate) fn variant_holds(&self, holds: bool, history: &History<P>, zxid: Zxid) -> bool {
         holds
-            || (self.config.variant == Variant::DiffWithinRange
+            || (self.config.variant == Mutant::DiffWithinRange
                 && (history.start()..=history.last_zxid()).contains(&zxid))
     }
 
@@ -28,15 +28,15 @@ impl<P: Payload> Zab<P> {
             kept.take_while(|entry| entry.zxid <= end).cloned()
         };
         let entries = match (self.config.variant, step) {
-            (Variant::NoTrunc, Some(Difference::Trunc { .. })) => return None,
-            (Variant::DiffForSnap, Some(Difference::Snap { .. })) => kept().collect(),
-            (Variant::DiffWithinRange, Some(Difference::Trunc { .. }))
+            (Mutant::NoTrunc, Some(Difference::Trunc { .. })) => return None,
+            (Mutant::DiffForSnap, Some(Difference::Snap { .. })) => kept().collect(),
+            (Mutant::DiffWithinRange, Some(Difference::Trunc { .. }))
                 if self.variant_holds(false, history, last) =>
             {
                 kept().collect()
             }
-            (Variant::DiffWithHole, Some(Difference::Diff { mut entries, .. })) => {
-                let had = s.leading().map(|leader| leader.had.current_epoch);
+            (Mutant::DiffWithHole, Some(Difference::Diff { mut entries, .. })) => {
+                let had = s.leading().map(|leader| leader.own_summary.current_epoch);
                 entries.retain(|entry| Some(entry.zxid.epoch()) >= had);
                 entries
             }
@@ -48,7 +48,7 @@ impl<P: Payload> Zab<P> {
 
     /// Whether a learner has everything up to the end of the initial history.
     pub(crate) fn variant_complete(&self, complete: bool, s: &State<P>, end: Zxid) -> bool {
-        complete || (self.config.variant == Variant::NoTrunc && s.storage.history.contains(end))
+        complete || (self.config.variant == Mutant::NoTrunc && s.storage.history.contains(end))
     }
 
     /// A learner has taken over the epoch; that is not durable yet.
@@ -59,20 +59,20 @@ impl<P: Payload> Zab<P> {
         zxid: Zxid,
         o: &mut Out<P>,
     ) {
-        if self.config.variant == Variant::AckNewLeaderBeforeSaved {
-            send(leader, Message::Ack { epoch, zxid }, o);
+        if self.config.variant == Mutant::AckNewLeaderBeforeSaved {
+            send(leader, Message::Ack(crate::Ack { epoch, zxid }), o);
         }
     }
 
     /// Whether a learner makes what it is synchronized to durable at once.
     pub(crate) fn variant_saves(&self, saves: bool) -> bool {
-        saves && self.config.variant != Variant::SaveAtUpToDate
+        saves && self.config.variant != Mutant::SaveAtUpToDate
     }
 
     /// The storage that is saved.
     pub(crate) fn variant_saved(&self, mut storage: Storage<P>, s: &State<P>) -> Storage<P> {
         let waits = matches!(&s.role, Role::Following(follower) if !follower.serving);
-        if self.config.variant == Variant::CurrentAtUpToDate && waits {
+        if self.config.variant == Mutant::CurrentAtUpToDate && waits {
             storage.current_epoch = s.pending.back().unwrap_or(&s.durable).current_epoch;
         }
         storage
@@ -88,7 +88,7 @@ impl<P: Payload> Zab<P> {
     ) {
         let has_snapshot = s.storage.history.snapshot().zxid > old.snapshot().zxid;
         let (mark, early) = match self.config.variant {
-            Variant::EpochBeforeHistory if s.following().is_some() => {
+            Mutant::EpochBeforeHistory if s.following().is_some() => {
                 let old = Storage {
                     history: old,
                     ..s.storage.clone()
@@ -100,8 +100,8 @@ impl<P: Payload> Zab<P> {
                 // The actor does not rely on it: nothing is acknowledged before the history is durable.
                 (DurableMark::from(&old), early)
             }
-            Variant::SnapInParts | Variant::NewLeaderBeforeSnap if has_snapshot => {
-                if self.config.variant == Variant::NewLeaderBeforeSnap {
+            Mutant::SnapInParts | Mutant::NewLeaderBeforeSnap if has_snapshot => {
+                if self.config.variant == Mutant::NewLeaderBeforeSnap {
                     s.storage.current_epoch = epoch;
                 }
                 let early = Storage {

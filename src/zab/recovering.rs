@@ -6,7 +6,7 @@
 //!
 //! Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
-use super::{Broadcast, History, Lineage, Memory, Message, Out, Payload, Report, Stage, State};
+use super::{Broadcast, DiskState, History, Lineage, Message, Out, Payload, Report, Stage, State};
 use super::{Zab, send};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,11 +30,11 @@ pub(super) struct Present {
 }
 
 /// Whether a disk remembers what its server has promised: one that was new when an epoch began with it does.
-pub(super) fn remembers(memory: Memory, current_epoch: Epoch) -> bool {
-    match memory {
-        Memory::Kept => true,
-        Memory::New => current_epoch > Epoch(0),
-        Memory::Forgot => false,
+pub(super) fn remembers(disk_state: DiskState, current_epoch: Epoch) -> bool {
+    match disk_state {
+        DiskState::Intact => true,
+        DiskState::New => current_epoch > Epoch(0),
+        DiskState::Wiped => false,
     }
 }
 
@@ -50,14 +50,15 @@ impl<P: Payload> Zab<P> {
         P: 'a,
     {
         let mut present = Present::default();
-        let reports = reports.map(|(peer, report)| (*peer, report.memory, report.current_epoch));
-        let itself = (me, s.storage.memory, s.storage.current_epoch);
-        for (sid, memory, current_epoch) in reports.chain([itself]) {
-            let kind = match memory {
-                Memory::Kept => &mut present.experienced,
-                Memory::New if remembers(memory, current_epoch) => &mut present.young,
-                Memory::New => &mut present.new,
-                Memory::Forgot => &mut present.forgot,
+        let reports =
+            reports.map(|(peer, report)| (*peer, report.disk_state, report.current_epoch));
+        let itself = (me, s.storage.disk_state, s.storage.current_epoch);
+        for (sid, disk_state, current_epoch) in reports.chain([itself]) {
+            let kind = match disk_state {
+                DiskState::Intact => &mut present.experienced,
+                DiskState::New if remembers(disk_state, current_epoch) => &mut present.young,
+                DiskState::New => &mut present.new,
+                DiskState::Wiped => &mut present.forgot,
             };
             kind.insert(sid);
         }
@@ -82,25 +83,29 @@ impl<P: Payload> Zab<P> {
             new,
             forgot,
         } = present;
-        let electorate = self.electorate_by(history);
+        let voter_config = self.electorate_by(history);
         let remembering = experienced.union(&young);
         let last = history.last_zxid();
-        let term = lineage.terms().iter().rev().find(|term| term.after < last);
+        let term = lineage
+            .records()
+            .iter()
+            .rev()
+            .find(|term| term.after < last);
         let decided_before = term.map(|term| term.voters).filter(|voters| {
-            *voters != electorate.voters()
-                && !history.tells_members()
+            *voters != voter_config.voters()
+                && !history.has_membership()
                 && remembering.is_majority_of(voters)
         });
         let is_first = last == Zxid::ZERO && experienced.is_empty();
         let all = remembering.union(&new).union(&forgot);
         // With `db.autocreate=false` a server is to be told that it is new.
-        let is_everybody = electorate.voters().difference(&all).is_empty() && all != forgot;
+        let is_everybody = voter_config.voters().difference(&all).is_empty() && all != forgot;
         let counted = match is_first || decided_before.is_some() {
             true if is_first && is_everybody => all,
             true => remembering.union(&new),
             false => remembering,
         };
-        let is_quorum = self.is_quorum(electorate, &counted);
+        let is_quorum = self.is_quorum(voter_config, &counted);
         self.variant_newcomers(is_quorum.then(|| new.union(&forgot).difference(&counted)))
     }
 
@@ -112,19 +117,19 @@ impl<P: Payload> Zab<P> {
         let present = self.present(me, s, reports.iter());
         let remembering = present.experienced.union(&present.young);
         let forgetful = present.new.union(&present.forgot);
-        let is_quorum = |servers: &ServerSet| self.is_quorum(self.electorate(s), servers);
+        let is_quorum = |servers: &ServerSet| self.is_quorum(self.voter_config(s), servers);
         let is_missed = !is_quorum(&remembering) && is_quorum(&remembering.union(&forgetful));
         is_missed.then_some(forgetful)
     }
 
     /// Leader: a server that has forgotten what it promised comes while the epoch is under way.
-    pub(super) fn note_newcomer(&self, s: &mut Cow<State<P>>, peer: ServerId, draw: u64) {
-        let known = |epoch: &Broadcast| epoch.draws.get(&peer) == Some(&draw);
+    pub(super) fn note_newcomer(&self, s: &mut Cow<State<P>>, peer: ServerId, incarnation: u64) {
+        let known = |epoch: &Broadcast| epoch.incarnations.get(&peer) == Some(&incarnation);
         if !s.broadcast().is_none_or(known)
             && let Some(epoch) = s.to_mut().broadcast_mut()
         {
-            epoch.draws.insert(peer, draw);
-            epoch.newcomers.insert(peer, BEHIND);
+            epoch.incarnations.insert(peer, incarnation);
+            epoch.recovering.insert(peer, BEHIND);
             epoch.acked.remove(&peer); // What it acknowledged before, it has forgotten.
         }
     }
@@ -137,7 +142,7 @@ impl<P: Payload> Zab<P> {
         o: &mut Out<P>,
     ) {
         let last = s.storage.history.last_zxid();
-        let mark = newcomers(s).and_then(|newcomers| newcomers.get_mut(&peer));
+        let mark = recovering(s).and_then(|recovering| recovering.get_mut(&peer));
         if let Some(mark) = mark.filter(|mark| **mark == BEHIND) {
             *mark = last;
             self.prove_leadership(s, o);
@@ -148,8 +153,8 @@ impl<P: Payload> Zab<P> {
     pub(super) fn prove_leadership(&self, s: &mut State<P>, o: &mut Out<P>) {
         let last = s.storage.history.last_zxid();
         let waits = |mark: &Zxid| *mark != BEHIND && *mark >= last;
-        if newcomers(s).is_some_and(|newcomers| newcomers.values().any(waits))
-            && let Some(nothing) = P::nothing()
+        if recovering(s).is_some_and(|recovering| recovering.values().any(waits))
+            && let Some(nothing) = P::noop()
         {
             self.propose(s, nothing, o);
         }
@@ -159,18 +164,18 @@ impl<P: Payload> Zab<P> {
     /// it has followed this leader since.
     pub(super) fn admit(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) {
         let (committed, last) = (s.committed, s.storage.history.last_zxid());
-        let Some(newcomers) = newcomers(s) else {
+        let Some(recovering) = recovering(s) else {
             return;
         };
-        newcomers.retain(|_, mark| *mark >= committed);
-        let waits = match newcomers.get_mut(&me) {
+        recovering.retain(|_, mark| *mark >= committed);
+        let waits = match recovering.get_mut(&me) {
             None => false,
             Some(mark) => {
                 *mark = last.min(*mark);
                 true
             }
         };
-        if !waits && s.storage.memory != Memory::Kept {
+        if !waits && s.storage.disk_state != DiskState::Intact {
             self.remember(s, o);
         }
     }
@@ -184,42 +189,42 @@ impl<P: Payload> Zab<P> {
         epoch: Epoch,
         o: &mut Out<P>,
     ) {
-        match self.variant_doubts(s.storage.memory) {
-            Memory::Kept => {}
-            Memory::New => self.remember(s.to_mut(), o),
-            Memory::Forgot if s.durable.current_epoch == epoch => {
+        match self.variant_doubts(s.storage.disk_state) {
+            DiskState::Intact => {}
+            DiskState::New => self.remember(s.to_mut(), o),
+            DiskState::Wiped if s.durable.current_epoch == epoch => {
                 let last_zxid = s.durable.last_zxid;
-                let report = Message::AckEpoch {
+                let report = Message::AckEpoch(crate::AckEpoch {
                     epoch,
                     current_epoch: epoch,
                     last_zxid,
                     promise: false,
                     lineage: s.storage.lineage.up_to(last_zxid),
-                    memory: Memory::Forgot,
-                    draw: s.storage.draw,
+                    disk_state: DiskState::Wiped,
+                    incarnation: s.storage.incarnation,
                     newer: None,
-                };
+                });
                 send(leader, report, o);
             }
-            Memory::Forgot => {} // The next heartbeat says it again.
+            DiskState::Wiped => {} // The next heartbeat says it again.
         }
     }
 
     /// From now on the disk holds all that this server has ever promised, as far as anything can come of that.
     pub(super) fn remember(&self, s: &mut State<P>, o: &mut Out<P>) {
-        s.storage.memory = Memory::Kept;
+        s.storage.disk_state = DiskState::Intact;
         self.save(s, o);
     }
 
     /// Leader: whether what a server acknowledges counts.
     pub(super) fn counts(&self, s: &State<P>, sid: ServerId) -> bool {
         !s.broadcast()
-            .is_some_and(|epoch| epoch.newcomers.contains_key(&sid))
+            .is_some_and(|epoch| epoch.recovering.contains_key(&sid))
     }
 
     /// Leader: the servers that it has brought up to date and itself, but for those whose acknowledgements do not count yet: members that are
     /// agreed on need a quorum of them. An ensemble whose next quorum needs a server that does not count could not begin again.
-    pub fn up_to_date(&self, s: &State<P>, me: ServerId) -> ServerSet {
+    pub fn up_to_date_servers(&self, s: &State<P>, me: ServerId) -> ServerSet {
         let all = s.learners().union(&ServerSet::of(me));
         all.intersection(&self.counted(s, me))
     }
@@ -232,15 +237,15 @@ impl<P: Payload> Zab<P> {
     }
 }
 
-fn newcomers<P: Payload>(s: &mut State<P>) -> Option<&mut BTreeMap<ServerId, Zxid>> {
-    s.broadcast_mut().map(|epoch| &mut epoch.newcomers)
+fn recovering<P: Payload>(s: &mut State<P>) -> Option<&mut BTreeMap<ServerId, Zxid>> {
+    s.broadcast_mut().map(|epoch| &mut epoch.recovering)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{ALL, Numbers, at, history, set, started, term};
-    use crate::{DurableMark, Leader, Message, Msg, Reaction, Recency, Role, Term};
+    use crate::{DurableMark, EpochRecord, Leader, Message, Msg, Role, StateSummary, StepOutcome};
     use stateright::actor::Command;
     use types::Round;
 
@@ -254,19 +259,23 @@ mod tests {
     }
 
     /// Who does not count at first in an epoch of three voters; `None` if it cannot begin.
-    fn among(history: &History<Numbers>, terms: &[Term], present: Present) -> Option<ServerSet> {
+    fn among(
+        history: &History<Numbers>,
+        terms: &[EpochRecord],
+        present: Present,
+    ) -> Option<ServerSet> {
         let lineage = Lineage::of(terms.to_vec());
         started().0.newcomers_among(history, &lineage, present)
     }
 
-    fn report(memory: Memory, epoch: u32) -> Report<Numbers> {
+    fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
         Report {
             promised: true,
             current_epoch: Epoch(epoch),
             last_zxid: Zxid::ZERO,
             lineage: Lineage::default(),
-            memory,
-            draw: 1,
+            disk_state,
+            incarnation: 1,
             newer: None,
         }
     }
@@ -276,8 +285,8 @@ mod tests {
             round: Round::default(),
             active: set(&[2, 3]),
             serving: true,
-            had: Recency::default(),
-            had_lineage: Lineage::default(),
+            own_summary: StateSummary::default(),
+            own_lineage: Lineage::default(),
             stage,
         })
     }
@@ -285,11 +294,11 @@ mod tests {
     #[test]
     fn servers_are_told_apart_by_what_they_remember() {
         let (zab, mut s) = started();
-        s.storage.memory = Memory::Kept;
+        s.storage.disk_state = DiskState::Intact;
         let reports = BTreeMap::from([
-            (ServerId(2), report(Memory::New, 1)),
-            (ServerId(3), report(Memory::New, 0)),
-            (ServerId(4), report(Memory::Forgot, 1)),
+            (ServerId(2), report(DiskState::New, 1)),
+            (ServerId(3), report(DiskState::New, 0)),
+            (ServerId(4), report(DiskState::Wiped, 1)),
         ]);
         let found = zab.present(ServerId(1), &s, reports.iter());
         let said = (found.experienced, found.young, found.new, found.forgot);
@@ -300,15 +309,21 @@ mod tests {
     fn a_leader_says_whose_empty_disks_keep_it_from_beginning() {
         let forgetful = |own, theirs| {
             let (zab, mut s) = started();
-            s.storage.memory = own;
+            s.storage.disk_state = own;
             let epoch = Epoch(2);
             let reports = BTreeMap::from([(ServerId(3), report(theirs, 0))]);
             s.role = leader(Stage::NewEpoch { epoch, reports });
             zab.forgetful_quorum(ServerId(1), &s)
         };
-        assert_eq!(forgetful(Memory::Kept, Memory::New), Some(set(&[3])));
-        assert_eq!(forgetful(Memory::Forgot, Memory::New), Some(set(&[1, 3])));
-        assert_eq!(forgetful(Memory::Kept, Memory::Kept), None);
+        assert_eq!(
+            forgetful(DiskState::Intact, DiskState::New),
+            Some(set(&[3]))
+        );
+        assert_eq!(
+            forgetful(DiskState::Wiped, DiskState::New),
+            Some(set(&[1, 3]))
+        );
+        assert_eq!(forgetful(DiskState::Intact, DiskState::Intact), None);
         let (zab, mut s) = started();
         let (epoch, reports) = (Epoch(2), BTreeMap::new());
         s.role = leader(Stage::NewEpoch { epoch, reports });
@@ -357,13 +372,13 @@ mod tests {
         s.storage.accepted_epoch = Epoch(1);
         s.storage.current_epoch = Epoch(1);
         s.storage.history = history(&[1]);
-        s.storage.memory = Memory::New;
+        s.storage.disk_state = DiskState::New;
         s.role = leader(Stage::Broadcast(Broadcast {
             epoch: Epoch(1),
             initial: Zxid::ZERO,
             acked: BTreeMap::new(),
-            newcomers: BTreeMap::from([(newcomer, mark)]),
-            draws: BTreeMap::new(),
+            recovering: BTreeMap::from([(newcomer, mark)]),
+            incarnations: BTreeMap::new(),
             established: true,
         }));
         (zab, s)
@@ -395,7 +410,7 @@ mod tests {
             epoch.acked.insert(ServerId(3), at(1));
         }
         let reaction = zab.advance_commit(ServerId(1), &mut s, &mut Out::new());
-        assert_eq!((reaction, last(&s)), (Reaction::Handled, at(2)));
+        assert_eq!((reaction, last(&s)), (StepOutcome::Handled, at(2)));
     }
 
     #[test]
@@ -404,10 +419,7 @@ mod tests {
         let (mut s, mut out) = (Cow::Owned(s), Out::new());
         let _ = zab.on_ack(ServerId(1), &mut s, ServerId(2), Epoch(1), at(1), &mut out);
         let is_proposal = |command: &&Command<_, _, _, _>| {
-            matches!(
-                command,
-                Command::Send(_, Msg::Peer(Message::Propose { .. }))
-            )
+            matches!(command, Command::Send(_, Msg::Peer(Message::Propose(_))))
         };
         assert_eq!(out.iter().filter(is_proposal).count(), 1);
     }
@@ -416,10 +428,10 @@ mod tests {
     fn a_newcomer_that_repeats_its_report_is_not_set_back() {
         let (zab, s) = leading(ServerId(3), BEHIND);
         let mut s = Cow::Owned(s);
-        let mut notes = |draw| {
-            zab.note_newcomer(&mut s, ServerId(2), draw);
-            let newcomers = newcomers(s.to_mut()).expect("it leads");
-            newcomers.insert(ServerId(2), at(1))
+        let mut notes = |incarnation| {
+            zab.note_newcomer(&mut s, ServerId(2), incarnation);
+            let recovering = recovering(s.to_mut()).expect("it leads");
+            recovering.insert(ServerId(2), at(1))
         };
         assert_eq!([7, 7, 8].map(&mut notes), [BEHIND, at(1), BEHIND].map(Some));
     }
@@ -430,36 +442,46 @@ mod tests {
         if let Some(epoch) = s.broadcast_mut() {
             epoch.acked = [2, 3].map(|id| (ServerId(id), at(1))).into();
         }
-        assert_eq!(zab.up_to_date(&s, ServerId(1)), set(&[1, 3]));
+        assert_eq!(zab.up_to_date_servers(&s, ServerId(1)), set(&[1, 3]));
     }
 
     #[test]
     fn a_leader_that_does_not_count_in_its_epoch_has_forgotten() {
-        let begins = |newcomers: &[u8]| {
+        let begins = |recovering: &[u8]| {
             let (zab, mut s) = leading(ServerId(2), BEHIND);
-            let (newcomers, none) = (set(newcomers), BTreeMap::new());
+            let (recovering, none) = (set(recovering), BTreeMap::new());
             let epoch = Epoch(2);
-            zab.begin_synchronization(ServerId(1), &mut s, epoch, newcomers, none, &mut Out::new());
-            s.storage.memory
+            zab.begin_synchronization(
+                ServerId(1),
+                &mut s,
+                epoch,
+                recovering,
+                none,
+                &mut Out::new(),
+            );
+            s.storage.disk_state
         };
-        assert_eq!([begins(&[1]), begins(&[2])], [Memory::Forgot, Memory::New]);
+        assert_eq!(
+            [begins(&[1]), begins(&[2])],
+            [DiskState::Wiped, DiskState::New]
+        );
     }
 
     #[test]
     fn a_leader_remembers_as_soon_as_it_counts_and_says_so_once() {
-        let admits = |newcomer, memory| {
+        let admits = |newcomer, disk_state| {
             let (zab, mut s) = leading(newcomer, BEHIND);
-            s.storage.memory = memory;
+            s.storage.disk_state = disk_state;
             let mut out = Out::new();
             zab.admit(ServerId(1), &mut s, &mut out);
             let saved = out.iter().filter_map(|command| match command {
-                Command::Save(storage) => Some(storage.memory),
+                Command::Save(storage) => Some(storage.disk_state),
                 _ => None,
             });
-            let mark = newcomers(&mut s).and_then(|known| known.get(&newcomer).copied());
-            (s.storage.memory, saved.collect::<Vec<_>>(), mark)
+            let mark = recovering(&mut s).and_then(|known| known.get(&newcomer).copied());
+            (s.storage.disk_state, saved.collect::<Vec<_>>(), mark)
         };
-        let (new, kept) = (Memory::New, Memory::Kept);
+        let (new, kept) = (DiskState::New, DiskState::Intact);
         assert_eq!(admits(ServerId(2), new), (kept, vec![kept], Some(BEHIND)));
         assert_eq!(admits(ServerId(2), kept), (kept, vec![], Some(BEHIND)));
         assert_eq!(
