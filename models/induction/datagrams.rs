@@ -63,15 +63,12 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
             })
         }));
         if known.server_ghost(src).held(epoch).is_some() {
-            all.extend(
-                facts
-                    .known_histories()
-                    .iter()
-                    .map(|known_history| Message::Ack(zab::Ack {
-                        epoch,
-                        zxid: known_history.end,
-                    })),
-            );
+            all.extend(facts.known_histories().iter().map(|known_history| {
+                Message::Ack(zab::Ack {
+                    epoch,
+                    zxid: known_history.end,
+                })
+            }));
         }
         if known.beginning(epoch).is_some_and(|b| b.leader == src) {
             all.extend(of_leader(facts, epoch));
@@ -178,10 +175,13 @@ pub fn one_of_each_snapshot(
 /// What a server may have had when it promised an epoch.
 pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<StateSummary> {
     let current_epoch = facts.ghost.server_ghost(id).before(epoch);
-    let had = facts.known_histories().iter().map(|known_history| StateSummary {
-        current_epoch,
-        last_zxid: known_history.end,
-    });
+    let had = facts
+        .known_histories()
+        .iter()
+        .map(|known_history| StateSummary {
+            current_epoch,
+            last_zxid: known_history.end,
+        });
     had.collect()
 }
 

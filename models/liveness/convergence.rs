@@ -328,7 +328,8 @@ impl Scheduler<'_> {
         let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
         let circle = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
         let can_lead = |id: ServerId, state: &State<Writes>| {
-            graph == LinkGraph::COMPLETE || self.model.zab.voter_config(state).is_quorum(&circle(id))
+            graph == LinkGraph::COMPLETE
+                || self.model.zab.voter_config(state).is_quorum(&circle(id))
         };
         let mut leaders = ensemble.up().filter(|(_, state)| state.is_leading());
         let Some((leader, leads)) = leaders.next() else {

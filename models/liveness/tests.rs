@@ -214,7 +214,11 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
 
 /// Whether three servers converge when the power comes back, whatever the cut has left of the save `after` on the disk of the
 /// first.
-fn converges_after_power_loss(variant: Mutant, before: &Storage<Writes>, after: &Storage<Writes>) -> bool {
+fn converges_after_power_loss(
+    variant: Mutant,
+    before: &Storage<Writes>,
+    after: &Storage<Writes>,
+) -> bool {
     let checked = checked("zab", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let scheduler = checked.scheduler();
     let world = stateright::Model::init_states(&checked.model).remove(0);

@@ -25,7 +25,9 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
             Message::AckEpoch(zab::AckEpoch {
                 newer: Some(step), ..
             }) => survive(&mut stable_prefix, step),
-            Message::NewLeader(zab::NewLeader { last_zxid, .. }) => end(&mut stable_prefix, *last_zxid),
+            Message::NewLeader(zab::NewLeader { last_zxid, .. }) => {
+                end(&mut stable_prefix, *last_zxid)
+            }
             Message::Notification(_)
             | Message::FollowerInfo(_)
             | Message::Reject(_)
