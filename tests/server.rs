@@ -1,8 +1,9 @@
-//! Real server processes, spoken to as a client does: what holds for one server.
+//! End-to-end tests that run real server processes and connect to them as clients.
 //!
-//! `tests/kazoo/` holds what needs an existing client and servers that are killed.
+//! This file has the harness and the tests of a single server. `tests/kazoo/` has the tests that
+//! need an existing client library.
 
-#![allow(clippy::disallowed_macros)] // What a test prints is kept by its harness.
+#![allow(clippy::disallowed_macros)] // The test harness captures printed output.
 
 #[path = "server/addresses.rs"]
 mod addresses;
@@ -53,7 +54,7 @@ use znode::{Acl, AuthId, Data, ErrorCode, Perms, SessionId};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_keepright");
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A server process; killed when the test is done with it.
+/// A server process, which is killed when this value is dropped.
 struct Server {
     dir: TempDir,
     port: u16,
@@ -61,7 +62,7 @@ struct Server {
 }
 
 impl Server {
-    /// A server that stands alone, with more lines in its configuration.
+    /// Starts a standalone server. `more` is appended to its configuration.
     fn start(more: &str) -> Self {
         Self::start_in(tempfile::tempdir().unwrap(), more)
     }
@@ -70,7 +71,7 @@ impl Server {
         Self::start_by(Command::new(PROGRAM), dir, more)
     }
 
-    /// A server that may open so many files.
+    /// Starts a server with an open-file limit. `files` holds the arguments for `ulimit`.
     fn start_with_files(files: &str, more: &str) -> Self {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("ulimit {files}; exec \"$@\""), "sh", PROGRAM]);
@@ -82,15 +83,17 @@ impl Server {
     }
 
     fn start_at(port: u16, program: Command, dir: TempDir, more: &str) -> Self {
-        // One of many servers: its usual port is for those that ask for it.
-        let admin = match more.contains("admin.") {
-            true => "",
-            false => "admin.enableServer=false\n",
+        // Tests run in parallel, so the AdminServer is disabled unless the test configures it.
+        let admin = if more.contains("admin.") {
+            ""
+        } else {
+            "admin.enableServer=false\n"
         };
-        // Whatever the machine has.
-        let threads = match more.contains("clientThreads") {
-            true => "",
-            false => "clientThreads=2\n",
+        // Use a fixed number of threads, independent of the machine.
+        let threads = if more.contains("clientThreads") {
+            ""
+        } else {
+            "clientThreads=2\n"
         };
         let text = format!(
             "tickTime=200\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n{admin}{threads}{more}",
@@ -122,7 +125,7 @@ impl Server {
         self.try_word(word).unwrap()
     }
 
-    /// The same of a server that may have no room for one more connection yet.
+    /// Sends a four-letter command. Fails if the server is at its connection limit.
     fn try_word(&self, word: &str) -> io::Result<String> {
         let mut stream = self.connect()?;
         stream.write_all(word.as_bytes())?;
@@ -135,7 +138,7 @@ impl Server {
         self.try_to_be_client().unwrap()
     }
 
-    /// A client of a server that may go looking for a leader just when it comes.
+    /// Waits until the server serves, and connects. Fails if an election starts in between.
     fn try_to_be_client(&mut self) -> io::Result<Client> {
         let serves = |answer: String| answer.contains("Mode: ");
         self.wait_until(|server| server.try_word("srvr").is_ok_and(serves));
@@ -162,7 +165,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -187,7 +190,7 @@ fn spawn(mut program: Command, dir: &TempDir) -> Child {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_a_clean_stop_and_after_a_kill() {
+fn acknowledged_writes_survive_a_clean_stop_and_a_kill() {
     let mut server = Server::start("snapCount=10\n");
     for (round, signal) in [Signal::SIGTERM, Signal::SIGKILL, Signal::SIGINT]
         .into_iter()
@@ -234,7 +237,7 @@ fn null_data_is_still_null_after_a_restart_from_the_log_and_from_a_snapshot() {
                 other => panic!("{path}: {other:?}"),
             }
         }
-        // Enough for snapshots, of which the next start takes the last.
+        // Write enough to trigger snapshots, so that the next start loads one.
         for i in 0..40 {
             let reply = client.ask(&create(&format!("/{round}-{i}"), b""));
             assert!(reply.result.is_ok(), "{reply:?}");
@@ -243,7 +246,7 @@ fn null_data_is_still_null_after_a_restart_from_the_log_and_from_a_snapshot() {
 }
 
 #[test]
-fn answers_come_in_the_order_of_the_requests() {
+fn responses_come_in_request_order() {
     let mut client = Server::start("").client_and_server();
     let requests: Vec<Request> = (0..400)
         .flat_map(|i| {
@@ -261,7 +264,7 @@ fn answers_come_in_the_order_of_the_requests() {
     for (i, request) in requests.iter().enumerate() {
         let reply = client.0.receive(request);
         let xid = match request {
-            Request::Ping => -2, // Whatever it was sent with.
+            Request::Ping => -2, // A ping's reply always has this xid.
             _ => i as i32 + 1,
         };
         assert_eq!(reply.xid, xid);
@@ -284,17 +287,17 @@ impl Server {
 fn a_request_that_is_too_large_closes_the_connection_and_is_named_in_the_log() {
     let (mut client, mut server) = Server::start("").client_and_server();
     let request = encode_request(1, &create("/large", &vec![0; 2 << 20]));
-    // The server may close before all of it is sent.
+    // The server may close the connection before the whole request is sent.
     let _ = client.stream.write_all(&request);
     assert!(read_message(&mut client.stream).is_err());
     let address = client.stream.local_addr().unwrap();
-    let line = format!("{address}: connection closed: a create of /large has 2097");
-    server.wait_until(|server| server.log().contains(&line));
+    let error = format!("client={address} error=a create of /large has 2097");
+    server.wait_until(|server| server.log().contains(&error));
     assert!(server.word("srvr").contains("Mode: standalone"));
 }
 
 #[test]
-fn what_nobody_uses_is_deleted_and_a_persistent_watch_tells_of_it() {
+fn expired_ttl_and_container_znodes_are_deleted_and_trigger_a_persistent_watch() {
     let options = "extendedTypesEnabled=true\nznode.container.checkIntervalMs=50\n";
     let (mut client, mut server) = Server::start(options).client_and_server();
     let mut watcher = server.client();
@@ -338,7 +341,7 @@ fn what_nobody_uses_is_deleted_and_a_persistent_watch_tells_of_it() {
 }
 
 #[test]
-fn nonsense_closes_the_connection_and_nothing_else() {
+fn garbage_closes_only_its_own_connection() {
     let (_, server) = Server::start("").client_and_server();
     for nonsense in [
         &[0, 0, 0, 1, 7][..],
@@ -356,12 +359,12 @@ fn nonsense_closes_the_connection_and_nothing_else() {
 }
 
 #[test]
-fn one_address_may_have_only_so_many_connections() {
+fn connections_per_address_are_limited() {
     only_so_many_connections("maxClientCnxns");
 }
 
 #[test]
-fn all_clients_together_may_have_only_so_many_connections() {
+fn total_connections_are_limited() {
     only_so_many_connections("maxCnxns");
 }
 
@@ -369,7 +372,7 @@ fn only_so_many_connections(key: &str) {
     let mut server = Server::start(&format!("{key}=3\n"));
     let mut first = server.client();
     let second = Client::connect(server.connect().unwrap());
-    // The words of `client` may still be on their way out.
+    // The `srvr` connections that `client` used for polling may still count toward the limit.
     let third = loop {
         let mut stream = server.connect().unwrap();
         let request = jute::encode_request(1, &Request::Ping);
@@ -395,13 +398,13 @@ fn only_so_many_connections(key: &str) {
     });
 }
 
-/// Connections that say nothing. The server may have closed them.
+/// Opens connections that send nothing. The server may close them.
 fn idle(server: &Server, count: usize) -> Vec<TcpStream> {
     (0..count).map(|_| server.connect().unwrap()).collect()
 }
 
 #[test]
-fn clients_get_no_descriptor_that_the_disk_needs() {
+fn clients_cannot_use_up_the_file_descriptors_for_storage() {
     let mut server = Server::start_with_files("-n 200", "maxClientCnxns=0\nsnapCount=5\n");
     let mut client = server.client();
     let idle = idle(&server, 300);
@@ -409,29 +412,29 @@ fn clients_get_no_descriptor_that_the_disk_needs() {
         let reply = client.ask(&create(&format!("/{i}"), b""));
         assert!(reply.result.is_ok(), "{reply:?}");
     }
-    server.wait_until(|server| server.log().contains("raise its limit (ulimit -Hn"));
-    let refusals = server.log().matches("refused, there are").count();
-    assert_eq!(refusals, 1, "once for each address and minute");
+    server.wait_until(|server| server.log().contains("raise the limit (ulimit -Hn"));
+    let warnings = server.log().matches("rejected connection").count();
+    assert_eq!(warnings, 1, "one warning per address and minute");
     drop(idle);
     server.client();
 }
 
-/// The server tries again ten times a second, which the log shows where it says everything.
+/// The server retries ten times a second, which the debug log shows.
 #[cfg(target_os = "linux")]
 #[test]
-fn that_no_client_can_be_taken_is_one_warning_a_minute() {
+fn accept_failures_cause_one_warning_per_minute() {
     let mut shell = Command::new("sh");
     shell.args(["-c", "RUST_LOG=debug exec \"$@\"", "sh", PROGRAM]);
     let mut server = Server::start_by(shell, tempfile::tempdir().unwrap(), "");
-    // Its storage opens no file any more when it has had nothing to write for a second.
+    // The storage layer opens no more files once it has been idle for a second.
     std::thread::sleep(Duration::from_secs(3));
     let pid = server.process.id().to_string();
     let mut prlimit = Command::new("prlimit");
     let limited = prlimit.args(["--pid", &pid, "--nofile=1:"]).status();
     assert!(limited.unwrap().success());
     let waits = server.connect().unwrap();
-    let says = |server: &Server| server.log().matches("cannot accept a client").count();
-    server.wait_until(|server| says(server) > 3);
+    let failures = |server: &Server| server.log().matches("cannot accept a client").count();
+    server.wait_until(|server| failures(server) > 3);
     let warnings = server.log();
     let warnings = warnings
         .lines()
@@ -445,11 +448,15 @@ fn a_low_soft_limit_of_open_files_is_raised() {
     let mut server = Server::start_with_files("-Sn 100", "maxClientCnxns=0\n");
     let _idle = idle(&server, 200);
     server.client();
-    assert!(!server.log().contains("refused"), "{}", server.log());
+    assert!(
+        !server.log().contains("rejected connection"),
+        "{}",
+        server.log()
+    );
 }
 
 #[test]
-fn a_client_that_does_not_read_its_answers_costs_the_memory_of_one() {
+fn a_client_that_does_not_read_holds_the_memory_of_one_response() {
     let mut server = Server::start("tickTime=2000\n");
     let (mut greedy, mut other) = (server.client(), server.client());
     let reply = greedy.ask(&create("/large", &[7; 1_000_000]));
@@ -457,7 +464,7 @@ fn a_client_that_does_not_read_its_answers_costs_the_memory_of_one() {
     for _ in 0..400 {
         greedy.send(&get("/large"));
     }
-    // A write and a read behind it have the same effect.
+    // A read that is queued behind a write is limited in the same way.
     greedy.send(&create("/small", b""));
     greedy.send(&get("/large"));
     for i in 0..100 {
@@ -476,7 +483,7 @@ fn a_client_that_does_not_read_its_answers_costs_the_memory_of_one() {
 }
 
 #[test]
-fn who_sends_half_a_large_request_makes_room_for_others() {
+fn a_stalled_large_request_releases_its_memory_for_others() {
     let mut server = Server::start("largeRequestMaxBytes=1048576\n");
     let (mut half, mut other) = (server.client(), server.client());
     let request = encode_request(1, &create("/half", &[7; 1_000_000]));
@@ -486,11 +493,11 @@ fn who_sends_half_a_large_request_makes_room_for_others() {
     let reply = other.ask(&create("/large", &[7; 500_000]));
     assert!(reply.result.is_ok(), "{reply:?}");
     assert!(read_message(&mut half.stream).is_err());
-    assert!(server.log().contains("its request does not end"));
+    assert!(server.log().contains("timed out reading a large request"));
 }
 
 #[test]
-fn only_so_many_clients_connect_in_a_time() {
+fn the_connection_rate_is_limited() {
     let options = "connection_throttle_tokens=2\nconnection_throttle_fill_time=3600000\n";
     let mut server = Server::start(options);
     let mut clients = [server.client(), server.client()];
@@ -504,7 +511,7 @@ fn only_so_many_clients_connect_in_a_time() {
 }
 
 #[test]
-fn strangers_are_named_in_the_log_once_for_each_address_and_minute() {
+fn other_protocols_are_logged_once_per_address_and_minute() {
     let server = Server::start("");
     for _ in 0..3 {
         assert!(
@@ -512,9 +519,9 @@ fn strangers_are_named_in_the_log_once_for_each_address_and_minute() {
                 .word("GET / HTTP/1.1\r\n\r\n")
                 .starts_with("HTTP/1.1 400")
         );
-        assert!(server.word("srrv").contains("is srvr meant?"));
+        assert!(server.word("srrv").contains("did you mean srvr?"));
     }
-    for kind in ["it speaks HTTP", "`srrv` is no four-letter word"] {
+    for kind in ["received HTTP", "unknown four-letter command `srrv`"] {
         assert_eq!(server.log().matches(kind).count(), 1, "{}", server.log());
     }
 }
@@ -561,7 +568,7 @@ fn a_session_moves_to_a_new_connection_with_its_password_only() {
 }
 
 #[test]
-fn four_letter_words_answer_before_there_is_a_quorum() {
+fn four_letter_commands_work_without_a_quorum() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("myid"), "1").unwrap();
     let (own, other) = (free_port(), free_port());
@@ -592,12 +599,12 @@ fn four_letter_words_answer_before_there_is_a_quorum() {
     assert!(server.word("envi").contains("zookeeper.version=3.9"));
     assert!(server.word("gtmk").contains("not in the whitelist"));
     assert!(server.word("dump").contains("not in the whitelist"));
-    assert!(server.word("rouk").contains("is ruok meant?"));
+    assert!(server.word("rouk").contains("did you mean ruok?"));
     assert!(server.word("GET ").starts_with("HTTP/1.1 400"));
 }
 
 #[test]
-fn four_letter_words_have_the_form_that_scripts_expect() {
+fn four_letter_commands_have_the_format_that_scripts_expect() {
     let (mut client, server) =
         Server::start("4lw.commands.whitelist=srvr, stat, mntr, cons\n").client_and_server();
     assert!(client.ask(&create("/a", b"x")).result.is_ok());
@@ -620,7 +627,7 @@ fn four_letter_words_have_the_form_that_scripts_expect() {
             "Node count",
         ]
     );
-    // The secret, the session and the znode.
+    // The three transactions create the session secret, the session and the znode.
     assert!(srvr.contains("Zxid: 0x100000003\n"), "{srvr}");
     let address = client.stream.local_addr().unwrap();
     let line = format!(" /{address}[1](queued=0,recved=2,sent=2)\n");
@@ -645,7 +652,7 @@ fn four_letter_words_have_the_form_that_scripts_expect() {
 }
 
 #[test]
-fn a_second_server_on_the_same_data_is_refused() {
+fn a_second_server_cannot_use_the_same_data_directory() {
     let server = Server::start("");
     let other = tempfile::tempdir().unwrap();
     let text = format!(
@@ -661,7 +668,7 @@ fn a_second_server_on_the_same_data_is_refused() {
 }
 
 #[test]
-fn a_damaged_log_stops_the_start_and_names_file_and_offset() {
+fn a_corrupt_log_prevents_startup_and_the_error_names_file_and_offset() {
     let (mut client, mut server) = Server::start("").client_and_server();
     for i in 0..9 {
         assert!(

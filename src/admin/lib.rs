@@ -1,11 +1,14 @@
-//! HTTP for those who watch over a server: the AdminServer, and metrics for Prometheus.
+//! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". It runs on the thread of the event loop, and asks it as four-letter words do. What it must never do:
-//! keep a server from serving its clients, change anything, or hold a connection for ever.
+//! Both are read-only. They run on the event loop's thread and request its status as four-letter
+//! commands do. Their connections are limited in number and duration, and a failure to start them
+//! does not affect clients.
+//!
+//! Spec: `spec/6-server.md`.
 
-mod overview;
-mod pace;
 mod pages;
+mod rates;
+mod status_page;
 mod template;
 
 use config::{AdminServer, HttpPlace, MetricsServer, Monitoring};
@@ -16,8 +19,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use overview::StatusPage;
 use port::{ClientPort, listen};
+use status_page::StatusPage;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,31 +31,31 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-/// Connections at a time: those beyond are closed.
-const CONNECTIONS: usize = 32;
-/// How long a connection may take, with its one request and the answer.
-const LONGEST: Duration = Duration::from_secs(30);
-/// How long its request may take to come.
-const REQUEST: Duration = Duration::from_secs(10);
+/// The maximum number of concurrent connections per port. Further connections are closed.
+const MAX_CONNECTIONS: usize = 32;
+/// The maximum lifetime of a connection, which serves a single request.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for reading the request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The first byte of TLS. A request in the clear begins with a letter.
+/// The first byte of a TLS handshake. A plaintext request starts with a letter.
 const HANDSHAKE: u8 = 0x16;
 
 type Response = hyper::Response<Full<Bytes>>;
 
-/// Which pages a port has.
+/// The set of pages that a port serves.
 enum Site {
     Admin(AdminServer, Rc<StatusPage>),
     Metrics(MetricsServer),
 }
 
-/// How a port speaks that speaks TLS.
+/// The TLS settings of a port.
 struct Secure {
     acceptor: Arc<FreshAcceptor>,
     also_clear: bool,
 }
 
-/// How the AdminServer speaks.
+/// Loads the AdminServer's TLS settings, if TLS is configured.
 fn secure(admin: &AdminServer) -> Result<Option<Secure>, String> {
     let Some(tls) = &admin.tls else {
         return Ok(None);
@@ -66,7 +69,8 @@ fn secure(admin: &AdminServer) -> Result<Option<Secure>, String> {
     }))
 }
 
-/// Serves what the configuration asks for. A port that cannot be had is a warning. Runs on a `LocalSet`.
+/// Starts the configured HTTP servers. A server that cannot start is logged and skipped. Must be
+/// called within a `LocalSet`.
 pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
     let Monitoring { admin, metrics, .. } = monitoring;
     let admin = admin.and_then(|admin| match secure(&admin) {
@@ -75,10 +79,10 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
             page.start(&port);
             let (place, protocol) = (admin.place.clone(), admin.protocol());
             let site = Site::Admin(admin, page);
-            Some((place, "the AdminServer", protocol, site, secure))
+            Some((place, "AdminServer", protocol, site, secure))
         }
-        Err(problem) => {
-            tracing::error!("no HTTP for the AdminServer: {problem}");
+        Err(error) => {
+            tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server");
             None
         }
     });
@@ -91,55 +95,61 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
             Ok(listener) => {
                 let at = listener.local_addr();
                 let at = at.map_or(place.port, |address| address.port());
-                tracing::info!("{protocol} for {name} on port {at}");
+                tracing::info!(server = %name, ?protocol, port = at, "started HTTP server");
                 tokio::task::spawn_local(accept(
                     Arc::clone(&port),
                     listener,
                     Rc::new((site, secure)),
                 ));
             }
-            Err(error) => tell_missing(name, &place, &error),
+            Err(error) => log_bind_error(name, &place, &error),
         }
     }
 }
 
-fn tell_missing(name: &str, place: &HttpPlace, error: &std::io::Error) {
+fn log_bind_error(name: &str, place: &HttpPlace, error: &std::io::Error) {
     let HttpPlace { port, key, .. } = place;
-    match place.is_named {
-        true => tracing::warn!(
-            "no HTTP for {name}: port {port} cannot be had ({error}). Clients are served all the same; choose another {key}"
-        ),
-        // Another server on this machine has it, mostly, and nobody has asked for it here.
-        false => tracing::info!(
-            "no HTTP for {name}: its usual port {port} is in use ({error}); {key} chooses another"
-        ),
+    if place.is_named {
+        tracing::warn!(server = %name, port, %error, %key, "cannot start HTTP server; configure another port");
+    } else {
+        // The operator did not ask for this port, and another server on this machine probably has it.
+        tracing::info!(server = %name, port, %error, %key, "cannot start HTTP server: the default port is in use");
     }
 }
 
 async fn accept(port: Arc<ClientPort>, listener: TcpListener, site: Rc<(Site, Option<Secure>)>) {
-    let places = Rc::new(Semaphore::new(CONNECTIONS));
+    let permits = Rc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::debug!("cannot accept an HTTP connection: {error}");
+                tracing::debug!(%error, "cannot accept an HTTP connection");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let (port, site, places) = (Arc::clone(&port), Rc::clone(&site), Rc::clone(&places));
+        let (port, site, permits) = (Arc::clone(&port), Rc::clone(&site), Rc::clone(&permits));
         tokio::task::spawn_local(async move {
-            let Ok(_place) = places.try_acquire() else {
+            let Ok(_permit) = permits.try_acquire() else {
                 return;
             };
-            // What comes to nothing is the client's affair.
-            let _ = timeout(LONGEST, converse(&port, stream, &site.0, site.1.as_ref())).await;
+            // A timeout affects only this client, so it is not logged.
+            let _ = timeout(
+                CONNECTION_TIMEOUT,
+                serve_connection(&port, stream, &site.0, site.1.as_ref()),
+            )
+            .await;
         });
     }
 }
 
-/// Answers one request, under TLS if that is wanted.
-async fn converse(port: &ClientPort, stream: TcpStream, site: &Site, secure: Option<&Secure>) {
+/// Serves one connection, with TLS if it is configured.
+async fn serve_connection(
+    port: &ClientPort,
+    stream: TcpStream,
+    site: &Site,
+    secure: Option<&Secure>,
+) {
     let mut first = [0];
     let served = match secure {
         None => serve(port, stream, site).await,
@@ -147,43 +157,43 @@ async fn converse(port: &ClientPort, stream: TcpStream, site: &Site, secure: Opt
             Ok(1) if first == [HANDSHAKE] => match secure.acceptor.tls().accept(stream).await {
                 Ok(stream) => serve(port, stream, site).await,
                 Err(error) => {
-                    return tracing::debug!("an HTTPS connection comes to nothing: {error}");
+                    return tracing::debug!(%error, "HTTPS handshake failed");
                 }
             },
             Ok(1) if secure.also_clear => {
-                port.on_clear_admin();
+                port.on_plaintext_admin();
                 serve(port, stream, site).await
             }
             _ => return,
         },
     };
     if let Err(error) = served {
-        tracing::debug!("an HTTP connection comes to nothing: {error}");
+        tracing::debug!(%error, "HTTP connection failed");
     }
 }
 
-/// Answers one request.
+/// Serves a single HTTP request on an established stream.
 async fn serve(
     port: &ClientPort,
     stream: impl AsyncRead + AsyncWrite + Unpin,
     site: &Site,
 ) -> hyper::Result<()> {
     let service = service_fn(async |request: Request<Incoming>| {
-        Ok::<_, Infallible>(answer(port, site, request.method(), request.uri().path()).await)
+        Ok::<_, Infallible>(respond(port, site, request.method(), request.uri().path()).await)
     });
     http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(REQUEST)
+        .header_read_timeout(HEADER_TIMEOUT)
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service)
         .await
 }
 
-async fn answer(port: &ClientPort, site: &Site, method: &Method, path: &str) -> Response {
+async fn respond(port: &ClientPort, site: &Site, method: &Method, path: &str) -> Response {
     if !matches!(*method, Method::GET | Method::HEAD) {
         let mut response = text(
             StatusCode::METHOD_NOT_ALLOWED,
-            "everything here only reads: use GET\n",
+            "this server is read-only: use GET\n",
         );
         let allowed = HeaderValue::from_static("GET, HEAD");
         response.headers_mut().insert(ALLOW, allowed);
@@ -193,7 +203,7 @@ async fn answer(port: &ClientPort, site: &Site, method: &Method, path: &str) -> 
         Site::Admin(admin, status) => pages::admin(port, admin, status, path).await,
         Site::Metrics(metrics) => pages::metrics(port, metrics, path).await,
     };
-    page.unwrap_or_else(|| text(StatusCode::NOT_FOUND, "there is no such page\n"))
+    page.unwrap_or_else(|| text(StatusCode::NOT_FOUND, "page not found\n"))
 }
 
 fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {

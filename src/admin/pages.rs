@@ -1,18 +1,18 @@
-//! The pages of the two sites.
+//! Routes requests to the pages of the AdminServer and of the Prometheus endpoint.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". What it must never do: say that a server is ready which does not serve.
+//! Spec: `spec/6-server.md`.
 
-use super::overview::{self, StatusPage};
+use super::status_page::{self, StatusPage};
 use super::{Response, page, text};
 use config::{AdminServer, MetricsServer};
 use hyper::StatusCode;
 use port::ClientPort;
 use std::fmt::Write;
 
-/// The content type of what Prometheus reads.
+/// The content type of Prometheus's text format.
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// A page of the AdminServer, if there is one at this path.
+/// Returns the AdminServer's page at `path`, if there is one.
 pub(super) async fn admin(
     port: &ClientPort,
     admin: &AdminServer,
@@ -23,14 +23,14 @@ pub(super) async fn admin(
     match path {
         "/" => {
             let html = status.html(port).await;
-            return Some(html.map_or_else(stopping, overview::response));
+            return Some(html.map_or_else(stopping, status_page::response));
         }
         "/status.json" => {
             let json = status.json(port).await;
-            let answer = json.map(|json| page(StatusCode::OK, "application/json", json));
-            return Some(answer.unwrap_or_else(stopping));
+            let body = json.map(|json| page(StatusCode::OK, "application/json", json));
+            return Some(body.unwrap_or_else(stopping));
         }
-        // That the event loop answers is what is asked for.
+        // The liveness probe passes if the event loop responds at all.
         "/live" => {
             return Some(match port.is_ready().await {
                 Some(_) => text(StatusCode::OK, "alive\n"),
@@ -53,8 +53,8 @@ pub(super) async fn admin(
         let list = list_of_commands(&admin.commands);
         return Some(page(StatusCode::OK, "text/html; charset=utf-8", list));
     }
-    let answer = port.command(name.strip_prefix('/')?).await;
-    Some(page(StatusCode::OK, "application/json", answer))
+    let body = port.command(name.strip_prefix('/')?).await;
+    Some(page(StatusCode::OK, "application/json", body))
 }
 
 fn list_of_commands(prefix: &str) -> String {
@@ -66,7 +66,7 @@ fn list_of_commands(prefix: &str) -> String {
     list
 }
 
-/// The one page for Prometheus.
+/// Returns the Prometheus metrics if `path` is `/metrics`.
 pub(super) async fn metrics(
     port: &ClientPort,
     site: &MetricsServer,

@@ -1,20 +1,23 @@
-//! Puts values into a page.
+//! A minimal HTML template engine for the status page.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". An empty element with `data-of="PATH"` gets the text of the value at that path, and `data-is`
-//! with the same for the style sheet; `data-line="PATH"` makes a line of a list of numbers. The page's script follows the same rules, so
-//! that no value is shown in two ways. What this must never do: let a value become markup.
+//! An empty element with `data-of="PATH"` receives the JSON value at that path as its text, and as
+//! a `data-is` attribute for the style sheet. `data-line="PATH"` turns a list of numbers into the
+//! points of a polyline. The page's script applies the same rules when it refreshes. All values are
+//! escaped.
+//!
+//! Spec: `spec/6-server.md`.
 
 use serde_json::Value;
 use std::fmt::Write;
 
-/// Stands for what is not known.
+/// The placeholder for an unknown value.
 const UNKNOWN: &str = "–";
-/// What parts the digits of long numbers: narrow, and without a break.
-const GAP: char = '\u{202f}';
-/// The part of the page that is there once for each server, with `#` for its number.
+/// The thousands separator: a narrow no-break space.
+const SEPARATOR: char = '\u{202f}';
+/// The markers around the part that is repeated for each server. In it, `#` is the server's index.
 const EACH: [&str; 2] = ["<!--each server-->", "<!--end-->"];
 
-/// The page with these values.
+/// Renders a template with the given values.
 pub(super) fn fill(template: &str, values: &Value) -> String {
     let Some((head, rest)) = template.split_once(EACH[0]) else {
         return put_values(template, values);
@@ -53,7 +56,7 @@ fn put_values(template: &str, values: &Value) -> String {
             );
             rest = more;
         } else if after.starts_with("line=\"") {
-            let top = at(values, "figures.greatest_rate").as_u64().unwrap_or(1);
+            let top = at(values, "metrics.max_rate").as_u64().unwrap_or(1);
             let _ = write!(page, "line=\"{path}\" points=\"{}\"", line(value, top));
             rest = more;
         }
@@ -61,7 +64,7 @@ fn put_values(template: &str, values: &Value) -> String {
     page + rest
 }
 
-/// The value at a path such as `servers.0.role`.
+/// Returns the value at a path such as `servers.0.role`.
 fn at<'a>(values: &'a Value, path: &str) -> &'a Value {
     path.split('.').fold(values, |value, part| match value {
         Value::Array(list) => part
@@ -81,7 +84,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// What is shown of a value: a number with its digits in groups.
+/// Formats a value for display. Numbers get thousands separators.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => UNKNOWN.to_owned(),
@@ -91,7 +94,7 @@ fn text(value: &Value) -> String {
             let mut text = String::new();
             for (index, digit) in whole.chars().enumerate() {
                 if index > 0 && (whole.len() - index).is_multiple_of(3) {
-                    text.push(GAP);
+                    text.push(SEPARATOR);
                 }
                 text.push(digit);
             }
@@ -104,7 +107,8 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Points from left to right, the last one at 150, between 0 and 100 from above.
+/// Returns the points of a polyline in a box of 150 by 100, aligned right. The value `top` is at
+/// the top edge.
 fn line(values: &Value, top: u64) -> String {
     let values = values.as_array().map(Vec::as_slice).unwrap_or_default();
     let points = values.iter().enumerate().map(|(index, value)| {
@@ -146,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_list_of_numbers_becomes_a_line_that_ends_at_the_right() {
-        let values = json!({"rates": [0, 5, 10], "figures": {"greatest_rate": 10}});
+        let values = json!({"rates": [0, 5, 10], "metrics": {"max_rate": 10}});
         let page = fill("<polyline data-line=\"rates\" />", &values);
         assert_eq!(
             page,

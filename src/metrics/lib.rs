@@ -1,64 +1,70 @@
-//! Metrics: names, values, and the forms in which they are told.
+//! Metric values and their output formats: `mntr`, JSON and Prometheus.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". Names and forms are ZooKeeper's, so that its dashboards and scripts work. What this must never do:
-//! tell a value that was not measured.
+//! Names and formats are ZooKeeper's, so that existing dashboards and scripts work.
+//!
+//! Spec: `spec/6-server.md`.
 
+mod distribution;
 mod process;
-mod progress;
+mod protocol;
 mod sizes;
-mod spread;
 
-pub use process::{most_files, open_files, process};
-pub use progress::{Advance, Progress, Seen, between};
+pub use distribution::{Aggregate, Distribution};
+pub use process::{max_files, open_files, process};
+pub use protocol::{Advance, ProtocolMetrics, ProtocolTracker, between};
 pub use sizes::Sizes;
-pub use spread::{Latency, Spread};
 
 use serde_json::{Map, json};
 use std::fmt::Write;
 
-/// The percentiles of the word `mntr`, by name and in thousandths.
+/// The percentiles that `mntr` reports, by name and in thousandths.
 const PERCENTILES: [&str; 4] = ["p50", "p95", "p99", "p999"];
 const THOUSANDTHS: [usize; 4] = [500, 950, 990, 999];
-/// Those of Prometheus; the first alone for what has no percentiles in `mntr`.
+/// The quantiles for Prometheus. A metric without percentiles in `mntr` reports only the median.
 const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 const QUANTILE_THOUSANDTHS: [usize; 3] = [500, 900, 990];
 
-/// A figure of a server.
+/// A named measurement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
-    /// ZooKeeper's, without a prefix.
+    /// The name, without the prefix `zk_`.
     pub name: &'static str,
+    /// The current value.
     pub value: Value,
 }
 
-/// What a figure says.
+/// The value of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Not for Prometheus.
+    /// A string. It is omitted from the Prometheus output.
     Text(String),
-    /// It only grows while the server runs.
+    /// An integer that only increases while the server runs.
     Counter(u64),
+    /// An integer that can increase and decrease.
     Gauge(i64),
+    /// A floating-point gauge.
     Decimal(f64),
-    /// A decimal number that only grows.
+    /// A floating-point counter.
     Total(f64),
-    Summary(Spread),
-    /// A summary with percentiles.
-    Percentiles(Spread),
+    /// A distribution, reported as average, minimum, maximum, count and sum.
+    Summary(Distribution),
+    /// A distribution that also reports percentiles.
+    Percentiles(Distribution),
 }
 
 impl Metric {
+    /// Creates a metric.
     pub fn new(name: &'static str, value: Value) -> Self {
         Self { name, value }
     }
 }
 
-/// The lines of the word `mntr`.
+/// Formats metrics for the four-letter command `mntr`.
 pub fn mntr(metrics: &[Metric]) -> String {
     let mut text = String::new();
     for (name, value) in flat(metrics) {
         let value = match value {
-            Flat::Text(words) => words,
+            Flat::Text(text) => text,
             Flat::Whole(number) => number.to_string(),
             Flat::Decimal(number) => decimal(number),
         };
@@ -68,11 +74,11 @@ pub fn mntr(metrics: &[Metric]) -> String {
     text
 }
 
-/// The same by name, as the AdminServer tells it.
+/// Formats metrics as the JSON object of the AdminServer's `monitor` command.
 pub fn object(metrics: &[Metric]) -> Map<String, serde_json::Value> {
     let values = flat(metrics).map(|(name, value)| {
         let value = match value {
-            Flat::Text(words) => json!(words),
+            Flat::Text(text) => json!(text),
             Flat::Whole(number) => json!(number),
             Flat::Decimal(number) => json!(rounded(number)),
         };
@@ -81,36 +87,36 @@ pub fn object(metrics: &[Metric]) -> Map<String, serde_json::Value> {
     values.collect()
 }
 
-/// A value of its own line.
+/// A scalar value, which takes one line of `mntr`.
 enum Flat {
     Text(String),
     Whole(i64),
     Decimal(f64),
 }
 
-/// Summaries become several values.
+/// Expands each distribution into several named scalars.
 fn flat(metrics: &[Metric]) -> impl Iterator<Item = (String, Flat)> {
     let whole = |number: u64| Flat::Whole(number as i64);
     metrics.iter().flat_map(move |Metric { name, value }| {
         let single = |value| vec![((*name).to_owned(), value)];
-        let (spread, has_percentiles) = match value {
-            Value::Text(words) => return single(Flat::Text(words.clone())),
+        let (distribution, has_percentiles) = match value {
+            Value::Text(text) => return single(Flat::Text(text.clone())),
             Value::Counter(count) => return single(whole(*count)),
             Value::Gauge(number) => return single(Flat::Whole(*number)),
             Value::Decimal(number) | Value::Total(number) => return single(Flat::Decimal(*number)),
-            Value::Summary(spread) => (spread, false),
-            Value::Percentiles(spread) => (spread, true),
+            Value::Summary(distribution) => (distribution, false),
+            Value::Percentiles(distribution) => (distribution, true),
         };
-        let all = &spread.all;
+        let all = &distribution.all;
         let mut values = vec![
             (format!("avg_{name}"), Flat::Decimal(all.average())),
-            (format!("min_{name}"), whole(all.least)),
-            (format!("max_{name}"), whole(all.most)),
+            (format!("min_{name}"), whole(all.min)),
+            (format!("max_{name}"), whole(all.max)),
             (format!("cnt_{name}"), whole(all.count)),
-            (format!("sum_{name}"), whole(all.total)),
+            (format!("sum_{name}"), whole(all.sum)),
         ];
         if has_percentiles {
-            let found = spread.quantiles(THOUSANDTHS).unwrap_or_default();
+            let found = distribution.quantiles(THOUSANDTHS).unwrap_or_default();
             let found = PERCENTILES.iter().zip(found);
             values.extend(found.map(|(part, value)| (format!("{part}_{name}"), whole(value))));
         }
@@ -118,7 +124,7 @@ fn flat(metrics: &[Metric]) -> impl Iterator<Item = (String, Flat)> {
     })
 }
 
-/// The text that Prometheus reads.
+/// Formats metrics in Prometheus's text format.
 pub fn prometheus(metrics: &[Metric]) -> String {
     let mut text = String::new();
     for Metric { name, value } in metrics {
@@ -130,7 +136,7 @@ pub fn prometheus(metrics: &[Metric]) -> String {
         };
         // Writing to a string cannot fail.
         let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} {kind}");
-        let (spread, quantiles) = match value {
+        let (distribution, quantiles) = match value {
             Value::Text(_) => continue,
             Value::Counter(count) => {
                 let _ = writeln!(text, "{name} {:?}", *count as f64);
@@ -144,26 +150,26 @@ pub fn prometheus(metrics: &[Metric]) -> String {
                 let _ = writeln!(text, "{name} {number:?}");
                 continue;
             }
-            Value::Summary(spread) => (spread, 1),
-            Value::Percentiles(spread) => (spread, QUANTILES.len()),
+            Value::Summary(distribution) => (distribution, 1),
+            Value::Percentiles(distribution) => (distribution, QUANTILES.len()),
         };
-        let found = spread.quantiles(QUANTILE_THOUSANDTHS);
+        let found = distribution.quantiles(QUANTILE_THOUSANDTHS);
         let found = found.map_or([f64::NAN; 3], |found| found.map(|value| value as f64));
         for (quantile, value) in QUANTILES.iter().zip(found).take(quantiles) {
             let _ = writeln!(text, "{name}{{quantile=\"{quantile}\",}} {value:?}");
         }
-        let (count, total) = (spread.all.count as f64, spread.all.total as f64);
+        let (count, total) = (distribution.all.count as f64, distribution.all.sum as f64);
         let _ = writeln!(text, "{name}_count {count:?}\n{name}_sum {total:?}");
     }
     text
 }
 
-/// An average as Java prints it: at most four decimals, and at least one.
+/// Formats an average as ZooKeeper does, with one to four decimal places.
 pub fn decimal(number: f64) -> String {
     format!("{:?}", rounded(number))
 }
 
-/// The same as a number.
+/// Rounds to four decimal places.
 pub fn rounded(number: f64) -> f64 {
     const DECIMALS: f64 = 10_000.0;
     (number * DECIMALS).round() / DECIMALS
@@ -174,7 +180,7 @@ mod tests {
     use super::*;
 
     fn metrics() -> [Metric; 5] {
-        let mut times = Spread::default();
+        let mut times = Distribution::default();
         for millis in [1, 2, 5] {
             times.add(millis);
         }
@@ -198,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_gets_the_names_of_zookeeper_and_summaries_with_quantiles() {
+    fn prometheus_output_has_zookeeper_names_and_quantiles() {
         let text = prometheus(&metrics());
         let begin =
             "# HELP commit_count commit_count\n# TYPE commit_count counter\ncommit_count 7.0\n";
@@ -206,7 +212,10 @@ mod tests {
         let summary = "# TYPE fsynctime summary\nfsynctime{quantile=\"0.5\",} 2.0\nfsynctime_count 3.0\nfsynctime_sum 8.0\n";
         assert!(text.contains(summary), "{text}");
         assert!(text.contains("readlatency{quantile=\"0.99\",} 5.0\n"));
-        let none = prometheus(&[Metric::new("fsynctime", Value::Summary(Spread::default()))]);
+        let none = prometheus(&[Metric::new(
+            "fsynctime",
+            Value::Summary(Distribution::default()),
+        )]);
         assert!(none.contains("{quantile=\"0.5\",} NaN\n"), "{none}");
     }
 }

@@ -1,15 +1,18 @@
-//! What the operating system knows of this process, by the names that client libraries of Prometheus give it.
+//! Process metrics from the operating system, under the standard Prometheus names.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". What it must never do: say anything that the system does not tell.
+//! A value that the system does not provide is omitted.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::{Metric, Value};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::fs;
 
-/// How many files this process has open, if the system tells.
+/// Returns the number of open file descriptors, if it is available.
 pub fn open_files() -> Option<i64> {
     const FILES: &str = "/proc/self/fd";
-    // Since Linux 6.2 the size of the directory is their number. Before that they have to be counted, and looking opens one.
+    // Since Linux 6.2, the directory's size is the number of descriptors. On older kernels, count
+    // the entries and subtract the descriptor of the listing itself.
     let files = match fs::metadata(FILES).ok()?.len() {
         0 => fs::read_dir(FILES).ok()?.count().saturating_sub(1) as u64,
         files => files,
@@ -17,13 +20,13 @@ pub fn open_files() -> Option<i64> {
     i64::try_from(files).ok()
 }
 
-/// How many it may have.
-pub fn most_files() -> Option<i64> {
+/// Returns the limit on open file descriptors.
+pub fn max_files() -> Option<i64> {
     let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
     Some(i64::try_from(soft).unwrap_or(i64::MAX))
 }
 
-/// Its time on the processors, its memory and its files.
+/// Returns the CPU time, memory use and file descriptor counts of this process.
 pub fn process() -> Vec<Metric> {
     let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
     let seconds = usage.map(|usage| {
@@ -42,7 +45,7 @@ pub fn process() -> Vec<Metric> {
         ("process_resident_memory_bytes", memory("VmRSS:")),
         ("process_virtual_memory_bytes", memory("VmSize:")),
         ("process_open_fds", open_files().map(Value::Gauge)),
-        ("process_max_fds", most_files().map(Value::Gauge)),
+        ("process_max_fds", max_files().map(Value::Gauge)),
     ];
     let known = values.into_iter();
     known

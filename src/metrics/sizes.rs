@@ -1,27 +1,29 @@
-//! Sizes of messages: the last one, and the extremes.
+//! Tracks the last, smallest and largest size of a kind of message.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". What it must never do: say 0 where there was no message.
+//! Spec: `spec/6-server.md`.
 
-use super::Latency;
+use super::Aggregate;
 
-/// Sizes in bytes.
+/// Message sizes in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     last: u64,
-    all: Latency,
+    all: Aggregate,
 }
 
 impl Sizes {
+    /// Records the size of a message.
     pub fn add(&mut self, bytes: u64) {
         self.last = bytes;
         self.all.add(bytes);
     }
 
-    /// The last, the least and the largest; -1 each if there were none, as in ZooKeeper.
+    /// Returns the last, minimum and maximum size. As in ZooKeeper, all are -1 before the first
+    /// message.
     pub fn shown(&self) -> [i64; 3] {
         match self.all.count {
             0 => [-1; 3],
-            _ => [self.last, self.all.least, self.all.most].map(|size| size as i64),
+            _ => [self.last, self.all.min, self.all.max].map(|size| size as i64),
         }
     }
 }

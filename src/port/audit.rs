@@ -1,7 +1,10 @@
-//! The record of who has changed what (`audit.enable`): the lines of ZooKeeper's audit log, in the log of this process.
+//! The audit log (`audit.enable`), which records which client changed which znode.
 //!
-//! Spec: `spec/6-server.md`, "The audit log". What it must never do: say that something was done which was not, leave out what may have been
-//! done, or let a client write lines of its own.
+//! The lines have ZooKeeper's format and go to the process's log with the target `audit`. A request
+//! whose connection closes before the reply is logged as `invoked`, because it may still take
+//! effect. Control characters are replaced, so that a client cannot forge lines.
+//!
+//! Spec: `spec/6-server.md`.
 
 use jute::{CreateMode, MultiResult, Reply, Request, Response};
 use service::{ClientInput, ZooKeeper};
@@ -12,21 +15,21 @@ use types::Zxid;
 use zab::History;
 use znode::{Acl, AuthId, Perms, SessionId, TxnBody};
 
-/// What one connection has asked for, until it is known what has come of it.
+/// The audit state of one connection: its identities and its outstanding writes.
 #[derive(Debug)]
-pub struct Trail {
+pub struct AuditTrail {
     address: String,
     session: SessionId,
-    /// The names that the client has proved.
+    /// The names under which the client has authenticated.
     users: BTreeSet<String>,
-    waiting: VecDeque<Asked>,
+    pending: VecDeque<PendingWrite>,
 }
 
-/// A request that changes something.
+/// An outstanding write request.
 #[derive(Debug)]
-struct Asked {
+struct PendingWrite {
     xid: i32,
-    /// Who the client was when it asked.
+    /// The client's identities at the time of the request.
     users: String,
     changes: Vec<Change>,
     is_multi: bool,
@@ -36,21 +39,21 @@ struct Asked {
 struct Change {
     operation: &'static str,
     path: Option<String>,
-    /// A field more.
+    /// An additional key and value for the log line.
     detail: Option<(&'static str, String)>,
 }
 
-/// What has come of a request.
+/// The result of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Success,
     Failure,
-    /// The connection was gone before the answer.
+    /// The connection closed before the reply.
     Invoked,
 }
 
-impl Trail {
-    /// The trail of a client at an address, whose certificate has proved `ids`.
+impl AuditTrail {
+    /// Creates the state for a client at `address` whose TLS certificate established `ids`.
     pub fn new(address: IpAddr, ids: &[AuthId]) -> Self {
         let address = address.to_canonical().to_string();
         let users = [address.clone()].into();
@@ -58,7 +61,7 @@ impl Trail {
             address,
             session: SessionId::default(),
             users,
-            waiting: VecDeque::new(),
+            pending: VecDeque::new(),
         };
         trail.add(ids);
         trail
@@ -73,7 +76,7 @@ impl Trail {
         self.users.extend(names);
     }
 
-    /// The client brings something.
+    /// Records a new identity or a write request.
     pub fn on_input(&mut self, input: &ClientInput) {
         match input {
             ClientInput::Auth { proved, .. } => self.add(proved),
@@ -81,7 +84,7 @@ impl Trail {
                 let changes = changes(request);
                 if !changes.is_empty() {
                     let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
-                    self.waiting.push_back(Asked {
+                    self.pending.push_back(PendingWrite {
                         xid: *xid,
                         users: users.join(","),
                         changes,
@@ -93,20 +96,20 @@ impl Trail {
         }
     }
 
-    /// The client is answered.
+    /// Logs the result of the request that `reply` completes, if it was a write.
     pub fn on_reply(&mut self, session: SessionId, reply: &Reply) {
-        let (outcome, lines) = self.settle(session, reply);
+        let (outcome, lines) = self.complete(session, reply);
         lines.iter().for_each(|line| write(outcome, line));
     }
 
-    /// What has come of the request that is answered, and the lines about it.
-    fn settle(&mut self, session: SessionId, reply: &Reply) -> (Outcome, Vec<String>) {
+    /// Returns the outcome and the log lines for a reply.
+    fn complete(&mut self, session: SessionId, reply: &Reply) -> (Outcome, Vec<String>) {
         self.session = session;
-        let is_asked = self
-            .waiting
+        let is_pending = self
+            .pending
             .front()
-            .is_some_and(|asked| asked.xid == reply.xid);
-        let (outcome, made) = match &reply.result {
+            .is_some_and(|request| request.xid == reply.xid);
+        let (outcome, created) = match &reply.result {
             Err(_) => (Outcome::Failure, Vec::new()),
             Ok(Response::Multi(results)) => results_of(results),
             Ok(Response::Path(path) | Response::PathAndStat(path, _)) => {
@@ -114,30 +117,35 @@ impl Trail {
             }
             Ok(_) => (Outcome::Success, Vec::new()),
         };
-        match is_asked.then(|| self.waiting.pop_front()).flatten() {
-            Some(asked) => (outcome, self.lines(asked, outcome, made)),
-            None => (outcome, Vec::new()), // It was about something else.
+        match is_pending.then(|| self.pending.pop_front()).flatten() {
+            Some(request) => (outcome, self.lines(request, outcome, created)),
+            None => (outcome, Vec::new()), // The request was not a write.
         }
     }
 
-    /// The connection is gone. What it has asked for may still be done.
+    /// Logs the outstanding writes of a closed connection as `invoked`. They may still take effect.
     pub fn close(&mut self) {
-        for asked in std::mem::take(&mut self.waiting) {
-            let lines = self.lines(asked, Outcome::Invoked, Vec::new());
+        for request in std::mem::take(&mut self.pending) {
+            let lines = self.lines(request, Outcome::Invoked, Vec::new());
             lines.iter().for_each(|line| write(Outcome::Invoked, line));
         }
     }
 
-    /// The lines of a request. `made` are the paths that the answer names.
-    fn lines(&self, asked: Asked, outcome: Outcome, made: Vec<Option<String>>) -> Vec<String> {
-        let mut changes = asked.changes;
-        if asked.is_multi && outcome == Outcome::Failure {
+    /// Formats the lines of a request. `created` holds the created paths from the reply.
+    fn lines(
+        &self,
+        request: PendingWrite,
+        outcome: Outcome,
+        created: Vec<Option<String>>,
+    ) -> Vec<String> {
+        let mut changes = request.changes;
+        if request.is_multi && outcome == Outcome::Failure {
             changes = vec![change("multiOperation", None)];
         }
-        for (change, made) in changes.iter_mut().zip(made) {
-            change.path = made.or(change.path.take());
+        for (change, created) in changes.iter_mut().zip(created) {
+            change.path = created.or(change.path.take());
         }
-        let line = |change: &Change| self.line(&asked.users, change, outcome);
+        let line = |change: &Change| self.line(&request.users, change, outcome);
         changes.iter().map(line).collect()
     }
 
@@ -145,7 +153,7 @@ impl Trail {
         let mut line = format!(
             "session=0x{:x}\tuser={}\tip={}\toperation={}",
             self.session.0,
-            harmless(users),
+            sanitize(users),
             self.address,
             change.operation
         );
@@ -153,13 +161,13 @@ impl Trail {
         let detail = change.detail.as_ref().map(|(key, value)| (*key, value));
         for (key, value) in path.into_iter().chain(detail) {
             // Writing to a string cannot fail.
-            let _ = write!(line, "\t{key}={}", harmless(value));
+            let _ = write!(line, "\t{key}={}", sanitize(value));
         }
-        line + "\tresult=" + word(outcome)
+        line + "\tresult=" + outcome_name(outcome)
     }
 }
 
-/// What has come of a multi, and the paths of what it has made.
+/// Returns the outcome of a multi, and the created path for each operation that has a line.
 fn results_of(results: &[MultiResult]) -> (Outcome, Vec<Option<String>>) {
     let has_failed = results
         .iter()
@@ -167,7 +175,7 @@ fn results_of(results: &[MultiResult]) -> (Outcome, Vec<Option<String>>) {
     if has_failed {
         return (Outcome::Failure, Vec::new());
     }
-    // A check changes nothing, so there is no line about it.
+    // A check changes nothing, so it has no line.
     let changed = results
         .iter()
         .filter(|result| !matches!(result, MultiResult::Check));
@@ -178,7 +186,7 @@ fn results_of(results: &[MultiResult]) -> (Outcome, Vec<Option<String>>) {
     (Outcome::Success, changed.map(path).collect())
 }
 
-fn word(outcome: Outcome) -> &'static str {
+fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Success => "success",
         Outcome::Failure => "failure",
@@ -193,8 +201,8 @@ fn write(outcome: Outcome, line: &str) {
     }
 }
 
-/// A text that stays within its field and its line, whatever a client has put into it.
-fn harmless(text: &str) -> String {
+/// Replaces control characters, so that client text cannot start a new field or line.
+fn sanitize(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
 
@@ -206,7 +214,7 @@ fn change(operation: &'static str, path: Option<&String>) -> Change {
     }
 }
 
-/// What a request is to change; nothing for one that only reads.
+/// Returns the changes that a request makes. A read makes none.
 fn changes(request: &Request) -> Vec<Change> {
     match request {
         Request::Create { path, mode, .. } => vec![Change {
@@ -239,7 +247,7 @@ fn name(mode: CreateMode) -> &'static str {
     }
 }
 
-/// An entry of an access control list, in ZooKeeper's short form.
+/// Formats an ACL entry in ZooKeeper's short form.
 fn entry(entry: &Acl) -> String {
     let letters = [
         (Perms::CREATE, 'c'),
@@ -256,7 +264,8 @@ fn entry(entry: &Acl) -> String {
     format!("{}:{}:{given}", entry.who.scheme, entry.who.id)
 }
 
-/// Tells of the ephemerals that went with their sessions, in the transactions after one up to another.
+/// Logs the ephemeral znodes that closed sessions deleted in the transactions with
+/// `after < zxid <= through`.
 pub fn on_applied(history: &History<ZooKeeper>, after: Zxid, through: Zxid) {
     let applied = history
         .after(after)
@@ -268,7 +277,7 @@ pub fn on_applied(history: &History<ZooKeeper>, after: Zxid, through: Zxid) {
                     "session=0x{:x}\tuser={}\toperation=ephemeralZNodeDeletionOnSessionCloseOrExpire\tznode={}\tresult=success",
                     entry.txn.session.0,
                     owner(),
-                    harmless(path)
+                    sanitize(path)
                 );
                 write(Outcome::Success, &line);
             }
@@ -276,13 +285,13 @@ pub fn on_applied(history: &History<ZooKeeper>, after: Zxid, through: Zxid) {
     }
 }
 
-/// Tells that the server starts or stops.
+/// Logs that the server starts or stops. `operation` is ZooKeeper's name for the event.
 pub fn on_server(operation: &str) {
     let line = format!("user={}\toperation={operation}\tresult=success", owner());
     write(Outcome::Success, &line);
 }
 
-/// The user of the operating system that runs the server.
+/// Returns the operating system user that runs the server.
 fn owner() -> String {
     std::env::var("USER").unwrap_or_else(|_| "root".to_owned())
 }
@@ -302,18 +311,19 @@ mod tests {
         }
     }
 
-    /// The lines of a request and its answer, with blanks for the tabs.
+    /// Returns the lines for a request and its result, with spaces instead of tabs.
     fn lines(request: Request, result: Result<Response, ErrorCode>) -> Vec<String> {
-        let mut trail = Trail::new([127, 0, 0, 1].into(), &[AuthId::digest(b"ann:secret")]);
+        let mut trail = AuditTrail::new([127, 0, 0, 1].into(), &[AuthId::digest(b"ann:secret")]);
         trail.on_input(&ClientInput::Request { xid: 1, request });
         let (xid, zxid) = (1, Zxid(7));
-        let (_, lines) = trail.settle(SessionId(0x10), &Reply { xid, zxid, result });
+        let (_, lines) = trail.complete(SessionId(0x10), &Reply { xid, zxid, result });
         lines.iter().map(|line| line.replace('\t', " ")).collect()
     }
 
-    /// Got from 3.9.5 with `audit.enable=true`, the order of the users apart: there it is that of a hash.
+    /// The expected lines come from ZooKeeper 3.9.5 with `audit.enable=true`. Only the order of
+    /// users differs, which is hash order in ZooKeeper.
     #[test]
-    fn the_lines_are_those_of_zookeeper() {
+    fn lines_match_zookeeper() {
         let who = "session=0x10 user=127.0.0.1,ann ip=127.0.0.1";
         let sequential = create("/c-", CreateMode::EphemeralSequential);
         assert_eq!(
@@ -374,12 +384,12 @@ mod tests {
     }
 
     #[test]
-    fn no_client_writes_lines_of_its_own() {
+    fn a_client_cannot_forge_lines() {
         let path = "/a\nsession=0x1\tuser=root";
-        let told = lines(
+        let logged = lines(
             create(path, CreateMode::Persistent),
             Err(ErrorCode::BadArguments),
         );
-        assert!(told[0].contains("znode=/a\u{fffd}session=0x1\u{fffd}user=root znode_type"));
+        assert!(logged[0].contains("znode=/a\u{fffd}session=0x1\u{fffd}user=root znode_type"));
     }
 }

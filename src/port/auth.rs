@@ -1,7 +1,10 @@
-//! Who a client is: what it says of itself is checked here, and what it has proved goes to the actor.
+//! Client authentication.
 //!
-//! Spec: `spec/6-server.md`, "Authentication". What it must never do: hand on a secret, or a request of a
-//! client that has not proved what the configuration asks for.
+//! Credentials are verified here, and the actor receives only the resulting identities, never a
+//! secret. If the configuration enforces authentication, no request reaches the actor before the
+//! client has authenticated.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::digest_md5::{DigestMd5, TokenOutcome, hex};
 use config::Security;
@@ -10,42 +13,45 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use znode::{AuthId, Data, ErrorCode};
 
-/// What one connection has proved, and how far it is with SASL.
-pub(super) struct Gate<'a> {
+/// The authentication state of one connection.
+pub(super) struct Authenticator<'a> {
     security: &'a Security,
     from: SocketAddr,
-    /// The schemes of the identities that it has proved.
+    /// The schemes under which the client has an identity.
     schemes: BTreeSet<String>,
     sasl: DigestMd5,
 }
 
-/// Which ensemble a client looks for.
+/// The result of comparing the ensemble name that a client expects with `ensembleAuthName`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sought {
-    /// It does not say, or this one has no name.
+pub(super) enum EnsembleMatch {
+    /// The client sent no name, or this ensemble has none.
     Any,
+    /// The client expects this ensemble.
     This,
+    /// The client expects a different ensemble.
     Other,
 }
 
-/// What is to be done with a request.
+/// The authenticator's decision about a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Admitted {
-    /// It is for the actor.
+pub(super) enum Admission {
+    /// An ordinary request, which goes to the actor.
     Request(Request),
-    /// It says which ensemble the client looks for, so that none writes to the wrong one. If that is not this one, the connection ends
-    /// without an answer: after an error the client would give up, and so it tries the next address.
-    Sought(Sought),
-    /// It was about who the client is, or the client has not said that as it must. After an error the
-    /// connection ends.
-    Proof {
+    /// The request named the ensemble that the client expects, which prevents writes to the wrong
+    /// ensemble. On a mismatch the server closes the connection without a response. The client then
+    /// tries its next address, whereas an error would make it stop.
+    Ensemble(EnsembleMatch),
+    /// The result of an authentication request, or the rejection of a request from a client that
+    /// had to authenticate first. An error closes the connection.
+    Authentication {
         proved: Vec<AuthId>,
         result: Result<Response, ErrorCode>,
     },
 }
 
-impl<'a> Gate<'a> {
-    /// The gate of a connection whose certificate has proved `ids`.
+impl<'a> Authenticator<'a> {
+    /// Creates the authenticator of a connection whose TLS certificate established `ids`.
     pub(super) fn new(security: &'a Security, from: SocketAddr, ids: &[AuthId]) -> Self {
         Self {
             security,
@@ -59,37 +65,36 @@ impl<'a> Gate<'a> {
         }
     }
 
-    /// Takes the next request.
-    pub(super) fn admit(&mut self, request: Request) -> Admitted {
+    /// Handles the connection's next request.
+    pub(super) fn admit(&mut self, request: Request) -> Admission {
         if let (Request::Auth { scheme, auth }, Some(names)) = (&request, &self.security.ensemble)
             && scheme == "ensemble"
         {
-            return Admitted::Sought(match names.is_empty() || auth.is_empty() {
-                true => Sought::Any,
-                false if names.iter().any(|name| name.as_bytes() == &**auth) => Sought::This,
-                false => Sought::Other,
+            return Admission::Ensemble(if names.is_empty() || auth.is_empty() {
+                EnsembleMatch::Any
+            } else if names.iter().any(|name| name.as_bytes() == &**auth) {
+                EnsembleMatch::This
+            } else {
+                EnsembleMatch::Other
             });
         }
         let (proved, result) = match request {
             Request::Auth { scheme, auth } => self.on_auth(&scheme, &auth),
             Request::Sasl { token } => self.on_sasl(&token),
-            request if self.is_enough() => return Admitted::Request(request),
+            request if self.is_authenticated() => return Admission::Request(request),
             _ => {
                 let schemes = self.security.enforced.iter().map(String::as_str);
                 let schemes = schemes.collect::<Vec<_>>().join(", ");
-                tracing::warn!(
-                    "{}: closed, it has proved no identity of the schemes {schemes} (enforce.auth.schemes)",
-                    self.from
-                );
+                tracing::warn!(client = %self.from, %schemes, "closing connection: client has not authenticated as enforce.auth.schemes requires");
                 (Vec::new(), Err(ErrorCode::SessionClosedRequireSaslAuth))
             }
         };
         self.schemes
             .extend(proved.iter().map(|id| id.scheme.clone()));
-        Admitted::Proof { proved, result }
+        Admission::Authentication { proved, result }
     }
 
-    fn is_enough(&self) -> bool {
+    fn is_authenticated(&self) -> bool {
         let enforced = &self.security.enforced;
         enforced.is_empty() || !enforced.is_disjoint(&self.schemes)
     }
@@ -102,11 +107,11 @@ impl<'a> Gate<'a> {
                 let superuser = is_super.then(AuthId::superuser);
                 superuser.into_iter().chain([id]).collect()
             }
-            // What the client says of these does not count: they are known since it connected.
+            // These identities come from the connection itself, so the client's claim is ignored.
             "ip" => Vec::new(),
             "x509" if self.schemes.contains("x509") => Vec::new(),
             _ => {
-                tracing::warn!("{}: closed, it cannot use the scheme {scheme:?}", self.from);
+                tracing::warn!(client = %self.from, ?scheme, "closing connection: unusable authentication scheme");
                 return (Vec::new(), Err(ErrorCode::AuthFailed));
             }
         };
@@ -116,24 +121,24 @@ impl<'a> Gate<'a> {
     fn on_sasl(&mut self, token: &[u8]) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
         let answer = |token: Data| Ok(Response::Sasl(token));
         if self.security.sasl_users.is_empty() {
-            // So ZooKeeper answers without a configuration for SASL; clients see that it has failed.
+            // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
+            // failure.
             return (Vec::new(), answer(Data::NULL));
         }
         match self.sasl.step(&self.security.sasl_users, token, nonce) {
             Ok(TokenOutcome::Challenge(token)) => (Vec::new(), answer(token.into())),
             Ok(TokenOutcome::Nothing) => (Vec::new(), answer(Data::NULL)),
-            Ok(TokenOutcome::Proved { user, token }) => {
-                tracing::debug!("{}: is the SASL user {user:?}", self.from);
+            Ok(TokenOutcome::Authenticated { user, token }) => {
+                tracing::debug!(client = %self.from, ?user, "SASL authentication succeeded");
                 let is_super = self.security.super_user.as_ref() == Some(&user);
                 let superuser = is_super.then(AuthId::superuser);
                 let ids = [AuthId::new("sasl", user)].into_iter().chain(superuser);
                 (ids.collect(), answer(token.into()))
             }
-            Err(refusal) => {
+            Err(error) => {
                 let required = self.security.enforced.contains("sasl");
                 let stays = self.security.allow_sasl_failed && !required;
-                let end = if stays { "stays" } else { "closed" };
-                tracing::warn!("{}: {end}, SASL has failed: {refusal}", self.from);
+                tracing::warn!(client = %self.from, %error, closed = !stays, "SASL authentication failed");
                 let result = match (stays, required) {
                     (true, _) => answer(Data::NULL),
                     (false, true) => Err(ErrorCode::SessionClosedRequireSaslAuth),
@@ -145,11 +150,11 @@ impl<'a> Gate<'a> {
     }
 }
 
-/// What no client has seen: 128 random bits.
+/// Returns a fresh nonce of 128 random bits, in hexadecimal.
 fn nonce() -> String {
     let mut bytes = [0; 16];
-    // The system has none only before it has started properly; then the server has not started either.
-    getrandom::fill(&mut bytes).expect("the system gives random numbers");
+    // This fails only early during boot, and then the server could not have started.
+    getrandom::fill(&mut bytes).expect("the operating system provides random numbers");
     hex(&bytes)
 }
 
@@ -159,8 +164,8 @@ mod tests {
     use bytes::Bytes;
     use config::jaas::Password;
 
-    fn gate(security: &Security) -> Gate<'_> {
-        Gate::new(security, ([10, 0, 0, 1], 7).into(), &[])
+    fn authenticator(security: &Security) -> Authenticator<'_> {
+        Authenticator::new(security, ([10, 0, 0, 1], 7).into(), &[])
     }
 
     fn auth(scheme: &str, auth: &'static str) -> Request {
@@ -175,13 +180,13 @@ mod tests {
         Request::Sasl { token }
     }
 
-    fn proof(proved: &[AuthId]) -> Admitted {
+    fn success(proved: &[AuthId]) -> Admission {
         let (proved, result) = (proved.to_vec(), Ok(Response::Empty));
-        Admitted::Proof { proved, result }
+        Admission::Authentication { proved, result }
     }
 
-    fn failure(error: ErrorCode) -> Admitted {
-        Admitted::Proof {
+    fn failure(error: ErrorCode) -> Admission {
+        Admission::Authentication {
             proved: Vec::new(),
             result: Err(error),
         }
@@ -195,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_of_the_super_digest_makes_the_superuser_and_no_other_does() {
+    fn only_the_super_digest_password_grants_superuser() {
         let super_digest = Some("super:D/InIHSb7yEEbrWz8b9l71RjZJU=".to_owned());
         let security = Security {
             super_digest,
@@ -203,111 +208,128 @@ mod tests {
         };
         let test = AuthId::digest(b"super:test");
         assert_eq!(
-            gate(&security).admit(auth("digest", "super:test")),
-            proof(&[AuthId::superuser(), test.clone()])
+            authenticator(&security).admit(auth("digest", "super:test")),
+            success(&[AuthId::superuser(), test.clone()])
         );
         let other = AuthId::digest(b"super:guess");
         assert_eq!(
-            gate(&security).admit(auth("digest", "super:guess")),
-            proof(&[other])
+            authenticator(&security).admit(auth("digest", "super:guess")),
+            success(&[other])
         );
         let none = Security::default();
         assert_eq!(
-            gate(&none).admit(auth("digest", "super:test")),
-            proof(&[test])
+            authenticator(&none).admit(auth("digest", "super:test")),
+            success(&[test])
         );
     }
 
     #[test]
-    fn a_scheme_that_cannot_be_said_fails() {
+    fn schemes_that_a_client_cannot_claim_are_rejected() {
         let security = Security::default();
-        assert_eq!(gate(&security).admit(auth("ip", "1.2.3.4")), proof(&[]));
+        assert_eq!(
+            authenticator(&security).admit(auth("ip", "1.2.3.4")),
+            success(&[])
+        );
         for scheme in ["world", "super", "sasl", "x509", "kerberos", ""] {
             assert_eq!(
-                gate(&security).admit(auth(scheme, "x")),
+                authenticator(&security).admit(auth(scheme, "x")),
                 failure(ErrorCode::AuthFailed)
             );
         }
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut gate = Gate::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
-        assert_eq!(gate.admit(auth("x509", "")), proof(&[]));
+        let mut authenticator = Authenticator::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
+        assert_eq!(authenticator.admit(auth("x509", "")), success(&[]));
     }
 
     #[test]
-    fn digests_prove_nothing_where_the_scheme_is_switched_off() {
+    fn digest_authentication_fails_if_disabled() {
         let security = Security {
             no_digest: true,
             ..Security::default()
         };
         assert_eq!(
-            gate(&security).admit(auth("digest", "a:b")),
+            authenticator(&security).admit(auth("digest", "a:b")),
             failure(ErrorCode::AuthFailed)
         );
     }
 
     #[test]
-    fn a_client_may_say_which_ensemble_it_looks_for() {
+    fn the_expected_ensemble_name_is_checked() {
         let names = |names: &[&str]| Security {
             ensemble: Some(names.iter().map(|name| (*name).to_owned()).collect()),
             ..Security::default()
         };
-        let said = |security: &Security, name| gate(security).admit(auth("ensemble", name));
+        let expect =
+            |security: &Security, name| authenticator(security).admit(auth("ensemble", name));
         let blue = names(&["blue", "azure"]);
-        assert_eq!(said(&blue, "azure"), Admitted::Sought(Sought::This));
-        assert_eq!(said(&blue, ""), Admitted::Sought(Sought::Any));
-        assert_eq!(said(&blue, "red"), Admitted::Sought(Sought::Other));
-        assert_eq!(said(&names(&[]), "red"), Admitted::Sought(Sought::Any));
-        let unasked = said(&Security::default(), "red");
-        assert_eq!(unasked, failure(ErrorCode::AuthFailed));
+        assert_eq!(
+            expect(&blue, "azure"),
+            Admission::Ensemble(EnsembleMatch::This)
+        );
+        assert_eq!(expect(&blue, ""), Admission::Ensemble(EnsembleMatch::Any));
+        assert_eq!(
+            expect(&blue, "red"),
+            Admission::Ensemble(EnsembleMatch::Other)
+        );
+        assert_eq!(
+            expect(&names(&[]), "red"),
+            Admission::Ensemble(EnsembleMatch::Any)
+        );
+        let unconfigured = expect(&Security::default(), "red");
+        assert_eq!(unconfigured, failure(ErrorCode::AuthFailed));
     }
 
     #[test]
-    fn nothing_is_served_before_an_identity_of_an_enforced_scheme_is_proved() {
+    fn requests_are_rejected_until_an_enforced_scheme_authenticates() {
         let security = Security {
             enforced: ["digest".to_owned(), "x509".to_owned()].into(),
             ..Security::default()
         };
-        let refused = failure(ErrorCode::SessionClosedRequireSaslAuth);
-        let served = || Admitted::Request(Request::Ping);
-        assert_eq!(gate(&security).admit(Request::Ping), refused);
-        let mut late = gate(&security);
-        assert_eq!(late.admit(auth("ip", "")), proof(&[]));
-        assert_eq!(late.admit(Request::CloseSession), refused);
+        let rejected = failure(ErrorCode::SessionClosedRequireSaslAuth);
+        let served = || Admission::Request(Request::Ping);
+        assert_eq!(authenticator(&security).admit(Request::Ping), rejected);
+        let mut late = authenticator(&security);
+        assert_eq!(late.admit(auth("ip", "")), success(&[]));
+        assert_eq!(late.admit(Request::CloseSession), rejected);
         late.admit(auth("digest", "a:b"));
         assert_eq!(late.admit(Request::Ping), served());
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut gate = Gate::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
-        assert_eq!(gate.admit(Request::Ping), served());
+        let mut authenticator = Authenticator::new(&security, ([10, 0, 0, 1], 7).into(), &subject);
+        assert_eq!(authenticator.admit(Request::Ping), served());
     }
 
     #[test]
-    fn a_client_whom_sasl_refuses_is_told_why_or_stays_as_nobody() {
-        let refused_with = |security: &Security| {
-            let mut gate = gate(security);
+    fn failed_sasl_closes_the_connection_or_leaves_it_unauthenticated() {
+        let rejected_with = |security: &Security| {
+            let mut authenticator = authenticator(security);
             assert!(matches!(
-                gate.admit(sasl(b"")),
-                Admitted::Proof { result: Ok(_), .. }
+                authenticator.admit(sasl(b"")),
+                Admission::Authentication { result: Ok(_), .. }
             ));
-            let answer = gate.admit(sasl(b"username=\"ann\""));
-            assert_eq!(gate.schemes.len(), 1, "only its address is known");
+            let answer = authenticator.admit(sasl(b"username=\"ann\""));
+            assert_eq!(
+                authenticator.schemes.len(),
+                1,
+                "only the `ip` identity remains"
+            );
             answer
         };
         let mut security = with_sasl();
-        assert_eq!(refused_with(&security), failure(ErrorCode::AuthFailed));
+        assert_eq!(rejected_with(&security), failure(ErrorCode::AuthFailed));
         security.allow_sasl_failed = true;
-        let stays = Admitted::Proof {
+        let stays = Admission::Authentication {
             proved: Vec::new(),
             result: Ok(Response::Sasl(Data::NULL)),
         };
-        assert_eq!(refused_with(&security), stays);
-        assert_eq!(gate(&Security::default()).admit(sasl(b"")), stays);
+        assert_eq!(rejected_with(&security), stays);
+        assert_eq!(authenticator(&Security::default()).admit(sasl(b"")), stays);
         security.enforced = ["sasl".to_owned()].into();
         let closed = failure(ErrorCode::SessionClosedRequireSaslAuth);
-        assert_eq!(refused_with(&security), closed);
+        assert_eq!(rejected_with(&security), closed);
     }
 
     #[test]
-    fn no_two_challenges_are_alike() {
+    fn nonces_differ() {
         assert_ne!(nonce(), nonce());
     }
 }

@@ -1,24 +1,26 @@
-//! When this program was built, which `srvr` says as ZooKeeper does: `SOURCE_DATE_EPOCH` if it is set, so that builds can be repeated.
+//! Records the build time, which `srvr` reports as ZooKeeper does.
+//!
+//! `SOURCE_DATE_EPOCH` overrides the clock, for reproducible builds.
 
-#![allow(clippy::disallowed_macros)] // Cargo reads what this says.
+#![allow(clippy::disallowed_macros)] // Build scripts communicate with Cargo through stdout.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
-    let told = std::env::var("SOURCE_DATE_EPOCH").ok();
-    let told = told.and_then(|seconds| seconds.parse().ok());
+    let fixed = std::env::var("SOURCE_DATE_EPOCH").ok();
+    let fixed = fixed.and_then(|seconds| seconds.parse().ok());
     let now = || SystemTime::now().duration_since(UNIX_EPOCH);
-    let seconds = told.unwrap_or_else(|| now().map_or(0, |since| since.as_secs()));
+    let seconds = fixed.unwrap_or_else(|| now().map_or(0, |since| since.as_secs()));
     println!("cargo::rustc-env=KEEPRIGHT_BUILT={}", date(seconds));
 }
 
-/// `YYYY-MM-DD HH:MM UTC`.
+/// Formats Unix time as `YYYY-MM-DD HH:MM UTC`.
 fn date(seconds: u64) -> String {
-    const MINUTES_OF_A_DAY: u64 = 24 * 60;
+    const MINUTES_PER_DAY: u64 = 24 * 60;
     let minutes = seconds / 60;
-    let (mut days, minute) = (minutes / MINUTES_OF_A_DAY, minutes % MINUTES_OF_A_DAY);
+    let (mut days, minute) = (minutes / MINUTES_PER_DAY, minutes % MINUTES_PER_DAY);
     let mut year = 1970;
     while days >= days_of(year) {
         days -= days_of(year);

@@ -1,21 +1,23 @@
-//! One client connection.
+//! The task that reads from and writes to one client connection.
 //!
-//! Spec: `spec/6-server.md`, "Clients" and "Greedy clients". What it must never do: read on while the client leaves its answers lying,
-//! or hand on a request that it could not read.
+//! The task stops reading while the client leaves its responses unread. A request that cannot be
+//! decoded closes the connection and never reaches the actor.
+//!
+//! Spec: `spec/6-server.md`.
 //!
 //! Departs from ZooKeeper: D62 and D95 in `spec/deviations.toml`.
 
-use super::auth::{Admitted, Gate, Sought};
-use super::exchange::Batch;
+use super::auth::{Admission, Authenticator, EnsembleMatch};
+use super::exchange::InputBatch;
+use super::four_letter::{self, FourLetterCommand};
 use super::frames::Frames;
-use super::handle::{Handle, Next};
-use super::stats::LENGTH;
-use super::stranger::Stranger;
-use super::throttle::Arrival;
-use super::turns::Turns;
-use super::words::{self, Word};
+use super::handle::{Handle, WriterAction};
+use super::scheduler::Scheduler;
+use super::stats::LENGTH_PREFIX_BYTES;
+use super::throttle::SessionKind;
+use super::wrong_protocol::WrongProtocol;
 use super::{ClientPort, ConnectionId};
-use crate::audit::Trail;
+use crate::audit::AuditTrail;
 use bytes::{Buf, BytesMut};
 use config::requests;
 use jute::{ConnectRequest, Response};
@@ -32,26 +34,28 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use znode::{AuthId, SessionId};
 
-/// The first message of a client has less than a hundred bytes; with a long password a few more.
-const LONGEST_HELLO: usize = 1 << 10;
-/// How much is read of a request that is too large, to say what it asks for.
-const GLIMPSE: usize = 4 << 10;
-/// How long that may take.
-const PEEP: Duration = Duration::from_secs(30);
-/// Requests above this, in bytes, share the room of `largeRequestMaxBytes`, and come one at a time.
-const LARGE: usize = 64 << 10;
-/// How long a client may refuse to take what it is sent, or take to send a large request.
-const STUCK: Duration = Duration::from_secs(60);
-/// The same while others wait for the memory that this takes.
-const STUCK_IN_A_CROWD: Duration = Duration::from_secs(2);
-/// How long a refusal is held back, so that guessing takes time.
-const REFUSAL: Duration = Duration::from_millis(250);
-/// Requests that are handed on together, at most.
-const BATCH: usize = 128;
-/// After so many bytes of answers from views the other connections of a thread have their turn.
-const TURN: usize = 16 << 10;
+/// The size limit of a connect request. A typical one has fewer than 100 bytes.
+const MAX_CONNECT_BYTES: usize = 1 << 10;
+/// The prefix of an oversized request that is read to log its operation and path.
+const PREFIX_BYTES: usize = 4 << 10;
+/// The timeout for reading that prefix.
+const PREFIX_TIMEOUT: Duration = Duration::from_secs(30);
+/// Requests above this size share the `largeRequestMaxBytes` budget. A connection may have only one
+/// of them in flight.
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
+/// The timeout for a client to accept output, or to finish sending a large request.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Replaces [`STALL_TIMEOUT`] while other clients wait for memory.
+const STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(2);
+/// The delay before a failed authentication is reported. It slows down password guessing.
+const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
+/// The maximum number of requests that are submitted together.
+const MAX_BATCH_REQUESTS: usize = 128;
+/// A connection yields to the others on its thread after it has served this many bytes from the
+/// read view.
+const YIELD_AFTER_BYTES: usize = 16 << 10;
 
-/// Serves a connection to its end; with TLS if there is an acceptor.
+/// Serves a connection until it closes. Performs a TLS handshake first if `tls` is given.
 pub(super) async fn serve(
     port: &ClientPort,
     id: ConnectionId,
@@ -60,43 +64,44 @@ pub(super) async fn serve(
     tls: Option<TlsAcceptor>,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!("{from}: no TCP_NODELAY: {error}");
+        tracing::debug!(client = %from, %error, "cannot set TCP_NODELAY");
     }
     let Some(tls) = tls else {
         let (read, write) = stream.into_split();
-        return converse(port, id, from, None, read, write).await;
+        return serve_stream(port, id, from, None, read, write).await;
     };
-    port.stats.lock().arrivals.shaking_hands += 1;
-    let shaken = timeout(port.config.service.silence, tls.accept(stream)).await;
+    port.stats.lock().connects.handshakes_in_progress += 1;
+    let handshake = timeout(port.config.service.silence, tls.accept(stream)).await;
     {
-        let arrivals = &mut port.stats.lock().arrivals;
-        arrivals.shaking_hands -= 1;
-        arrivals.not_shaken += u64::from(!matches!(shaken, Ok(Ok(_))));
+        let connects = &mut port.stats.lock().connects;
+        connects.handshakes_in_progress -= 1;
+        connects.handshake_failures += u64::from(!matches!(handshake, Ok(Ok(_))));
     }
-    let stream = match shaken {
+    let stream = match handshake {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return port.warn(from, "TLS", &format!("closed, no TLS: {error}")),
-        Err(_) => return port.warn(from, "TLS", "closed, its TLS handshake does not end"),
+        Ok(Err(error)) => return warn_limited!(port, from, "TLS", %error, "TLS handshake failed"),
+        Err(_) => return warn_limited!(port, from, "TLS", "TLS handshake timed out"),
     };
     let shown = stream.get_ref().1.peer_certificates();
     let proved = match shown.and_then(<[_]>::first).map(tls::subject) {
         Some(Some(subject)) => identities(port, subject),
         Some(None) => {
-            port.stats.lock().arrivals.unproved += 1;
-            return port.warn(
+            port.stats.lock().connects.auth_failures += 1;
+            return warn_limited!(
+                port,
                 from,
                 "certificate",
-                "closed, its certificate cannot be read",
+                "closing connection: cannot parse the client certificate"
             );
         }
         None => Vec::new(),
     };
     let (read, write) = tokio::io::split(stream);
-    // What TLS takes beside it is not in the memory of connections without.
-    Box::pin(converse(port, id, from, Some(proved), read, write)).await;
+    // Boxing keeps the large TLS state out of the futures of plaintext connections.
+    Box::pin(serve_stream(port, id, from, Some(proved), read, write)).await;
 }
 
-/// Who the subject of a certificate is.
+/// Returns the identities that a certificate subject grants.
 fn identities(port: &ClientPort, subject: String) -> Vec<AuthId> {
     let is_super = port.config.security.super_subject.as_ref() == Some(&subject);
     let superuser = is_super.then(|| AuthId::new("super", subject.clone()));
@@ -104,8 +109,9 @@ fn identities(port: &ClientPort, subject: String) -> Vec<AuthId> {
     superuser.into_iter().chain([id]).collect()
 }
 
-/// Serves what a client says in the clear, or under TLS: then with what it has proved to be by that.
-async fn converse(
+/// Serves an established stream. `proved` holds the identities from the TLS handshake, and is
+/// `None` for a plaintext connection.
+async fn serve_stream(
     port: &ClientPort,
     id: ConnectionId,
     from: SocketAddr,
@@ -116,37 +122,33 @@ async fn converse(
     let mut frames = Frames::new(read);
     let first = match timeout(port.config.service.silence, frames.peek()).await {
         Ok(Ok(first)) => first,
-        // Nothing was said, so nothing is lost: port scans and health checks do that.
+        // Port scans and health checks disconnect without sending anything. Do not log them.
         Ok(Err(_)) => return,
         Err(_) => {
-            port.stats.lock().arrivals.silent += 1;
+            port.stats.lock().connects.timed_out += 1;
             return;
         }
     };
-    let answer = match (words::word(first), Stranger::of(first)) {
+    let response = match (four_letter::word(first), WrongProtocol::of(first)) {
         (Some(word), _) => {
-            if word == Word::Mask("stmk") && words::is_allowed(port, word) {
+            if word == FourLetterCommand::Mask("stmk") && four_letter::is_allowed(port, word) {
                 match timeout(port.config.service.silence, frames.take(8)).await {
                     Ok(Ok(mask)) => port.mask.set(mask.as_ref().get_i64()),
                     Ok(Err(_)) | Err(_) => return,
                 }
             }
-            Some(words::answer(port, id, word).await)
+            Some(four_letter::run(port, id, word).await)
         }
-        (None, Some(stranger)) => {
+        (None, Some(protocol)) => {
             let secure = port.config.security.tls.as_ref().map(|tls| tls.port);
-            let problem = stranger.problem(secure);
-            port.warn(
-                from,
-                stranger.kind(),
-                &format!("connection closed: {problem}"),
-            );
-            Some(stranger.answer())
+            let problem = protocol.problem(secure);
+            warn_limited!(port, from, protocol.kind(), %problem, "closing connection: not a ZooKeeper client");
+            Some(protocol.response())
         }
         (None, None) => None,
     };
-    if let Some(answer) = answer {
-        let written = timeout(STUCK, write.write_all(answer.as_bytes())).await;
+    if let Some(response) = response {
+        let written = timeout(STALL_TIMEOUT, write.write_all(response.as_bytes())).await;
         if matches!(written, Ok(Ok(()))) {
             let _ = write.shutdown().await;
         }
@@ -155,9 +157,9 @@ async fn converse(
     let is_recorded = port.config.audit;
     let is_secure = proved.is_some();
     let proved = proved.unwrap_or_default();
-    let trail = is_recorded.then(|| Trail::new(from.ip(), &proved));
+    let trail = is_recorded.then(|| AuditTrail::new(from.ip(), &proved));
     let handle = Arc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
-    port.newcomers.lock().remove(&id);
+    port.sessionless.lock().remove(&id);
     port.connections.lock().insert(id, Arc::clone(&handle));
     let connection = Connection {
         port,
@@ -170,9 +172,10 @@ async fn converse(
         end = connection.write(write) => end,
         () = handle.flooded.notified() => Ok(()),
     };
-    let end = match handle.is_flooded() {
-        true => Err(invalid("it does not take its events")),
-        false => end,
+    let end = if handle.is_flooded() {
+        Err(invalid("the client does not read its watch events"))
+    } else {
+        end
     };
     let mut server = port.stats.lock();
     handle.stats.lock().on_closed(&mut server);
@@ -181,19 +184,19 @@ async fn converse(
         trail.lock().close();
     }
     match end {
-        Ok(()) => tracing::debug!("{from}: closed"),
+        Ok(()) => tracing::debug!(client = %from, "connection closed"),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            port.warn(from, "request", &format!("connection closed: {error}"));
+            warn_limited!(port, from, "request", %error, "closing connection");
         }
-        Err(error) => tracing::debug!("{from}: gone: {error}"),
+        Err(error) => tracing::debug!(client = %from, %error, "connection lost"),
     }
 }
 
-/// Why no more is read of a client.
+/// The reason why the server stops reading from a client.
 enum Stop {
     Invalid(io::Error),
-    /// It has failed to prove who it is, by this.
-    Refused(ClientInput),
+    /// Authentication failed. The input reports the failure to the actor.
+    AuthFailed(ClientInput),
 }
 
 struct Connection<'a> {
@@ -213,32 +216,33 @@ impl Connection<'_> {
         let length = i32::from_be_bytes(first);
         let length = usize::try_from(length)
             .ok()
-            .filter(|length| *length <= LONGEST_HELLO);
+            .filter(|length| *length <= MAX_CONNECT_BYTES);
         let length = length.ok_or_else(|| {
             let length = i32::from_be_bytes(first);
-            let problem = format!("its first message would have {length} bytes");
-            invalid(format!("this is no ZooKeeper client: {problem}"))
+            invalid(format!(
+                "not a ZooKeeper client: the first message announces {length} bytes"
+            ))
         })?;
         let message = match timeout(self.port.config.service.silence, frames.take(length)).await {
             Ok(read) => read?,
             Err(_) => {
-                self.port.stats.lock().arrivals.silent += 1;
-                return Err(invalid("its first message does not end"));
+                self.port.stats.lock().connects.timed_out += 1;
+                return Err(invalid("timed out reading the connect request"));
             }
         };
         let request = jute::decode_connect(&message)
-            .map_err(|error| invalid(format!("its first message is no ConnectRequest: {error}")))?;
-        let size = LENGTH + message.len();
+            .map_err(|error| invalid(format!("malformed connect request: {error}")))?;
+        let size = LENGTH_PREFIX_BYTES + message.len();
         drop(message);
         if !self.port.admits(self.arrival(&request)) {
             self.port.stats.lock().bytes_received += size as u64;
-            let problem = "too many clients connect at a time (connection_throttle_tokens)";
+            let problem = "connection rate limit exceeded (connection_throttle_tokens)";
             return Err(invalid(problem));
         }
         let from: IpAddr = self.from.ip().to_canonical();
-        let mut gate = Gate::new(&self.port.config.security, self.from, &proved);
+        let mut authenticator = Authenticator::new(&self.port.config.security, self.from, &proved);
         if self.port.config.service.skip_acl {
-            // By this name whoAmI tells why its client may do everything.
+            // `whoAmI` shows this identity, which explains why the client passes every ACL check.
             proved.push(AuthId::new("super", requests::SKIP_ACL));
         }
         let inputs = vec![ClientInput::Connect {
@@ -246,121 +250,128 @@ impl Connection<'_> {
             from,
             proved,
         }];
-        self.bring(Batch { inputs, size });
-        match self.read_requests(&mut frames, &mut gate).await? {
+        self.submit(InputBatch { inputs, size });
+        match self.read_requests(&mut frames, &mut authenticator).await? {
             Stop::Invalid(error) => Err(error),
-            Stop::Refused(input) => {
-                self.port.stats.lock().arrivals.unproved += 1;
-                sleep(REFUSAL).await;
+            Stop::AuthFailed(input) => {
+                self.port.stats.lock().connects.auth_failures += 1;
+                sleep(AUTH_FAILURE_DELAY).await;
                 let inputs = vec![input];
-                self.bring(Batch { inputs, size: 0 });
-                // Nothing that it says is heard until the actor has closed the connection.
+                self.submit(InputBatch { inputs, size: 0 });
+                // Ignore further input until the actor closes the connection.
                 std::future::pending().await
             }
         }
     }
 
-    /// Hands on what the client sends: together what has come together.
+    /// Reads and submits requests. Requests that arrive together are submitted as one batch.
     async fn read_requests(
         &self,
         frames: &mut Frames<impl AsyncRead + Unpin>,
-        gate: &mut Gate<'_>,
+        authenticator: &mut Authenticator<'_>,
     ) -> io::Result<Stop> {
-        let small = LARGE.min(self.port.config.service.max_request);
-        let mut answered = 0;
+        let small = LARGE_REQUEST_BYTES.min(self.port.config.service.max_request);
+        let mut served_bytes = 0;
         loop {
             let length = self.length(frames).await?;
-            let mut most = self.room().await.min(BATCH);
-            // A large request has to wait for room. That stays taken until there is an answer.
-            let (first, room) = match length > LARGE {
-                false => (frames.take(length).await?, None),
-                true => {
-                    most = 1;
-                    let room = self.port.room_for(length).await;
-                    let message = self.patiently(frames.take(length), "its request does not end");
-                    (message.await?, Some(room))
-                }
+            let mut max_requests = self.read_capacity().await.min(MAX_BATCH_REQUESTS);
+            // A large request reserves memory first, and keeps the reservation until its response.
+            let (first, reservation) = if length > LARGE_REQUEST_BYTES {
+                max_requests = 1;
+                let reservation = self.port.reserve_memory(length).await;
+                let message = self
+                    .with_stall_timeout(frames.take(length), "timed out reading a large request");
+                (message.await?, Some(reservation))
+            } else {
+                (frames.take(length).await?, None)
             };
             let others = std::iter::from_fn(|| frames.take_now(small));
-            let mut messages = std::iter::once(first).chain(others).take(most);
-            let mut batch = Batch::default();
-            let read = messages.try_for_each(|message| self.admit(gate, &message, &mut batch));
-            answered += self.bring(batch);
+            let mut messages = std::iter::once(first).chain(others).take(max_requests);
+            let mut batch = InputBatch::default();
+            let read =
+                messages.try_for_each(|message| self.admit(authenticator, &message, &mut batch));
+            served_bytes += self.submit(batch);
             if let Err(stop) = read {
                 return Ok(*stop);
             }
-            if room.is_some() {
-                self.until(|turns| turns.is_answered(self.id)).await;
+            if reservation.is_some() {
+                self.until(|scheduler| scheduler.is_idle(self.id)).await;
             }
-            if answered > TURN {
-                answered = 0;
+            if served_bytes > YIELD_AFTER_BYTES {
+                served_bytes = 0;
                 yield_now().await;
             }
         }
     }
 
-    /// How many requests may be read. A client that is not answered, or does not take its answers, is not heard.
-    async fn room(&self) -> usize {
-        let room = self.port.turns.lock().room(self.id);
-        if room > 0 {
-            return room;
+    /// Waits until the connection may read requests, and returns how many. This applies
+    /// backpressure to a client with too many outstanding requests or unread responses.
+    async fn read_capacity(&self) -> usize {
+        let read_capacity = self.port.scheduler.lock().read_capacity(self.id);
+        if read_capacity > 0 {
+            return read_capacity;
         }
-        self.port.stats.lock().held_back += 1;
-        self.until(|turns| turns.room(self.id) > 0).await;
-        self.port.turns.lock().room(self.id).max(1)
+        self.port.stats.lock().read_pauses += 1;
+        self.until(|scheduler| scheduler.read_capacity(self.id) > 0)
+            .await;
+        self.port.scheduler.lock().read_capacity(self.id).max(1)
     }
 
-    /// Adds a message to a batch, as the actor is to get it.
+    /// Decodes a message, passes it through the authenticator, and adds the result to `batch`.
     fn admit(
         &self,
-        gate: &mut Gate<'_>,
+        authenticator: &mut Authenticator<'_>,
         message: &BytesMut,
-        batch: &mut Batch,
+        batch: &mut InputBatch,
     ) -> Result<(), Box<Stop>> {
         let stop = |problem: String| Box::new(Stop::Invalid(invalid(problem)));
-        batch.size += LENGTH + message.len();
+        batch.size += LENGTH_PREFIX_BYTES + message.len();
         let (xid, request) = jute::decode_request_in(self.port.config.service.dialect(), message)
-            .map_err(|error| stop(format!("a request cannot be read: {error}")))?;
-        let (proved, result) = match gate.admit(request) {
-            Admitted::Request(request) => {
+            .map_err(|error| stop(format!("malformed request: {error}")))?;
+        let (proved, result) = match authenticator.admit(request) {
+            Admission::Request(request) => {
                 batch.inputs.push(ClientInput::Request { xid, request });
                 return Ok(());
             }
-            Admitted::Sought(sought) => {
-                self.port.stats.lock().arrivals.on_sought(sought);
-                if sought == Sought::Other {
+            Admission::Ensemble(ensemble_match) => {
+                self.port
+                    .stats
+                    .lock()
+                    .connects
+                    .on_ensemble_check(ensemble_match);
+                if ensemble_match == EnsembleMatch::Other {
                     return Err(stop(
-                        "it looks for another ensemble (ensembleAuthName)".into(),
+                        "the client expects another ensemble (ensembleAuthName)".into(),
                     ));
                 }
                 (Vec::new(), Ok(Response::Empty))
             }
-            Admitted::Proof { proved, result } => (proved, result),
+            Admission::Authentication { proved, result } => (proved, result),
         };
-        let is_refused = result.is_err();
+        let is_rejected = result.is_err();
         let proof = ClientInput::Auth {
             xid,
             proved,
             result,
         };
-        if is_refused {
-            return Err(Box::new(Stop::Refused(proof)));
+        if is_rejected {
+            return Err(Box::new(Stop::AuthFailed(proof)));
         }
         batch.inputs.push(proof);
         Ok(())
     }
 
-    /// What the client wants to begin with.
-    fn arrival(&self, request: &ConnectRequest) -> Arrival {
+    /// Classifies a connect request for the connection throttle.
+    fn arrival(&self, request: &ConnectRequest) -> SessionKind {
         let is_new = request.session == SessionId::default();
         match (is_new, self.port.config.service.local_sessions) {
-            (false, _) => Arrival::Renewed,
-            (true, false) => Arrival::Global,
-            (true, true) => Arrival::Local,
+            (false, _) => SessionKind::Renewed,
+            (true, false) => SessionKind::Global,
+            (true, true) => SessionKind::Local,
         }
     }
 
-    /// The length of the next message.
+    /// Returns the length of the next message, after checking it against `jute.maxbuffer`.
     async fn length(&self, frames: &mut Frames<impl AsyncRead + Unpin>) -> io::Result<usize> {
         let length = i32::from_be_bytes(frames.peek().await?);
         let limit = self.port.config.service.max_request;
@@ -370,71 +381,75 @@ impl Connection<'_> {
                 self.port.stats.lock().too_large += 1;
                 Err(too_large(frames, length, limit).await)
             }
-            Err(_) => Err(invalid(format!("a message of {length} bytes cannot be"))),
+            Err(_) => Err(invalid(format!("invalid message length {length}"))),
         }
     }
 
-    fn bring(&self, batch: Batch) -> usize {
-        self.port.bring(self.id, self.handle, batch)
+    fn submit(&self, batch: InputBatch) -> usize {
+        self.port.submit(self.id, self.handle, batch)
     }
 
     async fn write(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
-        const PROBLEM: &str = "it does not take its answers";
+        const PROBLEM: &str = "the client does not read its responses";
         let mut bytes = Vec::new();
         loop {
             match self.handle.take(&mut bytes) {
-                Next::Write => {}
-                Next::Make(read) => bytes = self.make(read).await?,
-                Next::Close => return writer.shutdown().await,
-                Next::Wait => {
-                    self.handle.answered.notified().await;
+                WriterAction::Write => {}
+                WriterAction::Make(read) => bytes = self.build_deferred(read).await?,
+                WriterAction::Close => return writer.shutdown().await,
+                WriterAction::Wait => {
+                    self.handle.has_output.notified().await;
                     continue;
                 }
             }
             let mut rest = &bytes[..];
             while !rest.is_empty() {
-                let taken = self.patiently(writer.write(rest), PROBLEM).await?;
+                let taken = self.with_stall_timeout(writer.write(rest), PROBLEM).await?;
                 if taken == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
                 }
                 rest = &rest[taken..];
-                self.port.on_taken(self.id, taken);
-                self.handle.room.notify_one();
+                self.port.on_written(self.id, taken);
+                self.handle.has_capacity.notify_one();
             }
-            // TLS keeps what it has encrypted until it is told to let go.
-            self.patiently(writer.flush(), PROBLEM).await?;
+            // TLS buffers encrypted data until it is flushed.
+            self.with_stall_timeout(writer.flush(), PROBLEM).await?;
         }
     }
 
-    /// Makes an answer that takes long, beside the event loop.
-    async fn make(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
+    /// Builds an expensive response on a blocking thread.
+    async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
         let (session, expected) = (read.session, read.size());
-        // Nobody closes it.
-        let _turn = self.port.long_reads.acquire().await;
+        // The semaphore is never closed.
+        let _permit = self.port.long_reads.acquire().await;
         let lists = Arc::clone(&self.port.lists);
-        let (message, reply) = spawn_blocking(move || lists.answer(&read)).await?;
+        let (message, reply) = spawn_blocking(move || lists.response(&read)).await?;
         {
             let (mut server, mut stats) = (self.port.stats.lock(), self.handle.stats.lock());
             let now = Instant::now();
             self.handle
                 .on_reply(&mut stats, &mut server, session, &reply, now);
-            server.on_answered(message.len());
+            server.on_response_bytes(message.len());
         }
-        // Now it is known how large it is.
-        self.port.turns.lock().on_answer(self.id, 1, message.len());
-        self.port.on_taken(self.id, expected);
+        // Replace the estimated size with the real size.
+        self.port
+            .scheduler
+            .lock()
+            .on_output(self.id, 1, message.len());
+        self.port.on_written(self.id, expected);
         Ok(message)
     }
 
-    /// Waits until something is so that changes with each answer, and with what the client takes.
-    async fn until(&self, condition: impl Fn(&Turns) -> bool) {
-        while !condition(&self.port.turns.lock()) {
-            self.handle.room.notified().await;
+    /// Waits until `condition` holds. It is tested again after each response and each write.
+    async fn until(&self, condition: impl Fn(&Scheduler) -> bool) {
+        while !condition(&self.port.scheduler.lock()) {
+            self.handle.has_capacity.notified().await;
         }
     }
 
-    /// Waits for a client while it holds memory that others may need.
-    async fn patiently<T>(
+    /// Runs I/O during which the client holds server memory. Fails with `problem` after [`STALL_TIMEOUT`],
+    /// or sooner if other clients need the memory.
+    async fn with_stall_timeout<T>(
         &self,
         work: impl Future<Output = io::Result<T>>,
         problem: &str,
@@ -442,9 +457,9 @@ impl Connection<'_> {
         let mut work = pin!(work);
         let start = Instant::now();
         loop {
-            match timeout(STUCK_IN_A_CROWD, &mut work).await {
+            match timeout(STALL_TIMEOUT_UNDER_PRESSURE, &mut work).await {
                 Ok(done) => return done,
-                Err(_) if start.elapsed() >= STUCK || self.port.is_crowded() => {
+                Err(_) if start.elapsed() >= STALL_TIMEOUT || self.port.is_short_of_memory() => {
                     return Err(invalid(problem));
                 }
                 Err(_) => {}
@@ -453,13 +468,13 @@ impl Connection<'_> {
     }
 }
 
-/// What is said of a request that is not taken: what it asks for, and of which znode.
+/// Builds the error for an oversized request, with its operation and path if they can be read.
 async fn too_large(
     frames: &mut Frames<impl AsyncRead + Unpin>,
     length: usize,
     limit: usize,
 ) -> io::Error {
-    let read = timeout(PEEP, frames.take(length.min(GLIMPSE))).await;
+    let read = timeout(PREFIX_TIMEOUT, frames.take(length.min(PREFIX_BYTES))).await;
     let glimpse = read.ok().and_then(Result::ok);
     let glimpse = glimpse.and_then(|start| jute::glimpse(&start));
     let what = match glimpse {
@@ -467,8 +482,8 @@ async fn too_large(
         None => "a message".to_owned(),
     };
     invalid(format!(
-        "{what} has {length} bytes, and at most {limit} are taken; store less in one znode or one \
-         multi, or raise jute.maxbuffer on all servers and clients"
+        "{what} has {length} bytes, but the limit is {limit}; store less in one znode or one \
+        multi, or raise jute.maxbuffer on all servers and clients"
     ))
 }
 

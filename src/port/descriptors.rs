@@ -1,29 +1,30 @@
-//! How many sockets clients may have: a file is always to be had for the log and the snapshots.
+//! The file descriptor budget of client connections.
 //!
-//! Spec: `spec/6-server.md`, "Greedy clients". What it must never do: let a client take the last file descriptor.
+//! Clients cannot use up all descriptors, so the server can always open a log or snapshot file.
+//!
+//! Spec: `spec/6-server.md`.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// What the rest of the server may need: files of the storage, sockets of the peers, the journal, the looks of `mntr` at `/proc`.
+/// The descriptors reserved for storage, peer sockets, the journal and reads of `/proc`.
 const RESERVED: u64 = 128;
 
-/// Raises the limit of this process as far as the system allows, and says how many sockets clients may have.
+/// Raises the process's open-file limit to the hard limit, and returns the number of sockets that
+/// clients may use.
 pub(super) fn for_clients() -> u64 {
     let (soft, hard) = match getrlimit(Resource::RLIMIT_NOFILE) {
         Ok(limits) => limits,
         Err(error) => {
-            tracing::warn!("the limit of open files is not known: {error}; 1024 is assumed");
+            tracing::warn!(%error, assumed = 1024, "cannot read the open-file limit");
             (1024, 1024)
         }
     };
-    let limit = match soft < hard && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok() {
-        true => hard,
-        false => soft,
-    };
+    let is_raised = soft < hard && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok();
+    let limit = if is_raised { hard } else { soft };
     without_reserve(limit)
 }
 
-/// Of very few descriptors clients get half.
+/// Subtracts the reserve from `limit`, but leaves clients at least half.
 fn without_reserve(limit: u64) -> u64 {
     limit - RESERVED.min(limit / 2)
 }

@@ -1,66 +1,68 @@
-//! The server's side of SASL's mechanism DIGEST-MD5 (RFC 2831), as ZooKeeper offers it: quality of
-//! protection `auth`, no reauthentication.
+//! The server side of the SASL mechanism DIGEST-MD5 (RFC 2831).
 //!
-//! Spec: `spec/6-server.md`, "Authentication". What it must never do: panic on what a client says, take
-//! a response twice, or let the time that a comparison takes tell anything.
+//! As in ZooKeeper, the quality of protection is `auth`, and there is no subsequent authentication.
+//! Each nonce is accepted once, digests are compared in constant time, and malformed input results
+//! in an error.
+//!
+//! Spec: `spec/6-server.md`.
 
 use config::jaas::Users;
 use md5::{Digest, Md5};
 
-/// The realm and the host of ZooKeeper's servers.
+/// The realm and host name that ZooKeeper servers use.
 const REALM: &str = "zk-sasl-md5";
-/// What a response must name as the service that it is for.
+/// The required value of the `digest-uri` directive.
 const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
-/// The longest response, in bytes (RFC 2831, section 2.1.2).
-const LONGEST: usize = 4096;
-/// The first, and here the only, use of a nonce.
+/// The size limit of a response (RFC 2831, section 2.1.2).
+const MAX_RESPONSE_BYTES: usize = 4096;
+/// The required value of the `nc` directive: a nonce is used only once.
 const NONCE_COUNT: &str = "00000001";
 
-/// Where an exchange stands.
+/// The state of an exchange.
 #[derive(Debug)]
 pub(super) enum DigestMd5 {
-    /// Nothing was said.
+    /// The client has sent nothing yet.
     Fresh,
-    /// The client has got the challenge with this nonce.
+    /// The server has sent a challenge with this nonce.
     Challenged { nonce: String },
-    /// It is over, well or not.
+    /// The exchange has succeeded or failed.
     Done,
 }
 
-/// What a token of the client leads to.
+/// The result of accepting a client token.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TokenOutcome {
-    /// The client must answer this.
+    /// The client must respond to this challenge.
     Challenge(Vec<u8>),
-    /// The client has proved to be this user; the token proves the server to it.
-    Proved { user: String, token: Vec<u8> },
-    /// An empty word after the end: some clients close the exchange so.
+    /// The client authenticated as `user`. `token` authenticates the server to the client.
+    Authenticated { user: String, token: Vec<u8> },
+    /// The token was empty and came after the exchange. Some clients finish in this way.
     Nothing,
 }
 
-/// Why a response is refused: for the log, never for the client.
+/// The reason for rejecting a response. It is logged, but never sent to the client.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum SaslError {
     #[error("the response is malformed")]
     Malformed,
     #[error("the response lacks `{0}`")]
     Missing(&'static str),
-    #[error("the response has another `{0}` than it must")]
-    Other(&'static str),
-    #[error("no such user, or not that password")]
-    Wrong,
-    #[error("the exchange is over")]
-    Over,
+    #[error("the response has an unexpected value for `{0}`")]
+    Unexpected(&'static str),
+    #[error("unknown user or wrong password")]
+    BadCredentials,
+    #[error("the exchange has already finished")]
+    Finished,
 }
 
 impl DigestMd5 {
-    /// Takes a token of the client. `fresh_nonce` makes what no client has seen.
+    /// Handles a client token. `fresh_nonce` must return a value that was never used before.
     pub(super) fn step(
         &mut self,
         users: &Users,
         token: &[u8],
         fresh_nonce: impl FnOnce() -> String,
-    ) -> Result<TokenOutcome, Refusal> {
+    ) -> Result<TokenOutcome, SaslError> {
         match std::mem::replace(self, Self::Done) {
             Self::Fresh if token.is_empty() => {
                 let nonce = fresh_nonce();
@@ -70,45 +72,46 @@ impl DigestMd5 {
                 *self = Self::Challenged { nonce };
                 Ok(TokenOutcome::Challenge(challenge.into_bytes()))
             }
-            // RFC 2831 allows a first word only for those who come back, with an earlier nonce.
-            Self::Fresh => Err(Refusal::Malformed),
+            // RFC 2831 allows an initial response only for subsequent authentication.
+            Self::Fresh => Err(SaslError::Malformed),
             Self::Challenged { nonce } => {
                 let response = Response::parse(token)?;
                 response.check(&nonce)?;
                 let user = response.user()?;
-                // Somebody unknown is compared as well, so that it takes the same time.
+                // Hash for an unknown user too, so that timing does not reveal which users exist.
                 let password = users.get(&user);
                 let unknown = String::new();
                 let hash = response.secret_hash(password.map_or(&unknown, |p| &p.0));
                 let right = response.hash(hash, "AUTHENTICATE:");
                 let given = response.field("response")?;
-                if !same(right.as_bytes(), given) || password.is_none() {
-                    return Err(Refusal::Wrong);
+                if !constant_time_eq(right.as_bytes(), given) || password.is_none() {
+                    return Err(SaslError::BadCredentials);
                 }
                 let token = format!("rspauth={}", response.hash(hash, ":")).into_bytes();
-                Ok(TokenOutcome::Proved { user, token })
+                Ok(TokenOutcome::Authenticated { user, token })
             }
             Self::Done if token.is_empty() => Ok(TokenOutcome::Nothing),
-            Self::Done => Err(Refusal::Over),
+            Self::Done => Err(SaslError::Finished),
         }
     }
 }
 
-fn same(a: &[u8], b: &[u8]) -> bool {
+/// Compares in a time that does not depend on the position of the first difference.
+fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     let difference = a.iter().zip(b).fold(0, |sum, (a, b)| sum | (a ^ b));
     a.len() == b.len() && difference == 0
 }
 
-/// A client's response: its directives, in the order in which they came.
+/// The directives of a client's response, in their original order.
 struct Response {
     fields: Vec<(String, Vec<u8>)>,
 }
 
 impl Response {
-    /// Reads `name=value` and `name="value"`, with commas between. No name may come twice.
-    fn parse(token: &[u8]) -> Result<Self, Refusal> {
-        if token.len() > LONGEST {
-            return Err(Refusal::Malformed);
+    /// Parses comma-separated `name=value` and `name="value"` pairs. Rejects duplicate names.
+    fn parse(token: &[u8]) -> Result<Self, SaslError> {
+        if token.len() > MAX_RESPONSE_BYTES {
+            return Err(SaslError::Malformed);
         }
         let mut fields: Vec<(String, Vec<u8>)> = Vec::new();
         let mut rest = token;
@@ -118,12 +121,12 @@ impl Response {
                 return Ok(Self { fields });
             }
             let equals = rest.iter().position(|byte| *byte == b'=');
-            let (name, value) = rest.split_at(equals.ok_or(Refusal::Malformed)?);
-            let name = std::str::from_utf8(name.trim_ascii()).map_err(|_| Refusal::Malformed)?;
+            let (name, value) = rest.split_at(equals.ok_or(SaslError::Malformed)?);
+            let name = std::str::from_utf8(name.trim_ascii()).map_err(|_| SaslError::Malformed)?;
             let name = name.to_ascii_lowercase();
             let (value, after) = read_value(skip(&value[1..], |byte| byte.is_ascii_whitespace()))?;
             if name.is_empty() || fields.iter().any(|(known, _)| *known == name) {
-                return Err(Refusal::Malformed);
+                return Err(SaslError::Malformed);
             }
             fields.push((name, value));
             rest = after;
@@ -136,56 +139,56 @@ impl Response {
         field.map(|(_, value)| &value[..])
     }
 
-    fn field(&self, name: &'static str) -> Result<&[u8], Refusal> {
-        self.find(name).ok_or(Refusal::Missing(name))
+    fn field(&self, name: &'static str) -> Result<&[u8], SaslError> {
+        self.find(name).ok_or(SaslError::Missing(name))
     }
 
-    /// Checks everything but who it is.
-    fn check(&self, nonce: &str) -> Result<(), Refusal> {
+    /// Validates all directives except the user name and the digest.
+    fn check(&self, nonce: &str) -> Result<(), SaslError> {
         let must_be = |name, value: &str| match self.field(name)? {
             given if given.eq_ignore_ascii_case(value.as_bytes()) => Ok(()),
-            _ => Err(Refusal::Other(name)),
+            _ => Err(SaslError::Unexpected(name)),
         };
         if self.field("nonce")? != nonce.as_bytes() {
-            return Err(Refusal::Other("nonce"));
+            return Err(SaslError::Unexpected("nonce"));
         }
         must_be("nc", NONCE_COUNT)?;
         must_be("digest-uri", DIGEST_URI)?;
         if self.field("cnonce")?.is_empty() {
-            return Err(Refusal::Missing("cnonce"));
+            return Err(SaslError::Missing("cnonce"));
         }
-        // What may be left out means this.
+        // The remaining directives are optional.
         if self
             .find("realm")
             .is_some_and(|realm| realm != REALM.as_bytes())
         {
-            return Err(Refusal::Other("realm"));
+            return Err(SaslError::Unexpected("realm"));
         }
         if self
             .find("qop")
             .is_some_and(|qop| !qop.eq_ignore_ascii_case(b"auth"))
         {
-            return Err(Refusal::Other("qop"));
+            return Err(SaslError::Unexpected("qop"));
         }
         if self
             .find("charset")
             .is_some_and(|set| !set.eq_ignore_ascii_case(b"utf-8"))
         {
-            return Err(Refusal::Other("charset"));
+            return Err(SaslError::Unexpected("charset"));
         }
         Ok(())
     }
 
-    /// The user's name: UTF-8 if the client says so, else Latin-1.
-    fn user(&self) -> Result<String, Refusal> {
+    /// Decodes the user name as UTF-8 if `charset` is present, and as Latin-1 otherwise.
+    fn user(&self) -> Result<String, SaslError> {
         let name = self.field("username")?;
         match self.find("charset") {
-            Some(_) => String::from_utf8(name.to_vec()).map_err(|_| Refusal::Malformed),
+            Some(_) => String::from_utf8(name.to_vec()).map_err(|_| SaslError::Malformed),
             None => Ok(name.iter().map(|byte| char::from(*byte)).collect()),
         }
     }
 
-    /// The hash of user, realm and password: each as Latin-1 where it can be, as the RFC has it.
+    /// Hashes user, realm and password. The RFC requires Latin-1 for each that is representable.
     fn secret_hash(&self, password: &str) -> [u8; 16] {
         let text = |bytes: &[u8]| match (self.find("charset"), std::str::from_utf8(bytes)) {
             (Some(_), Ok(text)) => latin_1(text),
@@ -203,7 +206,8 @@ impl Response {
             .into()
     }
 
-    /// The value of `response` (with `AUTHENTICATE:`) or of `rspauth` (with `:`), in hexadecimal.
+    /// Computes `response` (if `what` is `AUTHENTICATE:`) or `rspauth` (if it is `:`), in
+    /// hexadecimal.
     fn hash(&self, secret: [u8; 16], what: &str) -> String {
         let field = |name| self.find(name).unwrap_or_default();
         let mut a1 = Md5::new()
@@ -234,8 +238,8 @@ fn skip(bytes: &[u8], what: impl Fn(u8) -> bool) -> &[u8] {
     &bytes[start.unwrap_or(bytes.len())..]
 }
 
-/// Reads a value, and says what comes after it.
-fn read_value(bytes: &[u8]) -> Result<(Vec<u8>, &[u8]), Refusal> {
+/// Parses a quoted or unquoted value, and returns it with the remaining input.
+fn read_value(bytes: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
     let Some(quoted) = bytes.strip_prefix(b"\"") else {
         let end = bytes.iter().position(|byte| *byte == b',');
         let (value, rest) = bytes.split_at(end.unwrap_or(bytes.len()));
@@ -245,21 +249,21 @@ fn read_value(bytes: &[u8]) -> Result<(Vec<u8>, &[u8]), Refusal> {
     let mut bytes = quoted.iter();
     while let Some(byte) = bytes.next() {
         match byte {
-            b'\\' => value.push(*bytes.next().ok_or(Refusal::Malformed)?),
+            b'\\' => value.push(*bytes.next().ok_or(SaslError::Malformed)?),
             b'"' => {
                 let rest = skip(bytes.as_slice(), |byte| byte.is_ascii_whitespace());
                 return match rest.first() {
                     None | Some(b',') => Ok((value, rest)),
-                    Some(_) => Err(Refusal::Malformed),
+                    Some(_) => Err(SaslError::Malformed),
                 };
             }
             byte => value.push(*byte),
         }
     }
-    Err(Refusal::Malformed)
+    Err(SaslError::Malformed)
 }
 
-/// The text as Latin-1, or as UTF-8 if it has a letter that Latin-1 lacks.
+/// Encodes the text as Latin-1 if possible, and as UTF-8 otherwise.
 fn latin_1(text: &str) -> Vec<u8> {
     let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
     bytes.unwrap_or_else(|_| text.into())
@@ -281,7 +285,7 @@ mod tests {
         pairs.into_iter().collect()
     }
 
-    /// An exchange that has sent its challenge with the nonce `N`.
+    /// Returns an exchange that has sent its challenge with the nonce `N`.
     fn challenged() -> DigestMd5 {
         let mut exchange = DigestMd5::Fresh;
         let step = exchange.step(&users(), b"", || "N".into());
@@ -300,16 +304,16 @@ mod tests {
         ("digest-uri", "zookeeper/zk-sasl-md5"),
     ];
 
-    /// The response of a client that says `fields` and has this password.
+    /// Builds a client response from `fields` and a password.
     fn response(fields: &[(&str, &str)], password: &str) -> Vec<u8> {
-        let said: Vec<String> = fields.iter().map(|(n, v)| format!("{n}=\"{v}\"")).collect();
-        let said = said.join(",");
-        let parsed = Response::parse(said.as_bytes()).unwrap();
+        let pairs: Vec<String> = fields.iter().map(|(n, v)| format!("{n}=\"{v}\"")).collect();
+        let pairs = pairs.join(",");
+        let parsed = Response::parse(pairs.as_bytes()).unwrap();
         let hash = parsed.hash(parsed.secret_hash(password), "AUTHENTICATE:");
-        format!("{said},response={hash}").into_bytes()
+        format!("{pairs},response={hash}").into_bytes()
     }
 
-    /// The fields with one of them changed, or left out.
+    /// Returns [`FIELDS`] with one directive replaced or removed.
     fn with<'a>(name: &'a str, value: Option<&'a str>) -> Vec<(&'a str, &'a str)> {
         let mut fields = FIELDS.to_vec();
         fields.retain(|(known, _)| *known != name);
@@ -317,12 +321,12 @@ mod tests {
         fields
     }
 
-    fn answer(token: &[u8]) -> Result<TokenOutcome, Refusal> {
+    fn respond(token: &[u8]) -> Result<TokenOutcome, SaslError> {
         challenged().step(&users(), token, || unreachable!())
     }
 
     #[test]
-    fn the_hashes_are_those_of_the_examples_in_rfc_2831() {
+    fn hashes_match_the_examples_of_rfc_2831() {
         let imap = "charset=utf-8,username=\"chris\",realm=\"elwood.innosoft.com\",\
             nonce=\"OA6MG9tEQGm2hh\",nc=00000001,cnonce=\"OA6MHXh6VqTrRk\",\
             digest-uri=\"imap/elwood.innosoft.com\",response=d388dad90d4bbd760a152321f2143af7,qop=auth";
@@ -343,36 +347,36 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_password_is_proved_once() {
+    fn a_valid_response_is_accepted_once() {
         let mut exchange = challenged();
         let token = response(&FIELDS, "secret");
         let step = exchange.step(&users(), &token, || unreachable!()).unwrap();
-        assert!(matches!(step, TokenOutcome::Proved { user, .. } if user == "ann"));
+        assert!(matches!(step, TokenOutcome::Authenticated { user, .. } if user == "ann"));
         let again = exchange.step(&users(), &token, || unreachable!());
-        assert_eq!(again, Err(Refusal::Over));
+        assert_eq!(again, Err(SaslError::Finished));
         let end = exchange.step(&users(), b"", || unreachable!());
         assert_eq!(end, Ok(TokenOutcome::Nothing));
     }
 
     #[test]
-    fn a_response_to_another_challenge_is_refused() {
+    fn a_response_to_another_challenge_is_rejected() {
         let mut other = DigestMd5::Fresh;
         let challenge = other.step(&users(), b"", || "M".into()).unwrap();
         assert!(
             matches!(challenge, TokenOutcome::Challenge(text) if text.windows(9).any(|w| w == b"nonce=\"M\""))
         );
         let replayed = other.step(&users(), &response(&FIELDS, "secret"), || unreachable!());
-        assert_eq!(replayed, Err(Refusal::Other("nonce")));
-        // Nor is there a second try.
+        assert_eq!(replayed, Err(SaslError::Unexpected("nonce")));
+        // The client gets no second attempt.
         let second = response(&with("nonce", Some("M")), "secret");
         assert_eq!(
             other.step(&users(), &second, || unreachable!()),
-            Err(Refusal::Over)
+            Err(SaslError::Finished)
         );
     }
 
     #[test]
-    fn wrong_passwords_unknown_users_and_no_password_are_refused_alike() {
+    fn wrong_passwords_and_unknown_users_give_the_same_error() {
         let unknown = with("username", Some("bob"));
         for (fields, password) in [
             (&FIELDS[..], "guess"),
@@ -380,16 +384,19 @@ mod tests {
             (&unknown[..], ""),
             (&unknown[..], "secret"),
         ] {
-            assert_eq!(answer(&response(fields, password)), Err(Refusal::Wrong));
+            assert_eq!(
+                respond(&response(fields, password)),
+                Err(SaslError::BadCredentials)
+            );
         }
         assert_eq!(
             DigestMd5::Fresh.step(&users(), b"x", || unreachable!()),
-            Err(Refusal::Malformed)
+            Err(SaslError::Malformed)
         );
     }
 
     #[test]
-    fn every_directive_but_those_with_a_default_must_be_there_and_right() {
+    fn required_directives_must_be_present_and_valid() {
         for (name, value) in [
             ("realm", "elsewhere"),
             ("nonce", "n"),
@@ -399,48 +406,50 @@ mod tests {
             ("charset", "latin-1"),
         ] {
             assert_eq!(
-                answer(&response(&with(name, Some(value)), "secret")),
-                Err(Refusal::Other(name))
+                respond(&response(&with(name, Some(value)), "secret")),
+                Err(SaslError::Unexpected(name))
             );
         }
         for name in ["username", "nonce", "cnonce", "nc", "digest-uri"] {
             assert_eq!(
-                answer(&response(&with(name, None), "secret")),
-                Err(Refusal::Missing(name))
+                respond(&response(&with(name, None), "secret")),
+                Err(SaslError::Missing(name))
             );
         }
         for name in ["qop", "charset"] {
-            assert!(answer(&response(&with(name, None), "secret")).is_ok());
+            assert!(respond(&response(&with(name, None), "secret")).is_ok());
         }
         let twice = [response(&FIELDS, "secret"), b",nonce=\"N\"".to_vec()].concat();
-        assert_eq!(answer(&twice), Err(Refusal::Malformed));
+        assert_eq!(respond(&twice), Err(SaslError::Malformed));
     }
 
     #[test]
-    fn names_and_passwords_may_have_any_letters() {
+    fn names_and_passwords_may_contain_any_unicode() {
         for (user, password) in [("jürgen", "pässword"), ("山", "川")] {
-            let step = answer(&response(&with("username", Some(user)), password)).unwrap();
-            assert!(matches!(step, TokenOutcome::Proved { user: proved, .. } if proved == user));
+            let step = respond(&response(&with("username", Some(user)), password)).unwrap();
+            assert!(
+                matches!(step, TokenOutcome::Authenticated { user: proved, .. } if proved == user)
+            );
         }
     }
 
     proptest! {
         #[test]
-        fn no_token_makes_the_server_panic_or_believe(token in prop::collection::vec(any::<u8>(), 0..200)) {
-            let step = answer(&token);
+        fn random_tokens_are_rejected(token in prop::collection::vec(any::<u8>(), 0..200)) {
+            let step = respond(&token);
             prop_assert!(step.is_err());
         }
 
         #[test]
-        fn a_changed_byte_of_the_proof_is_noticed(at in 0..32_usize, flip in 1..128_u8) {
+        fn a_modified_digest_is_rejected(at in 0..32_usize, flip in 1..128_u8) {
             let mut token = response(&FIELDS, "secret");
             let at = token.len() - 32 + at;
             token[at] ^= flip;
-            prop_assert!(answer(&token).is_err());
+            prop_assert!(respond(&token).is_err());
         }
 
         #[test]
-        fn a_directive_said_anyhow_is_read_or_refused(text in r#"([a-z]{1,3} ?= ?("([a-z,=]|\\.)*"|[a-z]*)[ ,]*){0,6}"#) {
+        fn parsing_directives_never_panics(text in r#"([a-z]{1,3} ?= ?("([a-z,=]|\\.)*"|[a-z]*)[ ,]*){0,6}"#) {
             let _ = Response::parse(text.as_bytes());
         }
     }

@@ -1,11 +1,16 @@
-//! How requests and answers pass between the connections and the event loop, and which requests need not pass.
+//! Passes requests and responses between the connections and the event loop.
 //!
-//! Spec: `spec/6-server.md`, "Reads on every core". What it must never do: answer a read from a view while its connection waits for another
-//! answer, or when the event loop has not been heard of for long: a client that is answered believes that its session lives.
+//! A read can bypass the event loop and use the read view that the loop published last. Two rules
+//! keep this safe. The view is not used while the connection waits for another response, because
+//! the read would overtake it. The view also expires if the loop stalls, because a client takes any
+//! response as evidence that its session is alive.
 //!
-//! Locks are taken in this order: the hand-over, then of the port `connections`, `stats` and `turns`, then those of a [`Handle`].
+//! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the locks of
+//! a [`Handle`].
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::handle::{Handle, Message};
+use super::handle::{Handle, Outgoing};
 use super::operation::Operation;
 use super::{ClientPort, ConnectionId};
 use service::requests::view::{self, View};
@@ -13,41 +18,42 @@ use service::{ClientInput, ClientOutput};
 use std::time::{Duration, Instant};
 use znode::SessionId;
 
-/// How long a view serves the threads of the clients.
-const FRESH: Duration = Duration::from_millis(50);
-/// The same on the thread of the event loop, which must have its next turn.
-const SLICE: Duration = Duration::from_millis(2);
-/// Bytes of answers that the requests of one batch may have from a view. The others wait for their turn.
-const SHARE: usize = 64 << 10;
-/// A turn holds no more bytes than this.
-const HELD: usize = 1 << 20;
+/// The lifetime of a view if connections have their own threads.
+const VIEW_TTL: Duration = Duration::from_millis(50);
+/// The lifetime of a view if connections share the event loop's thread. It is short, so that reads
+/// cannot starve the loop.
+const SHARED_THREAD_VIEW_TTL: Duration = Duration::from_millis(2);
+/// The response bytes that one batch may get from a view. Further requests go to the scheduler.
+const MAX_VIEW_BATCH_BYTES: usize = 64 << 10;
+/// The event loop sends its buffered output early when it exceeds this size.
+const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
-/// A view, and until when it may be used.
+/// A read view with its expiry time.
 pub(super) struct Published {
     view: View,
     until: Instant,
 }
 
-/// What a client has sent in one go.
+/// The inputs that a client sent together.
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct InputBatch {
     pub(super) inputs: Vec<ClientInput>,
-    /// How many bytes that were.
+    /// Their size on the wire, in bytes.
     pub(super) size: usize,
 }
 
-/// What clients are told when the turn of the event loop ends.
+/// Client output that is buffered until the end of the current event loop iteration.
 #[derive(Default)]
-pub struct Held {
-    messages: Vec<(ConnectionId, Message)>,
+pub struct OutputBuffer {
+    messages: Vec<(ConnectionId, Outgoing)>,
     size: usize,
 }
 
 impl ClientPort {
-    /// Takes what a client has sent: the reads at its beginning are answered at once if they can be, and the rest waits for the event loop.
-    /// Says how many bytes the answers have.
-    pub(super) fn bring(&self, id: ConnectionId, handle: &Handle, batch: Batch) -> usize {
-        let (Batch { mut inputs, size }, now) = (batch, Instant::now());
+    /// Submits a batch. Leading reads are served from the view if possible, and the other inputs
+    /// are queued for the event loop. Returns the number of response bytes served from the view.
+    pub(super) fn submit(&self, id: ConnectionId, handle: &Handle, batch: InputBatch) -> usize {
+        let (InputBatch { mut inputs, size }, now) = (batch, Instant::now());
         {
             let (mut server, mut stats) = (self.stats.lock(), handle.stats.lock());
             server.bytes_received += size as u64;
@@ -59,18 +65,21 @@ impl ClientPort {
         if let Some(trail) = &handle.trail {
             inputs.iter().for_each(|input| trail.lock().on_input(input));
         }
-        let answered = self.answer_from_view(id, handle, &mut inputs, now);
+        let served_bytes = self.serve_from_view(id, handle, &mut inputs, now);
         if !inputs.is_empty() {
-            let mut turns = self.turns.lock();
-            inputs.into_iter().for_each(|input| turns.push(id, input));
-            drop(turns);
+            let mut scheduler = self.scheduler.lock();
+            inputs
+                .into_iter()
+                .for_each(|input| scheduler.push(id, input));
+            drop(scheduler);
             self.requested.notify_one();
         }
-        answered.unwrap_or(0)
+        served_bytes.unwrap_or(0)
     }
 
-    /// Takes out the first inputs, as far as the view answers them.
-    fn answer_from_view(
+    /// Serves and removes the longest prefix of `inputs` that the view can serve. Returns the
+    /// response bytes, or `None` if the view cannot be used.
+    fn serve_from_view(
         &self,
         id: ConnectionId,
         handle: &Handle,
@@ -78,17 +87,17 @@ impl ClientPort {
         now: Instant,
     ) -> Option<usize> {
         let is_plain_read = matches!(inputs.first()?, ClientInput::Request { request, .. } if view::is_plain_read(request));
-        // Then it stays so: only the caller brings requests of this connection.
-        if !is_plain_read || !self.turns.lock().is_answered(id) {
+        // An idle connection stays idle, because only the caller submits its requests.
+        if !is_plain_read || !self.scheduler.lock().is_idle(id) {
             return None;
         }
-        let answer = |published: &Published| {
+        let serve = |published: &Published| {
             let session_view = published.view.session_view(id.into());
             let session_view = session_view.filter(|_| now < published.until)?;
             let (mut messages, mut size) = (Vec::with_capacity(inputs.len()), 0);
-            while size < SHARE
+            while size < MAX_VIEW_BATCH_BYTES
                 && let Some(ClientInput::Request { xid, request }) = inputs.get(messages.len())
-                && let Some(message) = session_view.answer(*xid, request).map(Message::of)
+                && let Some(message) = session_view.answer(*xid, request).map(Outgoing::of)
             {
                 size += message.size();
                 messages.push(message);
@@ -96,97 +105,106 @@ impl ClientPort {
             inputs.drain(..messages.len());
             let (mut stats, now) = (self.stats.lock(), Instant::now());
             stats.from_view += messages.len() as u64;
-            let (_, size) = handle.tell(messages.into_iter(), &mut stats, now);
+            let (_, size) = handle.deliver(messages.into_iter(), &mut stats, now);
             drop(stats);
-            self.turns.lock().on_answer(id, 0, size);
+            self.scheduler.lock().on_output(id, 0, size);
             Some(size)
         };
-        self.handover.read(answer).flatten()
+        self.view_slot.read(serve).flatten()
     }
 
-    /// Waits until there is a request for the event loop.
+    /// Waits until a request is ready for the event loop.
     pub async fn requests(&self) {
         while !self.has_requests() {
             self.requested.notified().await;
         }
     }
 
-    /// Whether there is one.
+    /// Returns whether a request may be ready for the event loop.
     pub fn has_requests(&self) -> bool {
-        self.turns.lock().is_ready()
+        self.scheduler.lock().is_ready()
     }
 
-    /// Takes the next request, after the last one, if there was one, has taken so long. `size` says about how many bytes its answer will have.
+    /// Returns the next request for the event loop.
+    ///
+    /// `last` is the connection of the previous request and its processing time. `size` estimates
+    /// the size of an input's response in bytes.
     pub fn next_request(
         &self,
         last: Option<(ConnectionId, Duration)>,
         size: impl Fn(&ClientInput) -> usize,
     ) -> Option<(ConnectionId, ClientInput)> {
-        let mut turns = self.turns.lock();
+        let mut scheduler = self.scheduler.lock();
         if let Some((connection, took)) = last {
-            turns.on_served(connection, took);
+            scheduler.on_served(connection, took);
         }
-        turns.next(size)
+        scheduler.next(size)
     }
 
-    /// The last request of a turn has taken so long.
+    /// Charges a connection for the processing time of the last request in an iteration.
     pub fn on_served(&self, connection: ConnectionId, took: Duration) {
-        self.turns.lock().on_served(connection, took);
+        self.scheduler.lock().on_served(connection, took);
     }
 
-    /// Has a connection told something when the turn ends; sooner if that is much, and then there is no view until it ends.
-    pub fn hold(&self, held: &mut Held, to: ConnectionId, output: ClientOutput) {
-        let message = Message::of(output);
-        held.size += size_of_val(&message) + message.size();
-        held.messages.push((to, message));
-        if held.size > HELD {
-            self.end_turn(held, || None);
+    /// Buffers output for a connection until the iteration ends. If the buffer grows too large,
+    /// sends it at once and withdraws the view for the rest of the iteration.
+    pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
+        let message = Outgoing::of(output);
+        buffer.size += size_of_val(&message) + message.size();
+        buffer.messages.push((to, message));
+        if buffer.size > MAX_BUFFERED_BYTES {
+            self.end_iteration(buffer, || None);
         }
     }
 
-    /// Tells the connections what is held, and lets them read from the view that goes with that.
-    pub fn end_turn(&self, held: &mut Held, view: impl FnOnce() -> Option<View>) {
+    /// Sends the buffered output and publishes the matching read view, as one atomic step.
+    pub fn end_iteration(&self, buffer: &mut OutputBuffer, view: impl FnOnce() -> Option<View>) {
         let published = || {
             let fresh = if self.dispatcher.has_threads() {
-                FRESH
+                VIEW_TTL
             } else {
-                SLICE
+                SHARED_THREAD_VIEW_TTL
             };
             let until = Instant::now() + fresh;
             view().map(|view| Published { view, until })
         };
-        self.handover.publish(|| self.tell(held), published);
+        self.view_slot.publish(|| self.deliver(buffer), published);
     }
 
-    fn tell(&self, held: &mut Held) {
-        if held.messages.is_empty() {
+    fn deliver(&self, buffer: &mut OutputBuffer) {
+        if buffer.messages.is_empty() {
             return;
         }
         let (connections, now) = (self.connections.lock(), Instant::now());
-        // Who is woken by an answer looks at the turns, and must find it counted.
-        let (mut stats, mut turns) = (self.stats.lock(), self.turns.lock());
-        held.size = 0;
-        for (to, message) in held.messages.drain(..) {
-            // It may be gone.
+        // Hold the scheduler lock, so that a task that a response wakes sees the updated counts.
+        let (mut stats, mut scheduler) = (self.stats.lock(), self.scheduler.lock());
+        buffer.size = 0;
+        for (to, message) in buffer.messages.drain(..) {
+            // The connection may have closed.
             let Some(handle) = connections.get(&to) else {
                 continue;
             };
             if let ClientOutput::Connected(response) = &message.output
                 && response.session == SessionId::default()
             {
-                let problem = "its session is not known: it has expired, or is another ensemble's";
-                self.warn(handle.stats.lock().address, "session", problem);
+                let from = handle.stats.lock().address;
+                warn_limited!(
+                    self,
+                    from,
+                    "session",
+                    "unknown session: it has expired or belongs to another ensemble"
+                );
             }
-            let (answers, size) = handle.tell(std::iter::once(message), &mut stats, now);
-            turns.on_answer(to, answers, size);
+            let (responses, size) = handle.deliver(std::iter::once(message), &mut stats, now);
+            scheduler.on_output(to, responses, size);
         }
     }
 
-    /// A client has taken so many bytes of what it was sent.
-    pub(super) fn on_taken(&self, id: ConnectionId, bytes: usize) {
-        let mut turns = self.turns.lock();
-        turns.on_taken(id, bytes);
-        if turns.is_ready() {
+    /// Records that `bytes` of a connection's output were written to its socket.
+    pub(super) fn on_written(&self, id: ConnectionId, bytes: usize) {
+        let mut scheduler = self.scheduler.lock();
+        scheduler.on_written(id, bytes);
+        if scheduler.is_ready() {
             self.requested.notify_one();
         }
     }
@@ -204,15 +222,15 @@ mod tests {
 
     const ID: ConnectionId = ConnectionId::FIRST;
 
-    /// A port with a connection, and the service at which that has a session.
+    /// Returns a port with one connection, and a view of a service in which it has a session.
     fn port() -> (Arc<ClientPort>, Arc<Handle>, impl Fn() -> Option<View>) {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
         let text = format!("clientPort=2181\ndataDir={}\n", dir.path().display());
         std::fs::write(&file, text).unwrap();
-        let (words, _) = tokio::sync::mpsc::unbounded_channel();
+        let (status_requests, _) = tokio::sync::mpsc::unbounded_channel();
         let config = Config::load(&file).unwrap();
-        let port = ClientPort::new(config, words, None, Default::default()).unwrap();
+        let port = ClientPort::new(config, status_requests, None, Default::default()).unwrap();
         let handle = Arc::new(Handle::new(([10, 0, 0, 1], 7).into(), false, None, None));
         port.connections.lock().insert(ID, Arc::clone(&handle));
 
@@ -251,42 +269,46 @@ mod tests {
     }
 
     #[test]
-    fn a_view_answers_while_it_is_fresh_and_nothing_waits_and_no_more_than_a_share() {
+    fn a_fresh_view_serves_a_bounded_prefix_for_an_idle_connection() {
         let (port, handle, view) = port();
         let left = |count, now| {
             let mut inputs = reads(count);
-            port.answer_from_view(ID, &handle, &mut inputs, now);
+            port.serve_from_view(ID, &handle, &mut inputs, now);
             inputs.len()
         };
         let start = Instant::now();
-        assert_eq!(left(2, start), 2, "nobody has wanted a view");
-        port.end_turn(&mut Held::default(), &view);
+        assert_eq!(left(2, start), 2, "no view has been published yet");
+        port.end_iteration(&mut OutputBuffer::default(), &view);
         assert_eq!(left(2, start), 0);
         assert_eq!(
-            left(2, Instant::now() + SLICE),
+            left(2, Instant::now() + SHARED_THREAD_VIEW_TTL),
             2,
-            "the event loop may hang"
+            "the view has expired"
         );
-        assert_eq!(left(1000, start), 1000 - SHARE.div_ceil(88));
-        port.turns.lock().push(ID, reads(1).remove(0));
-        assert_eq!(left(2, start), 2, "they would overtake it");
+        assert_eq!(left(1000, start), 1000 - MAX_VIEW_BATCH_BYTES.div_ceil(88));
+        port.scheduler.lock().push(ID, reads(1).remove(0));
+        assert_eq!(
+            left(2, start),
+            2,
+            "the reads would overtake a queued request"
+        );
     }
 
     #[test]
-    fn a_turn_that_has_much_to_tell_does_so_before_its_end_and_leaves_no_view_until_then() {
+    fn large_output_is_sent_early_and_withdraws_the_view() {
         let (port, handle, view) = port();
-        let mut held = Held::default();
-        port.handover.read(|_| ());
-        port.end_turn(&mut held, &view);
+        let mut buffer = OutputBuffer::default();
+        port.view_slot.read(|_| ());
+        port.end_iteration(&mut buffer, &view);
         let event = ClientOutput::Event(jute::WatchEvent {
             kind: jute::EventType::Created,
-            path: "a".repeat(HELD / 2),
+            path: "a".repeat(MAX_BUFFERED_BYTES / 2),
             zxid: Zxid(1),
         });
         for (sent, has_view) in [(0, true), (2, false)] {
-            port.hold(&mut held, ID, event.clone());
+            port.hold(&mut buffer, ID, event.clone());
             assert_eq!(handle.stats.lock().sent, sent);
-            assert_eq!(port.handover.read(|_| ()).is_some(), has_view);
+            assert_eq!(port.view_slot.read(|_| ()).is_some(), has_view);
         }
     }
 }

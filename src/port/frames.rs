@@ -1,27 +1,31 @@
-//! Messages from a stream, each with its length in four bytes before it.
+//! Splits a byte stream into messages that each start with a four-byte length.
 //!
-//! Spec: `spec/6-server.md`, "Greedy clients". What it must never do: take memory for what a client has only announced.
+//! The buffer grows with the bytes received and not with the announced length, so a client cannot
+//! reserve memory cheaply.
+//!
+//! Spec: `spec/6-server.md`.
 
 use bytes::{Buf, BytesMut};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// What a connection that says little has for reading, in bytes.
-const LEAST: usize = 2 << 10;
-/// The same for one that says much.
-const BUSY: usize = 16 << 10;
-/// Above this a buffer goes back to the system as soon as it is empty.
-const MOST: usize = 64 << 10;
+/// The read size of a mostly idle connection.
+const MIN_READ_BYTES: usize = 2 << 10;
+/// The read size of a busy connection.
+const MAX_READ_BYTES: usize = 16 << 10;
+/// The buffer is freed after a message above this size, if it is then empty.
+const RETAINED_BYTES: usize = 64 << 10;
 
-/// The bytes that have come and are not used yet.
+/// A buffered reader of length-prefixed messages.
 pub struct Frames<R> {
     reader: R,
     buffer: BytesMut,
-    /// How many bytes the last read has brought.
+    /// The number of bytes that the last read returned.
     last: usize,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
+    /// Wraps a stream. No buffer is allocated before the first read.
     pub fn new(reader: R) -> Self {
         let buffer = BytesMut::new();
         Self {
@@ -31,42 +35,50 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// The next four bytes, which stay.
+    /// Returns the next four bytes without consuming them.
+    ///
+    /// # Errors
+    /// Fails if the stream fails or ends first.
     pub async fn peek(&mut self) -> io::Result<[u8; 4]> {
         while self.buffer.len() < 4 {
-            self.more().await?;
+            self.fill().await?;
         }
         let mut first = [0; 4];
         first.copy_from_slice(&self.buffer[..4]);
         Ok(first)
     }
 
-    /// Takes the message that [`Self::peek`] has shown the length of.
+    /// Consumes the next message, whose `length` the caller got from [`Self::peek`]. Returns it
+    /// without the length prefix.
+    ///
+    /// # Errors
+    /// Fails if the stream fails or ends first.
     pub async fn take(&mut self, length: usize) -> io::Result<BytesMut> {
         while self.buffer.len() < 4 + length {
-            self.more().await?;
+            self.fill().await?;
         }
         self.buffer.advance(4);
         let message = self.buffer.split_to(length);
-        if self.buffer.is_empty() && message.len() > MOST {
+        if self.buffer.is_empty() && message.len() > RETAINED_BYTES {
             self.buffer = BytesMut::new();
         }
         Ok(message)
     }
 
-    /// Takes the next message if it has come whole, and has at most so many bytes.
-    pub fn take_now(&mut self, most: usize) -> Option<BytesMut> {
+    /// Consumes the next message if it is completely buffered and has at most `max_bytes` bytes.
+    pub fn take_now(&mut self, max_bytes: usize) -> Option<BytesMut> {
         let (length, rest) = self.buffer.split_first_chunk()?;
         let length = usize::try_from(i32::from_be_bytes(*length)).ok()?;
-        (length <= most.min(rest.len())).then(|| {
+        (length <= max_bytes.min(rest.len())).then(|| {
             self.buffer.advance(4);
             self.buffer.split_to(length)
         })
     }
 
-    /// Waits until there is more than there was. The buffer grows with what has come, so that many requests take one call.
-    async fn more(&mut self) -> io::Result<()> {
-        let wanted = (2 * self.last).clamp(LEAST, BUSY);
+    /// Reads more bytes. The read size adapts to the traffic, so that one system call can return
+    /// many requests.
+    async fn fill(&mut self) -> io::Result<()> {
+        let wanted = (2 * self.last).clamp(MIN_READ_BYTES, MAX_READ_BYTES);
         if self.buffer.capacity() - self.buffer.len() < wanted / 2 {
             self.buffer.reserve(self.buffer.len().max(wanted));
         }
@@ -89,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in_however_the_stream_cuts_them() {
+    fn messages_survive_any_segmentation_of_the_stream() {
         run(async {
             let (mut client, server) = duplex(7);
             let lengths = [0, 1, 4, 5, 3000, 0, 200_000, 2];
@@ -115,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_takes_memory_for_what_has_come_of_it_and_not_for_what_was_announced() {
+    fn memory_grows_with_received_bytes_not_with_the_announced_length() {
         run(async {
             let (mut client, server) = duplex(1 << 20);
             let mut frames = Frames::new(server);
@@ -141,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn without_waiting_only_what_has_come_whole_and_is_small_enough_is_taken() {
+    fn take_now_returns_only_complete_messages_within_the_limit() {
         run(async {
             let mut frames = Frames::new(&b"\0\0\0\x02ab\0\0\0\x02c"[..]);
             frames.peek().await.unwrap();
@@ -152,29 +164,29 @@ mod tests {
     }
 
     #[test]
-    fn four_bytes_are_enough_to_look_at() {
+    fn peek_needs_only_four_bytes() {
         run(async {
             let mut frames = Frames::new(&b"ruok"[..]);
             assert_eq!(&frames.peek().await.unwrap(), b"ruok");
-            assert_eq!(frames.buffer.capacity(), LEAST);
+            assert_eq!(frames.buffer.capacity(), MIN_READ_BYTES);
         });
     }
 
     #[test]
-    fn the_buffer_of_a_message_that_is_not_large_serves_the_next_one() {
+    fn the_buffer_is_reused_after_a_small_message() {
         run(async {
-            let mut frames = Frames::new(&[0; 4 + MOST][..]);
-            frames.take(MOST).await.unwrap();
+            let mut frames = Frames::new(&[0; 4 + RETAINED_BYTES][..]);
+            frames.take(RETAINED_BYTES).await.unwrap();
             assert!(frames.buffer.capacity() > 0);
         });
     }
 
     #[test]
-    fn where_the_last_read_would_not_fit_again_room_is_made_for_twice_as_much() {
+    fn the_buffer_grows_by_twice_the_last_read() {
         run(async {
-            for (read, capacity) in [(LEAST / 2, LEAST), (1500, 4500)] {
-                let mut frames = Frames::new(&[0; LEAST][..read]);
-                frames.take(LEAST).await.unwrap_err();
+            for (read, capacity) in [(MIN_READ_BYTES / 2, MIN_READ_BYTES), (1500, 4500)] {
+                let mut frames = Frames::new(&[0; MIN_READ_BYTES][..read]);
+                frames.take(MIN_READ_BYTES).await.unwrap_err();
                 assert_eq!(frames.buffer.capacity(), capacity);
             }
         });

@@ -1,11 +1,13 @@
-//! What the event loop has of a connection: a place for its answers, and its counts.
+//! The state that a connection shares with the event loop: its output queue and its counters.
 //!
-//! Spec: `spec/6-server.md`, "Greedy clients". What it must never do: end a connection before it has taken what it was told.
+//! When the actor closes a connection, the output that was queued before is still written.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::Stats;
-use super::answers::Answers;
+use super::output_queue::OutputQueue;
 use super::stats::ConnectionStats;
-use crate::audit::Trail;
+use crate::audit::AuditTrail;
 use jute::Reply;
 use parking_lot::Mutex;
 use service::{ClientOutput, LongRead};
@@ -13,20 +15,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Notify;
-use traces::{Answered, Traces};
+use traces::{CompletedRequest, Traces};
 use znode::SessionId;
 
-/// Bytes of events that may wait behind what a client is just being sent. Requests of one that does not read are not taken, but events come from
-/// what others do. None may be left out, so the connection ends: the client's library asks for what it has missed when it is back.
-const EVENTS: usize = 16 << 20;
+/// The limit on queued watch events of one connection.
+///
+/// Backpressure cannot limit events, because other clients cause them. Skipping an event is not
+/// allowed, so the server closes the connection instead. The client library restores its watches
+/// when it reconnects, and then receives the changes that it missed.
+const MAX_EVENT_BYTES: usize = 16 << 20;
 
-/// Something that a client is to be told, with its bytes.
-pub struct Message {
+/// An output for a client, with its encoding.
+pub struct Outgoing {
     pub(super) output: ClientOutput,
     bytes: Vec<u8>,
 }
 
-impl Message {
+impl Outgoing {
     pub fn of(output: ClientOutput) -> Self {
         let bytes = match &output {
             ClientOutput::Connected(response) => jute::encode_connect_response(response),
@@ -37,7 +42,7 @@ impl Message {
         Self { output, bytes }
     }
 
-    /// How many bytes it has, or will have when it is made: there must be room for them.
+    /// Returns the encoded size in bytes. For a deferred response, this is an estimate.
     pub fn size(&self) -> usize {
         match &self.output {
             ClientOutput::LongRead(read) => read.size(),
@@ -46,34 +51,34 @@ impl Message {
     }
 }
 
-/// One connection.
+/// The shared state of one connection.
 pub(super) struct Handle {
     pub(super) stats: Mutex<ConnectionStats>,
     outbox: Mutex<Outbox>,
-    /// It has too many events.
+    /// Notified when the queued events exceed [`MAX_EVENT_BYTES`].
     pub(super) flooded: Notify,
-    /// There is something to write.
-    pub(super) answered: Notify,
-    /// Something was answered, or taken by the client.
-    pub(super) room: Notify,
-    /// What is recorded of it (`audit.enable`).
-    pub(super) trail: Option<Mutex<Trail>>,
-    /// Who is told where its time goes.
+    /// Notified when there is output to write.
+    pub(super) has_output: Notify,
+    /// Notified when a response is queued or written, which may allow more reads.
+    pub(super) has_capacity: Notify,
+    /// The audit state, if `audit.enable` is set.
+    pub(super) trail: Option<Mutex<AuditTrail>>,
+    /// The tracer, if tracing is enabled.
     traces: Option<Arc<Traces>>,
 }
 
-/// What the connection has not begun to write.
+/// The output that the connection has not started to write.
 #[derive(Default)]
 struct Outbox {
-    answers: Answers<Box<LongRead>>,
-    /// How many bytes of them are events.
+    queue: OutputQueue<Box<LongRead>>,
+    /// The bytes of watch events in the queue.
     events: usize,
-    /// Whether the connection ends after them.
+    /// Whether the connection closes once the queue is empty.
     closes: bool,
 }
 
-/// What a connection is to do next.
-pub(super) enum Next {
+/// The next action of a connection's writer.
+pub(super) enum WriterAction {
     Write,
     Make(Box<LongRead>),
     Close,
@@ -84,81 +89,82 @@ impl Handle {
     pub(super) fn new(
         from: SocketAddr,
         is_secure: bool,
-        trail: Option<Trail>,
+        trail: Option<AuditTrail>,
         traces: Option<Arc<Traces>>,
     ) -> Self {
         Self {
             stats: Mutex::new(ConnectionStats::new(from, is_secure)),
             outbox: Mutex::default(),
             flooded: Notify::new(),
-            answered: Notify::new(),
-            room: Notify::new(),
+            has_output: Notify::new(),
+            has_capacity: Notify::new(),
             trail: trail.map(Mutex::new),
             traces,
         }
     }
 
-    /// Adds messages to what is written next. Says how many requests are answered with them, and their bytes. An answer that is still to be
-    /// made has answered nothing, but has its bytes.
-    pub(super) fn tell(
+    /// Queues messages. Returns the number of requests that they complete, and their size in bytes.
+    /// A deferred response counts toward the size, but completes no request yet.
+    pub(super) fn deliver(
         &self,
-        messages: impl Iterator<Item = Message>,
+        messages: impl Iterator<Item = Outgoing>,
         server: &mut Stats,
         now: Instant,
     ) -> (usize, usize) {
         let (mut stats, mut outbox) = (self.stats.lock(), self.outbox.lock());
-        let (mut answers, mut size) = (0, 0);
+        let (mut responses, mut size) = (0, 0);
         for message in messages {
             let length = message.size();
             size += length;
             match message.output {
                 ClientOutput::Connected(response) => {
                     stats.on_connected(server, &response, now);
-                    server.on_answered(length);
-                    answers += 1;
+                    server.on_response_bytes(length);
+                    responses += 1;
                 }
                 ClientOutput::Reply { session, reply } => {
                     self.on_reply(&mut stats, server, session, &reply, now);
-                    server.on_answered(length);
-                    answers += 1;
+                    server.on_response_bytes(length);
+                    responses += 1;
                 }
-                ClientOutput::LongRead(read) => outbox.answers.push_later(read),
+                ClientOutput::LongRead(read) => outbox.queue.push_deferred(read),
                 ClientOutput::Event(event) => {
                     stats.on_event(server, &event);
-                    server.bytes_of_events += length as u64;
+                    server.event_bytes += length as u64;
                     outbox.events += length;
                 }
                 ClientOutput::Close => outbox.closes = true,
             }
-            outbox.answers.push(message.bytes);
+            outbox.queue.push(message.bytes);
         }
-        if outbox.events > EVENTS {
-            outbox.answers = Answers::default();
+        if outbox.events > MAX_EVENT_BYTES {
+            outbox.queue = OutputQueue::default();
             self.flooded.notify_one();
-            return (answers, 0);
+            return (responses, 0);
         }
         drop((stats, outbox));
-        self.answered.notify_one();
-        self.room.notify_one();
-        (answers, size)
+        self.has_output.notify_one();
+        self.has_capacity.notify_one();
+        (responses, size)
     }
 
-    /// What is to be done next; what is to be written is put into `bytes`.
-    pub(super) fn take(&self, bytes: &mut Vec<u8>) -> Next {
+    /// Returns the writer's next action. For [`WriterAction::Write`], `bytes` receives the data.
+    pub(super) fn take(&self, bytes: &mut Vec<u8>) -> WriterAction {
         let mut outbox = self.outbox.lock();
-        if outbox.events > EVENTS {
-            return Next::Close; // What comes after those that were dropped must not be seen.
+        if outbox.events > MAX_EVENT_BYTES {
+            return WriterAction::Close; // The client must see nothing that follows the dropped events.
         }
         outbox.events = 0;
-        match outbox.answers.take(bytes) {
-            Some(read) => Next::Make(read),
-            None if !bytes.is_empty() => Next::Write,
-            None if outbox.closes => Next::Close,
-            None => Next::Wait,
+        match outbox.queue.take(bytes) {
+            Some(read) => WriterAction::Make(read),
+            None if !bytes.is_empty() => WriterAction::Write,
+            None if outbox.closes => WriterAction::Close,
+            None => WriterAction::Wait,
         }
     }
 
-    /// A request is answered. `stats` are those of this connection.
+    /// Records a reply in the statistics, the trace and the audit log. `stats` belongs to this
+    /// connection.
     pub(super) fn on_reply(
         &self,
         stats: &mut ConnectionStats,
@@ -169,7 +175,7 @@ impl Handle {
     ) {
         let answered = stats.on_reply(server, reply, now);
         if let (Some(traces), Some((received, operation))) = (&self.traces, answered) {
-            traces.on_answer(&Answered {
+            traces.on_response(&CompletedRequest {
                 client: stats.address,
                 session,
                 operation: operation.full,
@@ -182,9 +188,9 @@ impl Handle {
         }
     }
 
-    /// Whether events were dropped.
+    /// Returns whether events were dropped because the client did not read them.
     pub(super) fn is_flooded(&self) -> bool {
-        self.outbox.lock().events > EVENTS
+        self.outbox.lock().events > MAX_EVENT_BYTES
     }
 }
 
@@ -198,12 +204,12 @@ mod tests {
         Handle::new(([10, 0, 0, 1], 7).into(), false, None, None)
     }
 
-    fn tell(handle: &Handle, output: ClientOutput) {
-        let messages = std::iter::once(Message::of(output));
-        handle.tell(messages, &mut Stats::default(), Instant::now());
+    fn deliver(handle: &Handle, output: ClientOutput) {
+        let messages = std::iter::once(Outgoing::of(output));
+        handle.deliver(messages, &mut Stats::default(), Instant::now());
     }
 
-    /// An event of a megabyte.
+    /// Returns an event of one mebibyte.
     fn event() -> ClientOutput {
         ClientOutput::Event(WatchEvent {
             kind: EventType::DataChanged,
@@ -213,36 +219,36 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_its_events_may_have_any_number_of_them() {
+    fn a_client_that_reads_can_receive_any_number_of_events() {
         let handle = handle();
         for _ in 0..40 {
-            tell(&handle, event());
+            deliver(&handle, event());
             let mut bytes = Vec::new();
-            assert!(matches!(handle.take(&mut bytes), Next::Write));
+            assert!(matches!(handle.take(&mut bytes), WriterAction::Write));
             assert!(bytes.len() > 1 << 20);
         }
     }
 
     #[test]
-    fn events_that_nobody_takes_end_the_connection_and_leave_its_memory() {
+    fn unread_events_close_the_connection_and_are_freed() {
         let handle = handle();
-        let waiting = || handle.outbox.lock().answers.len();
-        (0..15).for_each(|_| tell(&handle, event()));
+        let waiting = || handle.outbox.lock().queue.len();
+        (0..15).for_each(|_| deliver(&handle, event()));
         assert!(waiting() > 15 << 20);
         for _ in 0..2 {
-            tell(&handle, event());
-            assert_eq!(waiting(), 0, "nobody will read them");
-            assert!(matches!(handle.take(&mut Vec::new()), Next::Close));
+            deliver(&handle, event());
+            assert_eq!(waiting(), 0, "the events are dropped");
+            assert!(matches!(handle.take(&mut Vec::new()), WriterAction::Close));
         }
     }
 
     #[test]
-    fn a_connection_is_closed_when_it_has_taken_what_it_was_told() {
+    fn a_connection_closes_after_its_queued_output() {
         let (handle, mut bytes) = (handle(), Vec::new());
-        assert!(matches!(handle.take(&mut bytes), Next::Wait));
-        tell(&handle, event());
-        tell(&handle, ClientOutput::Close);
-        assert!(matches!(handle.take(&mut bytes), Next::Write));
-        assert!(matches!(handle.take(&mut bytes), Next::Close));
+        assert!(matches!(handle.take(&mut bytes), WriterAction::Wait));
+        deliver(&handle, event());
+        deliver(&handle, ClientOutput::Close);
+        assert!(matches!(handle.take(&mut bytes), WriterAction::Write));
+        assert!(matches!(handle.take(&mut bytes), WriterAction::Close));
     }
 }

@@ -1,54 +1,67 @@
-//! The client port: ZooKeeper's protocol over TCP.
+//! The client port, which serves ZooKeeper's protocol over TCP.
 //!
-//! Spec: `spec/6-server.md`, "Clients". What it must never do: panic on what a client sends, let one
-//! client take memory without bound, or change the order of a connection's requests and answers.
+//! The event loop's thread accepts connections and serves them itself, or assigns them to the
+//! client threads. A request waits in the scheduler until the event loop takes it, unless the
+//! published read view can serve it. A response waits in its connection's queue until the client
+//! reads it.
 //!
-//! Connections are accepted by the thread of the event loop, and served by that or by those of `threads.rs`. Requests wait in `turns.rs` until
-//! the loop takes them, unless a view answers them (`exchange.rs`); answers wait beside their connection until its client takes them.
+//! The port preserves the order of each connection's requests and responses, bounds the memory that
+//! a client can use, and treats malformed input as an error.
+//!
+//! Spec: `spec/6-server.md`.
 
-mod answers;
+/// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
+/// are logged at level `debug`.
+macro_rules! warn_limited {
+($port:expr, $from:expr, $kind:expr, $($event:tt)+) => {
+if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
+tracing::warn!(client = %$from, $($event)+)
+} else {
+tracing::debug!(client = %$from, $($event)+)
+}
+};
+}
+
+mod admin_commands;
 pub mod audit;
 mod auth;
-mod commands;
+mod collector;
 mod connection;
 mod descriptors;
 mod digest_md5;
 mod exchange;
-mod figures;
+mod four_letter;
 pub mod frames;
 mod handle;
-mod handover;
-#[cfg(test)]
-mod handover_tests;
+mod list_cache;
 mod listings;
-mod lists;
-mod mask;
-mod notices;
+mod log_limiter;
 mod operation;
+mod output_queue;
 mod overview;
 mod quorum;
+pub mod scheduler;
 mod stats;
 mod status;
-mod stranger;
 mod threads;
 mod throttle;
-pub mod turns;
-mod words;
+mod trace_mask;
+mod view_slot;
+mod wrong_protocol;
 
-pub use exchange::Held;
-pub use overview::{Overview, Requests};
-pub use stats::Stats;
-pub use status::{Start, Status};
+pub use exchange::OutputBuffer;
+pub use overview::{Overview, RequestCounts};
+use stats::Stats;
+pub use status::{StartupTimes, Status};
 pub use threads::Threads;
 
 use config::Config;
 use exchange::Published;
 use handle::Handle;
-use handover::Handover;
-use mask::TraceMask;
+use log_limiter::LogLimiter;
 use members::Endpoint;
-use notices::Notices;
 use parking_lot::Mutex;
+use scheduler::Scheduler;
 use service::stats::Mode;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, HashMap};
@@ -60,25 +73,26 @@ use std::sync::{Arc, RwLock};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use threads::Dispatcher;
-use throttle::{Arrival, Throttle};
+use throttle::{SessionKind, Throttle};
 use tls::FreshAcceptor;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::task::JoinHandle;
+use trace_mask::TraceMask;
 use traces::Traces;
-use turns::Turns;
 use types::Zxid;
+use view_slot::ViewSlot;
 use zab::DiskState;
 
-/// A client connection: never used twice while the server runs.
+/// Identifies a client connection. A process never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(u64);
 
 impl ConnectionId {
-    /// Above every server id.
+    /// The first id. It is above every server id, so both kinds can be actor ids.
     const FIRST: Self = Self(1 << 32);
 
-    /// The connection behind an actor id, or `None` if that is a server's.
+    /// Converts an actor id. Returns `None` if the id belongs to a server.
     pub fn from_actor(id: Id) -> Option<Self> {
         let id = usize::from(id) as u64;
         (id >= Self::FIRST.0).then_some(Self(id))
@@ -91,7 +105,7 @@ impl From<ConnectionId> for Id {
     }
 }
 
-/// ZooKeeper's version, as far as scripts and clients go by it, and ours.
+/// The version string. It starts with a ZooKeeper version, because scripts and clients parse it.
 const VERSION: &str = concat!(
     "3.9.5-keepright-",
     env!("CARGO_PKG_VERSION"),
@@ -99,70 +113,71 @@ const VERSION: &str = concat!(
     env!("KEEPRIGHT_BUILT")
 );
 
-/// A four-letter word wants to know how the server is.
+/// A request to the event loop for the server's current [`Status`].
 pub type StatusRequest = oneshot::Sender<Status>;
 
 /// The client port of one server.
 pub struct ClientPort {
     config: Config,
-    /// What takes the connections of the secure port, if there is one.
+    /// The TLS acceptor of the secure port, if one is configured.
     tls: Option<Arc<FreshAcceptor>>,
-    /// To the event loop.
-    words: mpsc::UnboundedSender<StatusRequest>,
-    /// Who is told where the time of requests goes, if somebody wants to know.
+    /// Sends status requests to the event loop.
+    status_requests: mpsc::UnboundedSender<StatusRequest>,
+    /// The tracer, if tracing is enabled.
     traces: Option<Arc<Traces>>,
     dispatcher: Dispatcher,
-    handover: Handover<Published>,
+    view_slot: ViewSlot<Published>,
     next: AtomicU64,
-    begun: Instant,
+    created_at: Instant,
     connections: Mutex<BTreeMap<ConnectionId, Arc<Handle>>>,
-    /// Those that have not asked for a session yet; four-letter words never do.
-    newcomers: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
-    /// How many sockets each address has at each port; also those that have not said anything yet.
+    /// The connections that have not requested a session, such as four-letter commands.
+    sessionless: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
+    /// The number of open sockets for each port and client address.
     sockets: Mutex<HashMap<(Port, IpAddr), u32>>,
-    /// How many that are together, and how many there may be.
+    /// The total number of open sockets.
     socket_count: AtomicU64,
-    most_sockets: u64,
+    /// The number of sockets that the file descriptor limit allows.
+    max_sockets: u64,
     stats: Mutex<Stats>,
     /// The requests that wait for the event loop.
-    turns: Mutex<Turns>,
-    /// There may be one.
+    scheduler: Mutex<Scheduler>,
+    /// Notified when a request may have become ready.
     requested: Notify,
-    /// The bytes that large requests may still have.
+    /// The remaining memory budget for large requests, with one permit per byte.
     large_requests: Semaphore,
-    /// Each of those who wait for some has a clone.
+    /// Counts the connections that wait for `large_requests`: each holds a clone.
     waiting: Arc<()>,
-    /// One for each processor: who makes an answer that takes long has it.
+    /// Limits the deferred responses that are built concurrently to one per processor.
     long_reads: Semaphore,
-    lists: Arc<lists::Lists>,
+    lists: Arc<list_cache::ListCache>,
     throttle: Mutex<Throttle>,
-    notices: Notices,
+    log_limiter: LogLimiter,
     mask: TraceMask,
-    /// Who takes connections without TLS, and where; an empty host stands for all addresses.
-    doorman: Mutex<Option<JoinHandle<()>>>,
-    place: Mutex<Option<Endpoint>>,
+    /// The accept task of the plaintext port.
+    accept_task: Mutex<Option<JoinHandle<()>>>,
+    /// The address of the plaintext port. An empty host means all local addresses.
+    endpoint: Mutex<Option<Endpoint>>,
 }
 
-/// One of the two ports.
+/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Port {
     Plain,
-    /// The one with TLS.
     Secure,
 }
 
-/// A port that is bound.
-pub struct Door {
+/// A bound client port that does not accept connections until [`ClientPort::open`].
+pub struct Listener {
     port: Port,
     listener: TcpListener,
 }
 
-/// Where it really is: the system may have chosen the number.
-impl fmt::Display for Door {
+/// Shows the actual port number, which the operating system may have chosen.
+impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.listener.local_addr() {
             Ok(address) => write!(f, "port {}", address.port())?,
-            Err(error) => write!(f, "a port that is not known ({error})")?,
+            Err(error) => write!(f, "an unknown port ({error})")?,
         }
         match self.port {
             Port::Plain => Ok(()),
@@ -172,13 +187,14 @@ impl fmt::Display for Door {
 }
 
 impl ClientPort {
-    /// A port that sends the questions of four-letter words to `words`. It does nothing before [`Self::open`].
+    /// Creates a port that sends its status requests to `status_requests`. It accepts no connections before
+    /// [`Self::open`].
     ///
     /// # Errors
-    /// If the files for TLS cannot be used, in words that say what to do.
+    /// Fails if the TLS key or certificate files cannot be used.
     pub fn new(
         config: Config,
-        words: mpsc::UnboundedSender<StatusRequest>,
+        status_requests: mpsc::UnboundedSender<StatusRequest>,
         traces: Option<Arc<Traces>>,
         dispatcher: Dispatcher,
     ) -> Result<Arc<Self>, String> {
@@ -187,29 +203,29 @@ impl ClientPort {
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
             tls: tls.transpose()?,
-            words,
+            status_requests,
             traces,
             dispatcher,
-            handover: Handover::new(),
+            view_slot: ViewSlot::new(),
             next: AtomicU64::new(ConnectionId::FIRST.0),
-            begun: Instant::now(),
+            created_at: Instant::now(),
             connections: Mutex::default(),
-            newcomers: Mutex::default(),
+            sessionless: Mutex::default(),
             sockets: Mutex::default(),
             socket_count: AtomicU64::new(0),
-            most_sockets: descriptors::for_clients(),
+            max_sockets: descriptors::for_clients(),
             stats: Mutex::default(),
-            turns: Mutex::new(Turns::new(throttling.outstanding, throttling.at_a_time)),
+            scheduler: Mutex::new(Scheduler::new(throttling.outstanding, throttling.at_a_time)),
             requested: Notify::new(),
             large_requests: Semaphore::new(throttling.large_requests),
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
             lists: Arc::default(),
             throttle: Mutex::new(throttle),
-            notices: Notices::default(),
+            log_limiter: LogLimiter::default(),
             mask: TraceMask::default(),
-            doorman: Mutex::default(),
-            place: Mutex::new(config.client_port.map(|port| Endpoint {
+            accept_task: Mutex::default(),
+            endpoint: Mutex::new(config.client_port.map(|port| Endpoint {
                 host: config.client_address.clone().unwrap_or_default(),
                 port,
             })),
@@ -220,85 +236,94 @@ impl ClientPort {
     /// Binds the configured addresses.
     ///
     /// # Errors
-    /// If an address cannot be found or is in use, in words that say what to do.
-    pub async fn bind(&self) -> Result<Vec<Door>, String> {
-        let mut doors = Vec::new();
+    /// Fails if an address cannot be resolved or bound.
+    pub async fn bind(&self) -> Result<Vec<Listener>, BindError> {
+        let mut listeners = Vec::new();
         if let Some(port) = self.config.client_port {
             let address = self.config.client_address.as_deref();
             let listener = bind(port, address, "clientPort").await?;
             let port = Port::Plain;
-            doors.push(Door { port, listener });
+            listeners.push(Listener { port, listener });
         }
         if let Some(tls) = &self.config.security.tls {
             let listener = bind(tls.port, tls.address.as_deref(), "secureClientPort").await?;
             let port = Port::Secure;
-            doors.push(Door { port, listener });
+            listeners.push(Listener { port, listener });
         }
-        Ok(doors)
+        Ok(listeners)
     }
 
-    /// Accepts connections from now on. Runs on a `LocalSet`.
-    pub fn open(self: &Arc<Self>, door: Door) {
-        let is_plain = door.port == Port::Plain;
+    /// Starts accepting connections. Must be called within a `LocalSet`.
+    pub fn open(self: &Arc<Self>, bound: Listener) {
+        let is_plain = bound.port == Port::Plain;
         if let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) {
             tls.follow();
         }
-        let doorman = tokio::task::spawn_local(Arc::clone(self).listen(door));
-        if is_plain && let Some(former) = self.doorman.lock().replace(doorman) {
+        let accept_task = tokio::task::spawn_local(Arc::clone(self).listen(bound));
+        if is_plain && let Some(former) = self.accept_task.lock().replace(accept_task) {
             former.abort();
         }
     }
 
-    /// Takes connections without TLS at this place, as soon as that can be had, if it is another one. Connections that there are go on. Runs on
-    /// a `LocalSet`.
-    pub fn move_to(self: &Arc<Self>, mut place: Endpoint) {
-        if place.host.is_empty() {
-            place.host = self.config.client_address.clone().unwrap_or_default();
+    /// Moves the plaintext port to a new address in the background. Existing connections stay open.
+    /// If the address cannot be bound, the old one stays in use. Must be called within a
+    /// `LocalSet`.
+    pub fn move_to(self: &Arc<Self>, mut endpoint: Endpoint) {
+        if endpoint.host.is_empty() {
+            endpoint.host = self.config.client_address.clone().unwrap_or_default();
         }
-        let former = self.place.lock().replace(place.clone());
-        if former.as_ref() == Some(&place) {
+        let former = self.endpoint.lock().replace(endpoint.clone());
+        if former.as_ref() == Some(&endpoint) {
             return;
         }
         let own = Arc::clone(self);
         tokio::task::spawn_local(async move {
-            // A port that is kept cannot be had twice: "all addresses" and one of them are in each other's way.
-            let kept = former.filter(|former| former.port == place.port);
-            let doorman = own.doorman.lock().take_if(|_| kept.is_some());
-            if let Some(doorman) = doorman {
-                doorman.abort();
-                // It has ended when its socket is closed.
-                let _ = doorman.await;
+            // If the port number is unchanged, close the old listener first: a wildcard address and
+            // a specific address cannot be bound to the same port.
+            let kept = former.filter(|former| former.port == endpoint.port);
+            let accept_task = own.accept_task.lock().take_if(|_| kept.is_some());
+            if let Some(accept_task) = accept_task {
+                accept_task.abort();
+                // Wait until the task has closed its socket.
+                let _ = accept_task.await;
             }
-            match (own.serve_at(&place).await, kept) {
-                (Ok(at), _) => tracing::info!("clients are served at {at} from now on"),
-                (Err(problem), None) => tracing::error!("{problem}; the old port stays in use"),
-                (Err(problem), Some(former)) => match own.serve_at(&former).await {
-                    Ok(at) => tracing::error!("{problem}; clients are served at {at} as before"),
-                    Err(again) => tracing::error!("{problem}; {again}; no client can connect"),
+            match (own.serve_at(&endpoint).await, kept) {
+                (Ok(address), _) => tracing::info!(%address, "moved the client port"),
+                (Err(error), None) => {
+                    tracing::error!(%error, "cannot move the client port; keeping the old address")
+                }
+                (Err(error), Some(former)) => match own.serve_at(&former).await {
+                    Ok(address) => {
+                        tracing::error!(%error, %address, "cannot move the client port; keeping the old address")
+                    }
+                    Err(restore_error) => {
+                        tracing::error!(%error, %restore_error, "cannot move or restore the client port; clients cannot connect")
+                    }
                 },
             }
         });
     }
 
-    /// Accepts connections without TLS there, and nowhere else.
-    async fn serve_at(self: &Arc<Self>, place: &Endpoint) -> Result<SocketAddr, String> {
-        let host = Some(place.host.as_str()).filter(|host| !host.is_empty());
-        let listener = bind(place.port, host, "clientPort").await?;
-        let at = listener.local_addr().map_err(|error| error.to_string())?;
+    /// Binds the plaintext port at `endpoint`, and replaces the previous accept task.
+    async fn serve_at(self: &Arc<Self>, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
+        let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
+        let listener = bind(endpoint.port, host, "clientPort").await?;
+        let at = listener.local_addr();
+        let at = at.unwrap_or((Ipv4Addr::UNSPECIFIED, endpoint.port).into());
         let port = Port::Plain;
-        self.open(Door { port, listener });
+        self.open(Listener { port, listener });
         Ok(at)
     }
 
-    async fn listen(self: Arc<Self>, door: Door) {
-        let at = door.listener.local_addr();
+    async fn listen(self: Arc<Self>, bound: Listener) {
+        let at = bound.listener.local_addr();
         let at = at.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
         loop {
-            match door.listener.accept().await {
-                Ok((stream, from)) => self.accept(door.port, stream, from),
+            match bound.listener.accept().await {
+                Ok((stream, from)) => self.accept(bound.port, stream, from),
                 Err(error) => {
-                    // Too many open files, mostly: trying again at once would only burn time.
-                    self.warn(at, "accept", &format!("cannot accept a client: {error}"));
+                    // The usual cause is a lack of file descriptors. Retrying at once would spin.
+                    warn_limited!(self, at, "accept", %error, "cannot accept a client");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -306,55 +331,50 @@ impl ClientPort {
     }
 
     fn accept(self: &Arc<Self>, port: Port, stream: TcpStream, from: SocketAddr) {
-        // An IPv4 address is shown as one, though the socket is for both families.
+        // A dual-stack socket reports IPv4 clients as mapped IPv6 addresses. Convert them back.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         let source = (port, from.ip());
-        if let Err(reason) = self.let_in(source) {
-            self.stats.lock().arrivals.rejected += 1;
-            return self.warn(from, "refused", &format!("refused, {reason}"));
+        if let Err(reason) = self.count_socket(source) {
+            self.stats.lock().connects.rejected += 1;
+            return warn_limited!(self, from, "rejected", %reason, "rejected connection");
         }
         let id = ConnectionId(self.next.fetch_add(1, Relaxed));
         if port == Port::Plain {
-            let arrivals = &mut self.stats.lock().arrivals;
-            match from.ip().is_loopback() {
-                true => arrivals.clear_local += 1,
-                false => arrivals.clear_remote += 1,
+            let connects = &mut self.stats.lock().connects;
+            if from.ip().is_loopback() {
+                connects.plaintext_local += 1;
+            } else {
+                connects.plaintext_remote += 1;
             }
         }
-        self.newcomers.lock().insert(id, from);
+        self.sessionless.lock().insert(id, from);
         let tls = self.tls.as_ref().filter(|_| port == Port::Secure);
         let tls = tls.map(|acceptor| acceptor.tls());
         let own = Arc::clone(self);
         self.dispatcher.spawn(stream, async move |stream| {
             match stream {
                 Ok(stream) => connection::serve(&own, id, stream, from, tls).await,
-                Err(error) => own.warn(from, "accept", &format!("cannot be served: {error}")),
+                Err(error) => warn_limited!(own, from, "accept", %error, "cannot assign the connection to a thread"),
             }
             own.forget(id, source);
         });
     }
 
-    /// Counts a socket, or says why there may not be another one.
-    fn let_in(&self, source: (Port, IpAddr)) -> Result<(), String> {
+    /// Counts a new socket against the connection limits.
+    fn count_socket(&self, source: (Port, IpAddr)) -> Result<(), ConnectionLimit> {
         let limit = self.config.max_client_cnxns;
-        let most = self.config.max_cnxns;
+        let max = self.config.max_cnxns;
         let count = self.socket_count.load(Relaxed);
-        if most > 0 && count >= most.into() {
-            return Err(format!("there are {most} connections (maxCnxns)"));
+        if max > 0 && count >= max.into() {
+            return Err(ConnectionLimit::Total(max));
         }
-        if count >= self.most_sockets {
-            return Err(format!(
-                "there are {count} connections, and the other files that this process may open are for its data; raise its limit \
-                 (ulimit -Hn, or LimitNOFILE of systemd)"
-            ));
+        if count >= self.max_sockets {
+            return Err(ConnectionLimit::Descriptors(count));
         }
         let mut sockets = self.sockets.lock();
         let own = sockets.entry(source).or_default();
         if limit > 0 && *own >= limit {
-            let address = source.1;
-            return Err(format!(
-                "{address} has {limit} connections (maxClientCnxns)"
-            ));
+            return Err(ConnectionLimit::PerAddress(limit));
         }
         *own += 1;
         self.socket_count.fetch_add(1, Relaxed);
@@ -371,28 +391,28 @@ impl ClientPort {
         }
         drop(sockets);
         self.socket_count.fetch_sub(1, Relaxed);
-        self.newcomers.lock().remove(&id);
+        self.sessionless.lock().remove(&id);
         let handle = self.connections.lock().remove(&id);
         if handle.is_some() {
-            self.turns.lock().leave(id);
+            self.scheduler.lock().on_closed(id);
             self.requested.notify_one();
         }
     }
 
-    /// Whether another client may connect now.
-    fn admits(&self, arrival: Arrival) -> bool {
+    /// Returns whether the connection throttle admits a connect request now.
+    fn admits(&self, arrival: SessionKind) -> bool {
         let mut throttle = self.throttle.lock();
         let deficit = throttle.deficit(Instant::now(), arrival);
-        let arrivals = &mut self.stats.lock().arrivals;
-        arrivals.sessions += 1;
-        arrivals.renewed += u64::from(arrival == Arrival::Renewed);
-        arrivals.deficit.add(deficit);
-        arrivals.throttled += u64::from(deficit > 0);
+        let connects = &mut self.stats.lock().connects;
+        connects.sessions += 1;
+        connects.renewed += u64::from(arrival == SessionKind::Renewed);
+        connects.deficit.add(deficit);
+        connects.throttled += u64::from(deficit > 0);
         deficit == 0
     }
 
-    /// Waits until there is room for a request of so many bytes.
-    async fn room_for(&self, length: usize) -> Option<SemaphorePermit<'_>> {
+    /// Reserves `length` bytes of the budget for large requests, and waits if necessary.
+    async fn reserve_memory(&self, length: usize) -> Option<SemaphorePermit<'_>> {
         let length = length.min(self.config.throttling.large_requests);
         // The semaphore is never closed.
         let length = u32::try_from(length).unwrap_or(u32::MAX);
@@ -400,108 +420,140 @@ impl ClientPort {
         self.large_requests.acquire_many(length).await.ok()
     }
 
-    /// Whether somebody waits for memory that others hold.
-    fn is_crowded(&self) -> bool {
-        Arc::strong_count(&self.waiting) > 1 || self.turns.lock().is_full()
+    /// Returns whether clients are waiting for memory that other clients hold.
+    fn is_short_of_memory(&self) -> bool {
+        Arc::strong_count(&self.waiting) > 1 || self.scheduler.lock().is_full()
     }
 
-    /// Says what is wrong with a client, unless the like was said of its address a moment ago.
-    fn warn(&self, from: SocketAddr, kind: &'static str, problem: &str) {
-        let address = from.ip().to_canonical();
-        match self.notices.is_due(Instant::now(), address, kind) {
-            true => tracing::warn!("{from}: {problem}"),
-            false => tracing::debug!("{from}: {problem}"),
-        }
-    }
-
-    /// Whether clients are served, and the ensemble can count on this server: the next one may be stopped. `None` if it is just stopping itself.
+    /// Returns whether the server serves clients and counts toward a quorum, so that a rolling
+    /// restart may continue with the next server. Returns `None` during shutdown.
     pub async fn is_ready(&self) -> Option<bool> {
-        self.standing().await.map(|(is_ready, _)| is_ready)
+        self.readiness().await.map(|(is_ready, _)| is_ready)
     }
 
-    /// The same, with the server's part in the ensemble.
-    pub async fn standing(&self) -> Option<(bool, &'static str)> {
+    /// Returns the result of [`Self::is_ready`] and the name of the server's mode.
+    pub async fn readiness(&self) -> Option<(bool, &'static str)> {
         let status = self.status().await?;
         let mode = status.stats.mode;
         let is_ready = mode != Mode::Looking && status.quorum.disk_state != DiskState::Wiped;
         Some((is_ready, mode.name()))
     }
 
-    /// The AdminServer speaks TLS, and is asked in the clear.
-    pub fn on_clear_admin(&self) {
-        self.stats.lock().arrivals.clear_admin += 1;
+    /// Counts a plaintext request to an AdminServer that also offers TLS.
+    pub fn on_plaintext_admin(&self) {
+        self.stats.lock().connects.plaintext_admin += 1;
     }
 
-    /// The metrics for Prometheus, with those of the process or without; `None` if the server is just stopping.
+    /// Returns the metrics in Prometheus's text format, including process metrics if `with_process`
+    /// is set. Returns `None` during shutdown.
     pub async fn metrics(&self, with_process: bool) -> Option<String> {
-        let mut metrics = figures::figures(self, &self.status().await?);
+        let mut metrics = collector::collect_metrics(self, &self.status().await?);
         if with_process {
             metrics.extend(metrics::process());
         }
         Some(metrics::prometheus(&metrics))
     }
 
-    /// What the server is doing, in lines of `name: value` and those of `mntr`.
+    /// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
     pub fn report(&self, status: &Status) -> String {
-        words::report(self, status)
+        four_letter::report(self, status)
     }
 
-    /// A client is sent away because it has seen a later transaction than this server: after a restore all of them are.
+    /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
+    /// only reached `here`. This happens to every client after a restore from a backup.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
             let from = handle.stats.lock().address;
-            let (seen, here) = (seen.0, here.0);
-            let problem = format!(
-                "sent away: it has seen zxid 0x{seen:x}, and this server is at 0x{here:x}. A server that is behind serves it in a moment; \
-                 after a restore of older data, or at the wrong ensemble, the client must be restarted"
+            warn_limited!(self, from, "ahead",
+            client_zxid = %format_args!("{:#x}", seen.0),
+            server_zxid = %format_args!("{:#x}", here.0),
+            "rejected client that has seen a later zxid; this is temporary if the server lags; \
+            after a restore, or if the client uses the wrong ensemble, restart the client"
             );
-            self.warn(from, "ahead", &problem);
         }
     }
 
-    /// How many connections there are, with those that have no session yet.
+    /// Returns the number of open connections, including those without a session.
     fn connection_count(&self) -> u64 {
         self.socket_count.load(Relaxed)
     }
 
-    /// A moment in milliseconds of a clock that only goes forward; 0 if there was none.
+    /// Returns the milliseconds from the creation of the port to `moment`, or 0 for `None`.
     fn elapsed(&self, moment: Option<Instant>) -> u128 {
-        moment.map_or(0, |moment| moment.duration_since(self.begun).as_millis())
+        moment.map_or(0, |moment| {
+            moment.duration_since(self.created_at).as_millis()
+        })
     }
 
-    /// Asks the event loop how the server is; `None` if it is just stopping.
+    /// Requests the server's status from the event loop. Returns `None` during shutdown.
     async fn status(&self) -> Option<Status> {
-        let (answer, status) = oneshot::channel();
-        // The loop is gone only when the server stops.
-        let _ = self.words.send(answer);
+        let (sender, status) = oneshot::channel();
+        // Sending fails only during shutdown.
+        let _ = self.status_requests.send(sender);
         status.await.ok()
     }
 }
 
-/// Binds a port, on all addresses unless one is named. `key` is what the configuration calls it.
-async fn bind(port: u16, address: Option<&str>, key: &str) -> Result<TcpListener, String> {
-    let shown = match address {
-        Some(host) => format!("{host}:{port}"),
-        None => format!("port {port}"),
-    };
-    listen(port, address).await.map_err(|error| {
-        let remedy = match error.kind() {
+/// The limit that a new connection would exceed.
+#[derive(Debug, thiserror::Error)]
+enum ConnectionLimit {
+    #[error("the server has {0} connections (maxCnxns)")]
+    Total(u32),
+    #[error(
+        "the server has {0} connections and needs its remaining file descriptors for storage; \
+raise the limit (ulimit -Hn, or LimitNOFILE in systemd)"
+    )]
+    Descriptors(u64),
+    #[error("the client's address has {0} connections (maxClientCnxns)")]
+    PerAddress(u32),
+}
+
+/// A failure to listen for clients. The message includes a hint on how to fix it.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen for clients on {address}: {source}; {}", self.hint())]
+pub struct BindError {
+    address: String,
+    /// The configuration key of the port.
+    key: &'static str,
+    source: io::Error,
+}
+
+impl BindError {
+    fn hint(&self) -> String {
+        let key = self.key;
+        match self.source.kind() {
             io::ErrorKind::AddrInUse => {
                 format!("stop the program that uses it, or choose another {key}")
             }
             io::ErrorKind::AddrNotAvailable => {
-                format!("this machine has no such address: mend {key}Address")
+                format!("this machine has no such address: correct {key}Address")
             }
             io::ErrorKind::PermissionDenied => {
-                format!("choose a {key} above 1023, or let this program use lower ones")
+                format!("choose a {key} above 1023, or allow this program to bind privileged ports")
             }
             _ => format!("choose another {key} or {key}Address"),
-        };
-        format!("cannot listen for clients on {shown}: {error}; {remedy}")
+        }
+    }
+}
+
+/// Binds the client port with the configuration key `key`, on all addresses if `host` is `None`.
+async fn bind(port: u16, host: Option<&str>, key: &'static str) -> Result<TcpListener, BindError> {
+    let address = match host {
+        Some(host) => format!("{host}:{port}"),
+        None => format!("port {port}"),
+    };
+    listen(port, host).await.map_err(|source| BindError {
+        address,
+        key,
+        source,
     })
 }
 
-/// Binds a port of one host, or of all addresses: of both families, or of IPv4 alone where there is no other.
+/// Binds a TCP port on `host`. Without a host, binds all IPv6 and IPv4 addresses, or only the IPv4
+/// addresses if IPv6 is unavailable.
+///
+/// # Errors
+/// Fails if the host cannot be resolved or the port cannot be bound.
 pub async fn listen(port: u16, host: Option<&str>) -> io::Result<TcpListener> {
     if let Some(host) = host {
         let addresses: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
@@ -516,32 +568,35 @@ pub async fn listen(port: u16, host: Option<&str>) -> io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
+    mod interleavings;
+
     use super::*;
 
     #[test]
-    fn a_connection_that_has_ended_makes_room_for_another_one() {
+    fn a_closed_connection_no_longer_counts_toward_the_limits() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
         let text = "clientPort=2181\nmaxClientCnxns=2\nmaxCnxns=3\ndataDir=";
         std::fs::write(&file, format!("{text}{}\n", dir.path().display())).unwrap();
-        let (words, _) = mpsc::unbounded_channel();
+        let (status_requests, _) = mpsc::unbounded_channel();
         let port = ClientPort::new(
             Config::load(&file).unwrap(),
-            words,
+            status_requests,
             None,
             Dispatcher::default(),
         )
         .unwrap();
         let [one, other] = [1, 2].map(|last| (Port::Plain, IpAddr::from([10, 0, 0, last])));
         for _ in 0..3 {
-            let let_in = [one, one, one, other, other].map(|source| port.let_in(source).is_ok());
-            assert_eq!(let_in, [true, true, false, true, false]);
+            let count_socket =
+                [one, one, one, other, other].map(|source| port.count_socket(source).is_ok());
+            assert_eq!(count_socket, [true, true, false, true, false]);
             for (id, source) in (0..).map(ConnectionId).zip([one, one, other]) {
                 let address = SocketAddr::new(source.1, 7);
-                port.newcomers.lock().insert(id, address);
+                port.sessionless.lock().insert(id, address);
                 port.forget(id, source);
             }
-            assert!(port.newcomers.lock().is_empty() && port.sockets.lock().is_empty());
+            assert!(port.sessionless.lock().is_empty() && port.sockets.lock().is_empty());
         }
     }
 }

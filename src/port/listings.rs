@@ -1,12 +1,14 @@
-//! Four-letter words that tell what a command of the AdminServer tells: who watches what, who owns which ephemerals, how large the data is.
+//! Formats the four-letter commands that list watches, sessions, digests and directory sizes.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: be answered where nobody has asked for it in the configuration,
-//! since these words tell strangers the names of znodes.
+//! They use the data of the AdminServer command of the same name. They reveal znode paths to
+//! unauthenticated clients, so they are available only if the configuration allows them.
+//!
+//! Spec: `spec/6-server.md`.
 
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
-/// The answer to a word, from the fields of the command with the same name.
+/// Formats the response to `word` from the fields of the corresponding AdminServer command.
 pub(super) fn text(word: &str, fields: &Map<String, Value>) -> String {
     let number = |name| fields.get(name).and_then(Value::as_u64).unwrap_or_default();
     match word {
@@ -35,7 +37,7 @@ pub(super) fn text(word: &str, fields: &Map<String, Value>) -> String {
     }
 }
 
-/// As a follower of ZooKeeper has it: when sessions end is the leader's business.
+/// Formats `dump` as a ZooKeeper follower does: without expiry times, which only the leader tracks.
 fn dump(fields: &Map<String, Value>) -> String {
     let map = |name| fields.get(name).and_then(Value::as_object);
     let timeouts = map("session_id_to_timeout_ms");
@@ -52,13 +54,14 @@ fn dump(fields: &Map<String, Value>) -> String {
     )
 }
 
-/// Each key of a map on a line, with its values below.
-fn grouped(fields: &Map<String, Value>, name: &str, behind: &str) -> String {
+/// Formats each key of the map `name` on its own line, followed by `suffix`, with its values
+/// indented below it.
+fn grouped(fields: &Map<String, Value>, name: &str, suffix: &str) -> String {
     let mut text = String::new();
     let groups = fields.get(name).and_then(Value::as_object);
     for (key, values) in groups.into_iter().flatten() {
-        // Nothing goes wrong when text is written to memory.
-        let _ = writeln!(text, "{}{behind}", shown(key));
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "{}{suffix}", shown(key));
         for value in values.as_array().into_iter().flatten() {
             let value = match value {
                 Value::String(path) => path.clone(),
@@ -70,7 +73,7 @@ fn grouped(fields: &Map<String, Value>, name: &str, behind: &str) -> String {
     text
 }
 
-/// Ids of sessions are shown in hexadecimal. A path is no number.
+/// Formats a session id in hexadecimal. Returns a path unchanged.
 fn shown(key: &str) -> String {
     match key.parse::<i64>() {
         Ok(session) => format!("0x{session:x}"),
@@ -84,25 +87,25 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_form_is_that_of_zookeeper() {
-        let say = |word, fields: Value| text(word, fields.as_object().unwrap());
+    fn the_format_matches_zookeeper() {
+        let render = |word, fields: Value| text(word, fields.as_object().unwrap());
         let watched = json!({"session_id_to_watched_paths": {"255": ["/a", "/b"]}});
-        assert_eq!(say("wchc", watched), "0xff\n\t/a\n\t/b\n\n");
+        assert_eq!(render("wchc", watched), "0xff\n\t/a\n\t/b\n\n");
         let watchers = json!({"path_to_session_ids": {"/a": [255, -1]}});
         let expected = "/a\n\t0xff\n\t0xffffffffffffffff\n\n";
-        assert_eq!(say("wchp", watchers), expected);
+        assert_eq!(render("wchp", watchers), expected);
         let counts = json!({"num_connections": 1, "num_paths": 2, "num_total_watches": 3});
         let expected = "1 connections watching 2 paths\nTotal watches:3\n";
-        assert_eq!(say("wchs", counts), expected);
+        assert_eq!(render("wchs", counts), expected);
         let owned = json!({
             "session_id_to_timeout_ms": {"1": 4000, "255": 20000},
             "session_id_to_ephemeral_paths": {"255": ["/e"]},
         });
         let expected = "SessionTracker dump:\nGlobal Sessions(2):\n0x1\t4000ms\n0xff\t20000ms\n\
                         ephemeral nodes dump:\nSessions with Ephemerals (1):\n0xff:\n\t/e\n";
-        assert_eq!(say("dump", owned), expected);
+        assert_eq!(render("dump", owned), expected);
         let digests =
             json!({"digests": [{"zxid": 4_294_967_424_u64, "digest": 280_402_020_647_u64}]});
-        assert_eq!(say("hash", digests), "100000080: 280402020647\n");
+        assert_eq!(render("hash", digests), "100000080: 280402020647\n");
     }
 }

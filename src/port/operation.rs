@@ -1,26 +1,28 @@
-//! What a client asks for, in ZooKeeper's four letters.
+//! Classifies and names client requests for metrics, traces and the `cons` command.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". What it must never do: look at more than the kind of a request.
+//! Spec: `spec/6-server.md`.
 
 use jute::Request;
 use service::ClientInput;
 
-/// A request, as metrics and the word `cons` know it.
+/// The type of a request, without its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operation {
     pub(super) kind: Kind,
+    /// ZooKeeper's four-letter abbreviation.
     pub(super) name: &'static str,
-    /// In full, for traces.
+    /// The full name, which traces use.
     pub(super) full: &'static str,
 }
 
 /// Whether a request goes through the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It has a transaction.
+    /// The request creates a transaction.
     Update,
+    /// The local server handles the request.
     Read,
-    /// It waits for the leader, and changes nothing.
+    /// The request waits for the leader, but changes nothing.
     Sync,
 }
 

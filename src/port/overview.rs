@@ -1,12 +1,12 @@
-//! What a server says of itself on the status page, and what it knows of the others.
+//! The data for the status page: this server's state, and its own knowledge of the other members.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". What it must never do: say more of another server than this one knows.
+//! Spec: `spec/6-server.md`.
 
-use super::figures::uptime;
+use super::collector::uptime;
 use super::{ClientPort, Status, VERSION};
 use client::survey::{self, Known, Role, Server};
 use members::Endpoint;
-use metrics::Spread;
+use metrics::Distribution;
 use serde_json::{Value, json};
 use service::quorum::ServerRole;
 use service::stats::Mode;
@@ -15,77 +15,86 @@ use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use zab::DiskState;
 
-/// The requests that clients have made so far.
+/// The number of requests that the server has completed since it started.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Requests {
+pub struct RequestCounts {
+    /// Requests that create no transaction.
     pub reads: u64,
+    /// Requests that create a transaction.
     pub writes: u64,
 }
 
 /// A server's view of its ensemble.
 pub struct Overview {
+    /// The status of this server.
     pub own: Server,
-    /// The other members, and where they may be asked.
+    /// The other members, with the addresses at which to query them.
     pub others: Vec<Known>,
-    pub figures: Value,
-    /// What this server knows itself of the others.
-    insight: Insight,
+    /// The metrics that the status page shows.
+    pub metrics: Value,
+    /// This server's own knowledge of the other members.
+    knowledge: PeerKnowledge,
 }
 
-struct Insight {
+struct PeerKnowledge {
     me: ServerId,
     leader: Option<ServerId>,
-    /// Whom it hears, and whose history differs from its own.
-    heard: ServerSet,
+    /// The peers from which this server receives messages.
+    in_contact: ServerSet,
+    /// The peers whose history has diverged from this server's.
     diverged: ServerSet,
     observers: ServerSet,
-    /// If it leads: what each of those who follow has acknowledged, and the end of its own history.
+    /// On a leader: the last zxid that each learner acknowledged, and the leader's own last zxid.
     learners: Option<(BTreeMap<ServerId, Option<Zxid>>, Zxid)>,
 }
 
 impl Overview {
-    /// Adds what this server knows itself to what another one has said, or has not.
+    /// Adds this server's own knowledge to the result of querying another member.
     pub fn complete(&self, server: &mut Server) {
-        let insight = &self.insight;
-        let Some(id) = server.id.map(ServerId).filter(|id| *id != insight.me) else {
+        let knowledge = &self.knowledge;
+        let Some(id) = server.id.map(ServerId).filter(|id| *id != knowledge.me) else {
             return;
         };
-        let is_heard = insight.heard.contains(id);
+        let is_in_contact = knowledge.in_contact.contains(id);
         match server.role {
-            Role::NotKnown => (server.role, server.note) = insight.judge(id),
+            Role::NotKnown => (server.role, server.note) = knowledge.infer_role(id),
             Role::NoAnswer => {
                 let note = server.note.take().unwrap_or_default();
-                let me = insight.me;
-                server.note = Some(match is_heard {
-                    true => format!("{note}, but server {me} hears it"),
-                    false => format!("{note}, and server {me} does not hear it"),
+                let me = knowledge.me;
+                server.note = Some(if is_in_contact {
+                    format!("{note}, but server {me} receives its messages")
+                } else {
+                    format!("{note}, and server {me} has no contact with it")
                 });
             }
             _ => {}
         }
-        if let Some((learners, last)) = &insight.learners
+        if let Some((learners, last)) = &knowledge.learners
             && let Some(Some(acknowledged)) = learners.get(&id)
         {
             server.lag = Some(survey::lag(*last, *acknowledged));
         }
-        if insight.diverged.contains(id) {
-            server.note = Some(format!("its history is not that of server {}", insight.me));
+        if knowledge.diverged.contains(id) {
+            server.note = Some(format!(
+                "its history has diverged from server {}",
+                knowledge.me
+            ));
         }
     }
 }
 
-impl Insight {
-    /// What a server does that could not be asked, and what is wrong with it.
-    fn judge(&self, id: ServerId) -> (Role, Option<String>) {
+impl PeerKnowledge {
+    /// Infers the role of a member that could not be queried, with a note if it is unreachable.
+    fn infer_role(&self, id: ServerId) -> (Role, Option<String>) {
         let learners = self.learners.as_ref();
         let role = match learners.map(|(learners, _)| learners.get(&id)) {
             Some(Some(Some(_))) if self.observers.contains(id) => Role::Observer,
             Some(Some(Some(_))) => Role::Follower,
             Some(Some(None)) => Role::NotServing,
             _ if self.leader == Some(id) => Role::Leader,
-            _ if self.heard.contains(id) => Role::Running,
+            _ if self.in_contact.contains(id) => Role::Running,
             _ => {
-                let note = format!("server {} does not hear it", self.me);
+                let note = format!("server {} has no contact with it", self.me);
                 return (Role::NoAnswer, Some(note));
             }
         };
@@ -94,22 +103,26 @@ impl Insight {
 }
 
 impl ClientPort {
-    /// What clients have asked for so far.
-    pub fn requests_so_far(&self) -> Requests {
+    /// Returns the number of reads and writes that the server has completed.
+    pub fn request_counts(&self) -> RequestCounts {
         let stats = self.stats.lock();
-        Requests {
+        RequestCounts {
             reads: stats.reads.all.count,
             writes: stats.updates.all.count,
         }
     }
 
-    /// This server's view; `None` if it is just stopping.
+    /// Returns this server's view of the ensemble, or `None` during shutdown.
     pub async fn overview(&self) -> Option<Overview> {
         let status = self.status().await?;
         let quorum = &status.quorum;
         let others = status.servers.iter().filter(|(id, _)| **id != quorum.sid);
         let others = others.map(|(id, server)| (*id, server.clone()));
-        let usual_port = self.place.lock().as_ref().map_or(2181, |place| place.port);
+        let usual_port = self
+            .endpoint
+            .lock()
+            .as_ref()
+            .map_or(2181, |endpoint| endpoint.port);
         let (leader, learners) = match &quorum.role {
             ServerRole::Leading { active, .. } => (None, Some((active.clone(), quorum.last))),
             ServerRole::Following { leader, .. } => (Some(*leader), None),
@@ -118,11 +131,11 @@ impl ClientPort {
         Some(Overview {
             own: self.own(&status),
             others: survey::known(others, usual_port),
-            figures: self.overview_figures(&status),
-            insight: Insight {
+            metrics: self.page_metrics(&status),
+            knowledge: PeerKnowledge {
                 me: quorum.sid,
                 leader,
-                heard: status.links.keys().copied().collect(),
+                in_contact: status.links.keys().copied().collect(),
                 diverged: quorum.diverged.keys().copied().collect(),
                 observers: quorum.membership.observers,
                 learners,
@@ -133,15 +146,15 @@ impl ClientPort {
     fn own(&self, status: &Status) -> Server {
         let (quorum, stats) = (&status.quorum, self.stats.lock());
         let note = match (quorum.mismatch, quorum.disk_state) {
-            (Some(_), _) => Some("its tree is not that of the others: see its log"),
+            (Some(_), _) => Some("its data tree differs from the other servers'; see its log"),
             (None, DiskState::Wiped) => {
-                Some("disk: was empty: counts in no quorum until it is up to date")
+                Some("disk: was empty; does not count toward a quorum until it has caught up")
             }
             (None, DiskState::Intact | DiskState::New) => None,
         };
         let mut own = Server {
             id: Some(quorum.sid.0),
-            address: self.own_place(status),
+            address: self.client_address(status),
             role: match status.stats.mode {
                 Mode::Looking => Role::NotServing,
                 Mode::Follower => Role::Follower,
@@ -154,7 +167,7 @@ impl ClientPort {
             connections: Some(self.connection_count()),
             outstanding: Some(stats.outstanding),
             average_latency: Some(survey::tenths(stats.latency.average())),
-            greatest_latency: Some(stats.latency.most),
+            greatest_latency: Some(stats.latency.max),
             note: note.map(str::to_owned),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),
             ..Server::default()
@@ -163,22 +176,23 @@ impl ClientPort {
         own
     }
 
-    /// Where clients find this server.
-    fn own_place(&self, status: &Status) -> Option<Endpoint> {
-        let mut place = self.place.lock().clone()?;
-        if ["", "0.0.0.0", "::"].contains(&place.host.as_str()) {
-            place.host = match status.servers.get(&status.quorum.sid) {
+    /// Returns the address at which clients reach this server.
+    fn client_address(&self, status: &Status) -> Option<Endpoint> {
+        let mut endpoint = self.endpoint.lock().clone()?;
+        if ["", "0.0.0.0", "::"].contains(&endpoint.host.as_str()) {
+            endpoint.host = match status.servers.get(&status.quorum.sid) {
                 Some(own) => own.peer().host.clone(),
                 None => "localhost".to_owned(),
             };
         }
-        Some(place)
+        Some(endpoint)
     }
 
-    fn overview_figures(&self, status: &Status) -> Value {
+    fn page_metrics(&self, status: &Status) -> Value {
         const MEBIBYTE: f64 = 1_048_576.0;
         let (stats, clients) = (&status.stats, self.stats.lock());
-        let worst = |spread: &Spread| spread.quantiles([990]).map(|[worst]| worst);
+        let worst =
+            |distribution: &Distribution| distribution.quantiles([990]).map(|[worst]| worst);
         json!({
             "sessions": stats.sessions,
             "local_sessions": stats.local_sessions,
@@ -190,12 +204,12 @@ impl ClientPort {
             "read_p99": worst(&clients.reads),
             "write_p99": worst(&clients.updates),
             "flush_p99": worst(&status.flushes),
-            "serves_for": uptime(status).map(|millis| duration(millis / 1000)),
+            "uptime": uptime(status).map(|millis| duration(millis / 1000)),
         })
     }
 }
 
-/// A duration in its two greatest units.
+/// Formats a duration with at most two units, such as `3 h 20 min`.
 fn duration(seconds: i64) -> String {
     match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60) {
         (0, 0, 0) => format!("{seconds} s"),

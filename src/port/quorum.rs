@@ -1,6 +1,9 @@
-//! The answer to the word `quor`: what a server knows of the quorum, whether there is one or not.
+//! Formats the four-letter command `quor`, which shows a server's view of the quorum.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: leave a server of the ensemble out.
+//! The command also works while there is no quorum. A leader lists every member, including those
+//! that it cannot reach.
+//!
+//! Spec: `spec/6-server.md`.
 
 use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
@@ -9,16 +12,14 @@ use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
 use zab::DiskState;
 
-/// Lines of `name: value`. `links` says whom each server hears that this one hears.
+/// Returns lines of the form `name: value`. `links` maps each peer from which this server receives
+/// messages to the servers from which that peer receives messages.
 pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>) -> String {
     let mut text = format!(
         "Server: {}\nRole: {}\nQuorum: {}\n",
         quorum.sid,
         role(&quorum.role),
-        match quorum.has_quorum() {
-            true => "yes",
-            false => "no",
-        }
+        if quorum.has_quorum() { "yes" } else { "no" }
     );
     // Writing to a string cannot fail.
     let mut line = |name: &str, value: &str| {
@@ -51,10 +52,13 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
     }
     match quorum.disk_state {
         DiskState::Intact => {}
-        DiskState::New => line("Disk", "empty: counts only where nobody has data"),
+        DiskState::New => line(
+            "Disk",
+            "empty; counts toward a quorum only if no server has data",
+        ),
         DiskState::Wiped => line(
             "Disk",
-            "was empty: counts in no quorum until it is up to date",
+            "was empty; does not count toward a quorum until it has caught up",
         ),
     }
     for (peer, divergence) in &quorum.diverged {
@@ -66,20 +70,20 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
     if let ServerRole::Leading { active, .. } = &quorum.role {
         let memberships = [Some(&quorum.membership), quorum.next_membership.as_ref()];
         let members = memberships.into_iter().flatten().map(members);
-        let guests = active.keys().copied().collect();
-        let all = members.fold(guests, |all: ServerSet, some| all.union(&some));
+        let learners = active.keys().copied().collect();
+        let all = members.fold(learners, |all: ServerSet, some| all.union(&some));
         for peer in all.iter().filter(|peer| *peer != quorum.sid) {
             let state = match active.get(&peer) {
-                None => "not heard of".to_owned(),
+                None => "no contact".to_owned(),
                 Some(None) => "not up to date".to_owned(),
                 Some(Some(Zxid(acked))) => format!("has acknowledged 0x{acked:x}"),
             };
             line(&format!("Server {peer}"), &state);
         }
     }
-    line("Hears", &list(&links.keys().copied().collect()));
-    for (peer, hears) in links {
-        line(&format!("Server {peer} hears"), &list(hears));
+    line("Receives from", &list(&links.keys().copied().collect()));
+    for (peer, senders) in links {
+        line(&format!("Server {peer} receives from"), &list(senders));
     }
     text
 }
@@ -90,14 +94,15 @@ fn role(role: &ServerRole) -> String {
             candidate,
             supporters,
         } => format!("LOOKING, votes for {candidate} with {}", list(supporters)),
-        ServerRole::Following { leader, serving } => match serving {
-            true => format!("FOLLOWING {leader}"),
-            false => format!("FOLLOWING {leader}, not up to date"),
-        },
-        ServerRole::Leading { established, .. } => match established {
-            true => "LEADING".to_owned(),
-            false => "LEADING, not established".to_owned(),
-        },
+        ServerRole::Following {
+            leader,
+            serving: true,
+        } => format!("FOLLOWING {leader}"),
+        ServerRole::Following { leader, .. } => format!("FOLLOWING {leader}, not up to date"),
+        ServerRole::Leading {
+            established: true, ..
+        } => "LEADING".to_owned(),
+        ServerRole::Leading { .. } => "LEADING, not established".to_owned(),
     }
 }
 
@@ -107,9 +112,10 @@ fn members(membership: &Membership) -> ServerSet {
 
 fn list(servers: &ServerSet) -> String {
     let ids: Vec<String> = servers.iter().map(|sid| sid.to_string()).collect();
-    match ids.is_empty() {
-        true => "-".to_owned(),
-        false => ids.join(" "),
+    if ids.is_empty() {
+        "-".to_owned()
+    } else {
+        ids.join(" ")
     }
 }
 
@@ -120,7 +126,7 @@ mod tests {
     use types::Epoch;
 
     #[test]
-    fn a_leader_tells_who_counts_how_much_now_and_next_and_how_far_each_is() {
+    fn a_leader_reports_both_memberships_and_each_learners_progress() {
         let [one, two, three] = [1, 2, 3].map(ServerId);
         let now = Membership::weighted([vec![(one, 3), (two, 1)], vec![(three, 1)]]);
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
@@ -161,9 +167,9 @@ Observers: -
 Next voters: 1 2
 Next observers: -
 Server 2: not up to date
-Server 3: not heard of
-Hears: 2
-Server 2 hears: 1 3
+Server 3: no contact
+Receives from: 2
+Server 2 receives from: 1 3
 ";
         let links = [(two, [one, three].into_iter().collect())];
         assert_eq!(quor(&quorum, &links.into()), expected);

@@ -1,121 +1,127 @@
-//! Counts of what clients do, for metrics and four-letter words.
+//! Counters of client activity, for metrics and four-letter commands.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". What it must never do: cost more than a few additions a request.
+//! They are updated for every request, so each update costs only a few additions.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::auth::Sought;
+use super::auth::EnsembleMatch;
 use super::operation::{Kind, Operation};
 use jute::{ConnectResponse, EventType, Reply, WatchEvent};
-use metrics::{Latency, Sizes, Spread};
+use metrics::{Aggregate, Distribution, Sizes};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use types::Zxid;
 use znode::SessionId;
 
-/// The xid of a ping, which is no request of the application.
+/// The xid that clients use for pings.
 const PING: i32 = -2;
 
-/// The bytes before each message that say how long it is.
-pub(super) const LENGTH: usize = 4;
+/// The size of a message's length prefix.
+pub(super) const LENGTH_PREFIX_BYTES: usize = 4;
 
-/// Counts of the whole server.
+/// The counters of the whole server.
 #[derive(Clone, Debug, Default)]
-pub struct Stats {
+pub(crate) struct Stats {
     pub received: u64,
     pub sent: u64,
     pub outstanding: u64,
-    pub latency: Latency,
-    /// From request to answer: those that have a transaction, and the others.
-    pub updates: Spread,
-    pub reads: Spread,
-    /// Requests for a sync that wait.
+    pub latency: Aggregate,
+    /// The latency of requests that create a transaction, in milliseconds.
+    pub updates: Distribution,
+    /// The latency of all other requests, in milliseconds.
+    pub reads: Distribution,
+    /// Pending `sync` requests.
     pub syncs: u64,
     pub bytes_received: u64,
-    pub answers: Sizes,
-    pub bytes_of_answers: u64,
-    pub bytes_of_events: u64,
-    pub watches: Fired,
-    pub arrivals: Arrivals,
-    /// Requests above `jute.maxbuffer`.
+    pub response_sizes: Sizes,
+    pub response_bytes: u64,
+    pub event_bytes: u64,
+    pub watches: TriggeredWatches,
+    pub connects: ConnectStats,
+    /// Requests that exceeded `jute.maxbuffer`.
     pub too_large: u64,
-    /// How often a connection was not read because too much was under way.
-    pub held_back: u64,
-    /// Reads that were answered without the event loop.
+    /// The number of times that backpressure paused reading from a connection.
+    pub read_pauses: u64,
+    /// Reads that were served from the read view, without the event loop.
     pub from_view: u64,
 }
 
 impl Stats {
-    /// What `srvr` shows is counted anew.
+    /// Resets the counters that `srvr` shows.
     pub(super) fn reset(&mut self) {
         (self.received, self.sent) = (0, 0);
-        self.latency = Latency::default();
+        self.latency = Aggregate::default();
     }
 
-    /// A four-letter word has come.
-    pub(super) fn on_word(&mut self) {
+    /// Counts a four-letter command.
+    pub(super) fn on_command(&mut self) {
         self.received += 1;
-        self.bytes_received += LENGTH as u64;
+        self.bytes_received += LENGTH_PREFIX_BYTES as u64;
     }
 
-    /// An answer has so many bytes, with its length.
-    pub(super) fn on_answered(&mut self, bytes: usize) {
-        self.bytes_of_answers += bytes as u64;
-        self.answers.add(bytes as u64);
+    /// Counts a response. `bytes` includes the length prefix.
+    pub(super) fn on_response_bytes(&mut self, bytes: usize) {
+        self.response_bytes += bytes as u64;
+        self.response_sizes.add(bytes as u64);
     }
 }
 
-/// Who wanted to connect.
+/// The counters of connection attempts.
 #[derive(Clone, Debug, Default)]
-pub struct Arrivals {
-    /// Those that asked for a session, and those among them that had one already.
+pub struct ConnectStats {
+    /// Connect requests.
     pub sessions: u64,
+    /// Connect requests that resumed an existing session.
     pub renewed: u64,
-    /// Refused because there are too many connections.
+    /// Connections that exceeded a connection limit.
     pub rejected: u64,
-    /// Refused because too many came at a time, and by how many tokens each arrival went beyond what there was.
+    /// Connect requests that the connection throttle rejected.
     pub throttled: u64,
-    pub deficit: Spread,
-    /// Closed because they did not say anything.
-    pub silent: u64,
-    /// Identities that were not proved.
-    pub unproved: u64,
-    /// Clients that have said which ensemble they look for: any, this one, or another.
-    pub for_any: u64,
-    pub for_this: u64,
-    pub for_another: u64,
-    /// Without TLS: from this machine, and from others.
-    pub clear_local: u64,
-    pub clear_remote: u64,
-    /// Those of the AdminServer's that it was asked in the clear although it speaks TLS.
-    pub clear_admin: u64,
-    /// TLS handshakes: under way, and failed.
-    pub shaking_hands: u64,
-    pub not_shaken: u64,
+    /// The number of tokens that each connect request lacked.
+    pub deficit: Distribution,
+    /// Connections that timed out before sending a complete connect request.
+    pub timed_out: u64,
+    /// Failed authentications.
+    pub auth_failures: u64,
+    /// The results of the ensemble name check: skipped, matched and mismatched.
+    pub ensemble_skipped: u64,
+    pub ensemble_matched: u64,
+    pub ensemble_mismatched: u64,
+    /// Plaintext connections from this machine and from other machines.
+    pub plaintext_local: u64,
+    pub plaintext_remote: u64,
+    /// Plaintext requests to an AdminServer that also offers TLS.
+    pub plaintext_admin: u64,
+    /// TLS handshakes in progress.
+    pub handshakes_in_progress: u64,
+    /// TLS handshakes that failed or timed out.
+    pub handshake_failures: u64,
 }
 
-impl Arrivals {
-    /// A client has said which ensemble it looks for.
-    pub(super) fn on_sought(&mut self, sought: Sought) {
-        *match sought {
-            Sought::Any => &mut self.for_any,
-            Sought::This => &mut self.for_this,
-            Sought::Other => &mut self.for_another,
+impl ConnectStats {
+    /// Counts the result of an ensemble name check.
+    pub(super) fn on_ensemble_check(&mut self, ensemble_match: EnsembleMatch) {
+        *match ensemble_match {
+            EnsembleMatch::Any => &mut self.ensemble_skipped,
+            EnsembleMatch::This => &mut self.ensemble_matched,
+            EnsembleMatch::Other => &mut self.ensemble_mismatched,
         } += 1;
     }
 }
 
-/// How many watches each event has fired.
+/// The number of watches that each event triggered, by event type.
 #[derive(Clone, Debug, Default)]
-pub struct Fired {
-    created: Spread,
-    deleted: Spread,
-    changed: Spread,
-    children: Spread,
-    /// The event whose clients are just being told, and how many they are.
+pub struct TriggeredWatches {
+    created: Distribution,
+    deleted: Distribution,
+    changed: Distribution,
+    children: Distribution,
+    /// The event that is being delivered, and the number of its recipients so far.
     current: Option<(WatchEvent, u64)>,
 }
 
-impl Fired {
+impl TriggeredWatches {
     fn on_event(&mut self, event: &WatchEvent) {
         match &mut self.current {
             Some((current, count)) if current == event => *count += 1,
@@ -137,8 +143,8 @@ impl Fired {
         }
     }
 
-    /// What there was so far, by ZooKeeper's names.
-    pub(super) fn spreads(mut self) -> [(&'static str, Spread); 4] {
+    /// Returns the distributions with ZooKeeper's metric names.
+    pub(super) fn distributions(mut self) -> [(&'static str, Distribution); 4] {
         self.finish();
         [
             ("node_created_watch_count", self.created),
@@ -149,7 +155,7 @@ impl Fired {
     }
 }
 
-/// Counts of one connection.
+/// The counters of one connection.
 pub(super) struct ConnectionStats {
     pub(super) address: SocketAddr,
     pub(super) is_secure: bool,
@@ -157,15 +163,15 @@ pub(super) struct ConnectionStats {
     pub(super) sent: u64,
     pub(super) session: SessionId,
     pub(super) timeout_ms: i32,
-    /// Milliseconds since the Unix epoch.
+    /// The time of connection, in milliseconds since the Unix epoch.
     pub(super) established: u64,
     pub(super) last_operation: &'static str,
     pub(super) last_response: Option<Instant>,
     pub(super) last_latency: u64,
     pub(super) last_xid: i32,
     pub(super) last_zxid: Zxid,
-    pub(super) latency: Latency,
-    /// The requests that are not answered yet, and when they came: answers come in the same order.
+    pub(super) latency: Aggregate,
+    /// The outstanding requests with their arrival times. Responses come in the same order.
     waiting: VecDeque<(Instant, Operation)>,
 }
 
@@ -184,15 +190,15 @@ impl ConnectionStats {
             last_latency: 0,
             last_xid: 0,
             last_zxid: Zxid::ZERO,
-            latency: Latency::default(),
+            latency: Aggregate::default(),
             waiting: VecDeque::new(),
         }
     }
 
-    /// What `cons` shows is counted anew.
+    /// Resets the counters that `cons` shows.
     pub(super) fn reset(&mut self) {
         (self.received, self.sent) = (0, 0);
-        self.latency = Latency::default();
+        self.latency = Aggregate::default();
         (self.last_operation, self.last_response, self.last_latency) = ("NA", None, 0);
     }
 
@@ -216,10 +222,10 @@ impl ConnectionStats {
     ) {
         self.session = response.session;
         self.timeout_ms = response.timeout_ms;
-        self.on_answer(server, now);
+        self.on_response(server, now);
     }
 
-    /// Says what is answered, and since when it was there.
+    /// Counts a reply. Returns the arrival time and the operation of its request.
     pub(super) fn on_reply(
         &mut self,
         server: &mut Stats,
@@ -230,10 +236,10 @@ impl ConnectionStats {
             self.last_xid = reply.xid;
         }
         self.last_zxid = reply.zxid;
-        self.on_answer(server, now)
+        self.on_response(server, now)
     }
 
-    fn on_answer(&mut self, server: &mut Stats, now: Instant) -> Option<(Instant, Operation)> {
+    fn on_response(&mut self, server: &mut Stats, now: Instant) -> Option<(Instant, Operation)> {
         self.sent += 1;
         server.sent += 1;
         self.last_response = Some(now);
@@ -269,7 +275,7 @@ impl ConnectionStats {
     }
 }
 
-/// Milliseconds since the Unix epoch.
+/// Returns the wall-clock time in milliseconds since the Unix epoch.
 fn now() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -287,7 +293,7 @@ mod tests {
             path: "/a".to_owned(),
             zxid: Zxid(zxid),
         };
-        let mut fired = Fired::default();
+        let mut fired = TriggeredWatches::default();
         let (first, second) = (EventType::DataChanged, EventType::Deleted);
         for event in [
             event(first, 1),
@@ -298,8 +304,8 @@ mod tests {
             fired.on_event(&event);
         }
         let counts = fired
-            .spreads()
-            .map(|(_, spread)| (spread.all.count, spread.all.total));
+            .distributions()
+            .map(|(_, distribution)| (distribution.all.count, distribution.all.sum));
         assert_eq!(counts, [(0, 0), (1, 1), (2, 3), (0, 0)]);
     }
 }

@@ -1,10 +1,12 @@
-//! What the event loop tells of the server, for four-letter words, metrics and the AdminServer.
+//! The snapshot of server state behind four-letter commands, metrics and the AdminServer.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: cost more the more there is in the tree. What may be large shares its
-//! memory with the state.
+//! Large fields share their memory with the actor's state, so the cost of a snapshot does not
+//! depend on the size of the tree.
+//!
+//! Spec: `spec/6-server.md`.
 
 use members::PeerAddress;
-use metrics::{Seen, Spread};
+use metrics::{Distribution, ProtocolMetrics};
 use peer::transport::Counters;
 use service::Stats;
 use service::quorum::QuorumStatus;
@@ -17,39 +19,49 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::Tree;
 
-/// What the event loop knows of the server.
+/// A snapshot of the server's state, taken by the event loop.
 #[derive(Clone, Debug)]
 pub struct Status {
+    /// The server's mode, and its counts of znodes, sessions and watches.
     pub stats: Stats,
-    /// How long flushes of the disk took, and how many saves are not durable yet.
-    pub flushes: Spread,
+    /// The durations of log fsyncs, in milliseconds.
+    pub flushes: Distribution,
+    /// The number of saves that are not durable yet.
     pub unsaved: usize,
-    /// How many of them took longer than `fsync.warningthresholdms`.
+    /// The number of fsyncs that exceeded `fsync.warningthresholdms`.
     pub slow_flushes: u64,
-    /// How long snapshots took.
-    pub snapshots: Spread,
-    pub start: Start,
-    /// When the certificate ends that this server shows to the others, in seconds since the Unix epoch.
+    /// The durations of snapshots, in milliseconds.
+    pub snapshots: Distribution,
+    /// The duration of startup.
+    pub start: StartupTimes,
+    /// The expiry of this server's peer certificate, in seconds since the Unix epoch.
     pub valid_until: Option<i64>,
-    pub seen: Seen,
+    /// The metrics of elections, synchronization and broadcast.
+    pub protocol: ProtocolMetrics,
+    /// The server's current epoch.
     pub epoch: Epoch,
-    /// What has come to nothing between the servers.
+    /// The counts of rejected and dropped peer traffic.
     pub datagrams: Counters,
-    /// Whom each server hears that this one hears.
+    /// For each peer from which this server receives messages, the servers from which that peer
+    /// receives messages.
     pub links: BTreeMap<ServerId, ServerSet>,
+    /// The server's role, membership and log positions.
     pub quorum: QuorumStatus,
-    /// The members of the ensemble; empty if this server stands alone.
+    /// The members of the ensemble. The map is empty on a standalone server.
     pub servers: BTreeMap<ServerId, PeerAddress>,
+    /// The data tree.
     pub tree: Tree,
-    /// Its digests after some of the last transactions.
+    /// The tree digests that were recorded after recent transactions.
     pub digests: Vector<(Zxid, u64)>,
+    /// The watches of this server's clients.
     pub watches: Watches,
 }
 
-/// How long the start took.
+/// The durations of the startup phases.
 #[derive(Clone, Copy, Debug)]
-pub struct Start {
-    /// Everything with the data directory.
+pub struct StartupTimes {
+    /// The total time to open and recover the data directory.
     pub opened: Duration,
+    /// The time spent loading the snapshot and replaying the log.
     pub loading: Loading,
 }

@@ -1,6 +1,8 @@
-//! The threads that serve connections beside that of the event loop (`clientThreads`).
+//! The optional threads that serve client connections (`clientThreads`).
 //!
-//! Spec: `spec/6-server.md`, "Reads on every core". What it must never do: move a connection from one thread to another.
+//! A connection stays on one thread for its whole lifetime.
+//!
+//! Spec: `spec/6-server.md`.
 
 use std::io;
 use std::sync::Arc;
@@ -9,18 +11,18 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// The threads, which end with their connections when this is dropped.
+/// The client threads. Dropping this value stops them and closes their connections.
 pub struct Threads(Vec<(oneshot::Sender<()>, JoinHandle<()>)>);
 
-/// Finds a thread for each connection.
+/// Assigns each new connection to a thread.
 #[derive(Default)]
 pub struct Dispatcher(Vec<Arc<Handle>>);
 
 impl Threads {
-    /// Starts so many. With none, connections are served by the thread that accepts them.
+    /// Starts `count` threads. If `count` is zero, the accepting thread serves all connections.
     ///
     /// # Errors
-    /// If the system refuses a thread.
+    /// Fails if a thread or its runtime cannot be created.
     pub fn start(count: usize) -> io::Result<(Self, Dispatcher)> {
         let (mut threads, mut dispatcher) = (Self(Vec::new()), Dispatcher::default());
         for number in 1..=count {
@@ -30,7 +32,7 @@ impl Threads {
             let thread = thread::Builder::new().name(format!("clients-{number}"));
             let thread = thread.spawn(move || {
                 let _ = runtime.block_on(ended);
-                // A long answer that is just being made must not hold up the end.
+                // Do not delay shutdown for a deferred response that is still being built.
                 runtime.shutdown_background();
             })?;
             threads.0.push((end, thread));
@@ -43,25 +45,26 @@ impl Drop for Threads {
     fn drop(&mut self) {
         for (end, thread) in self.0.drain(..) {
             drop(end);
-            // A panic has been told of.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
 }
 
 impl Dispatcher {
-    /// Whether connections have threads of their own.
+    /// Returns whether connections are served outside the event loop's thread.
     pub(super) fn has_threads(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// Has a socket served by the thread that has fewest. `serve` is told if the system does not let it go there.
+    /// Runs `serve` on the thread with the fewest connections. `serve` receives an error if the
+    /// socket cannot be moved to that thread.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(
         &self,
         stream: TcpStream,
         serve: impl FnOnce(io::Result<TcpStream>) -> F + Send + 'static,
     ) {
-        // Each connection has a clone.
+        // Each connection holds a clone of its thread's handle, so the reference count is the load.
         let Some(thread) = self.0.iter().min_by_key(|thread| Arc::strong_count(thread)) else {
             return drop(tokio::spawn(serve(Ok(stream))));
         };

@@ -1,23 +1,24 @@
-//! How many clients may connect in a time: a bucket of tokens that fills steadily.
+//! A token bucket that limits the rate of new connections (ZooKeeper's `connection_throttle_*`).
 //!
-//! Spec: `spec/6-server.md`, "Greedy clients"; ZooKeeper's `connection_throttle_*`. What it must never do: refuse anybody if it is not
-//! configured.
+//! It admits every connection unless a bucket size is configured.
+//!
+//! Spec: `spec/6-server.md`.
 
 use config::{ConnectionThrottle, Weights};
 use std::time::Instant;
 
-/// What a client asks for when it connects.
+/// The kind of session that a connect request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
-    /// A session of the ensemble.
+pub(super) enum SessionKind {
+    /// A new replicated session.
     Global,
-    /// A session of this server alone.
+    /// A new session that exists only on this server.
     Local,
-    /// Its own session again.
+    /// An existing session.
     Renewed,
 }
 
-/// The bucket.
+/// The token bucket.
 #[derive(Debug)]
 pub(super) struct Throttle {
     config: ConnectionThrottle,
@@ -26,7 +27,7 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// A full bucket.
+    /// Creates a full bucket.
     pub(super) fn new(config: ConnectionThrottle, now: Instant) -> Self {
         Self {
             tokens: config.tokens,
@@ -35,8 +36,9 @@ impl Throttle {
         }
     }
 
-    /// How many tokens are missing for a client to connect now. If none are, it has taken its own.
-    pub(super) fn deficit(&mut self, now: Instant, arrival: Arrival) -> u64 {
+    /// Takes the tokens for a connection and returns 0. If there are too few, takes none and
+    /// returns the number that is missing.
+    pub(super) fn deficit(&mut self, now: Instant, arrival: SessionKind) -> u64 {
         let config = &self.config;
         if config.tokens == 0 {
             return 0;
@@ -45,15 +47,16 @@ impl Throttle {
         let periods = u32::try_from(periods).unwrap_or(u32::MAX);
         let more = config.fill_count.saturating_mul(periods.into());
         self.tokens = self.tokens.saturating_add(more).min(config.tokens);
-        self.filled = match self.tokens == config.tokens {
-            true => now, // Into a full bucket nothing has come.
-            false => self.filled + config.fill_time * periods,
+        self.filled = if self.tokens == config.tokens {
+            now // A full bucket accumulates no credit.
+        } else {
+            self.filled + config.fill_time * periods
         };
         let needed = match (&config.weights, arrival) {
             (None, _) => 1,
-            (Some(Weights { global, .. }), Arrival::Global) => *global,
-            (Some(Weights { local, .. }), Arrival::Local) => *local,
-            (Some(Weights { renewed, .. }), Arrival::Renewed) => *renewed,
+            (Some(Weights { global, .. }), SessionKind::Global) => *global,
+            (Some(Weights { local, .. }), SessionKind::Local) => *local,
+            (Some(Weights { renewed, .. }), SessionKind::Renewed) => *renewed,
         };
         let deficit = needed.saturating_sub(self.tokens);
         if deficit == 0 {
@@ -80,12 +83,12 @@ mod tests {
     }
 
     #[test]
-    fn as_many_connect_as_there_are_tokens_and_more_when_the_bucket_fills() {
+    fn connections_consume_tokens_and_the_bucket_refills() {
         let (mut throttle, start) = throttle(3, None);
         let mut admitted = |millis| {
             let now = start + Duration::from_millis(millis);
             (0..9)
-                .take_while(|_| throttle.deficit(now, Arrival::Global) == 0)
+                .take_while(|_| throttle.deficit(now, SessionKind::Global) == 0)
                 .count()
         };
         assert_eq!(admitted(0), 3);
@@ -93,27 +96,27 @@ mod tests {
         assert_eq!(admitted(10), 2);
         assert_eq!(admitted(15), 0);
         assert_eq!(admitted(20), 2);
-        assert_eq!(admitted(1 << 50), 3, "never more than fit");
+        assert_eq!(admitted(1 << 50), 3, "the bucket size is the limit");
     }
 
     #[test]
-    fn without_tokens_nobody_is_refused() {
+    fn a_bucket_size_of_zero_disables_the_throttle() {
         let (mut throttle, now) = throttle(0, None);
-        assert!((0..1000).all(|_| throttle.deficit(now, Arrival::Global) == 0));
+        assert!((0..1000).all(|_| throttle.deficit(now, SessionKind::Global) == 0));
     }
 
     #[test]
-    fn a_session_of_the_ensemble_can_cost_more_than_a_local_one() {
+    fn a_global_session_can_cost_more_than_a_local_one() {
         let weights = Weights {
             global: 3,
             renewed: 2,
             local: 1,
         };
         let (mut throttle, now) = throttle(6, Some(weights));
-        assert_eq!(throttle.deficit(now, Arrival::Global), 0);
-        assert_eq!(throttle.deficit(now, Arrival::Renewed), 0);
-        assert_eq!(throttle.deficit(now, Arrival::Renewed), 1);
-        assert_eq!(throttle.deficit(now, Arrival::Local), 0);
-        assert_eq!(throttle.deficit(now, Arrival::Local), 1);
+        assert_eq!(throttle.deficit(now, SessionKind::Global), 0);
+        assert_eq!(throttle.deficit(now, SessionKind::Renewed), 0);
+        assert_eq!(throttle.deficit(now, SessionKind::Renewed), 1);
+        assert_eq!(throttle.deficit(now, SessionKind::Local), 0);
+        assert_eq!(throttle.deficit(now, SessionKind::Local), 1);
     }
 }

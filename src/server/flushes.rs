@@ -3,7 +3,7 @@
 //! Spec: `spec/6-server.md`, "What the log says". What it must never do: blame the disk for the time in which it had nothing to do, or fill
 //! the log of a server whose disk is slow.
 
-use metrics::Spread;
+use metrics::Distribution;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ pub struct Flushes {
     /// What takes longer is worth a warning (`fsync.warningthresholdms`).
     threshold: Duration,
     warned: Option<Instant>,
-    times: Spread,
+    times: Distribution,
     /// How many took longer than that.
     slow: u64,
 }
@@ -32,7 +32,7 @@ impl Flushes {
             free_since: None,
             threshold,
             warned: None,
-            times: Spread::default(),
+            times: Distribution::default(),
             slow: 0,
         }
     }
@@ -61,7 +61,7 @@ impl Flushes {
     }
 
     /// What there was so far.
-    pub fn times(&self) -> &Spread {
+    pub fn times(&self) -> &Distribution {
         &self.times
     }
 
@@ -79,7 +79,7 @@ impl Flushes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metrics::Latency;
+    use metrics::Aggregate;
 
     #[test]
     fn a_slow_flush_is_told_once_in_a_while_and_waiting_for_another_one_is_not_blamed_on_it() {
@@ -97,11 +97,11 @@ mod tests {
         assert_eq!(flushes.on_saved(at(11_000), 1), None);
         flushes.on_save(at(18_000));
         assert!(flushes.on_saved(at(20_000), 1).is_some());
-        let times = Latency {
+        let times = Aggregate {
             count: 5,
-            total: 900 + 900 + 3000 + 3000 + 2000,
-            least: 900,
-            most: 3000,
+            sum: 900 + 900 + 3000 + 3000 + 2000,
+            min: 900,
+            max: 3000,
         };
         assert_eq!(flushes.slow(), 3);
         assert_eq!((flushes.times().all, flushes.pending()), (times, 0));

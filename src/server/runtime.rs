@@ -13,13 +13,15 @@ use crate::signals::{Asked, Signals};
 use crate::supervisor;
 use config::Config;
 use members::PeerAddress;
-use metrics::Progress;
+use metrics::ProtocolTracker;
 use peer::channel::{Channels, Identity, Random, system_random};
 use peer::encoding::Encoded;
 use peer::peers::{PeerEvent, PeerSockets};
 use peer::transport::{Greeting, Transport};
 use port::audit;
-use port::{ClientPort, ConnectionId, Door, Held, Start, Status, StatusRequest, Threads};
+use port::{
+    ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes, Status, StatusRequest, Threads,
+};
 use service::Input;
 use service::clock::Time;
 use service::replica::State;
@@ -36,7 +38,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
-use traces::{Traces, Writes};
+use traces::{Traces, WriteTracer};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
@@ -94,7 +96,7 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let traces = Traces::of_environment(config.my_id);
+    let traces = Traces::from_environment(config.my_id);
     let serving = serve(config, dir, opened, journal, on_hangup, traces.clone());
     let result = LocalSet::new().block_on(&runtime, serving);
     // A name that is just being looked up must not hold up the end.
@@ -135,7 +137,10 @@ async fn serve(
     let (_threads, dispatcher) = Threads::start(threads)?;
     let port = ClientPort::new(config.clone(), word_sender, traces.clone(), dispatcher);
     let port = port.map_err(RunError::Tls)?;
-    let doors = port.bind().await.map_err(RunError::Socket)?;
+    let doors = port
+        .bind()
+        .await
+        .map_err(|error| RunError::Socket(error.to_string()))?;
     log_start(&config, &dir, &doors);
     let (zab, service) = tell(&config, random()?, u64::from_ne_bytes(random()?));
     let replica = Replica::new(Zab::new(zab), service);
@@ -157,7 +162,7 @@ async fn serve(
         incarnation: u64::from_le_bytes(incarnation).max(1),
         ..dir.storage().clone()
     };
-    let start = Start {
+    let start = StartupTimes {
         opened,
         loading: dir.loading(),
     };
@@ -175,13 +180,13 @@ async fn serve(
     let machine = Machine {
         sockets,
         port: Arc::clone(&port),
-        held: Held::default(),
+        held: OutputBuffer::default(),
         has_views,
         log,
         clock: Clock::start(Instant::now()),
         flushes: Flushes::new(config.slow_flush),
-        progress: Progress::new(Instant::now()),
-        writes: traces.map(Writes::new),
+        progress: ProtocolTracker::new(Instant::now()),
+        writes: traces.map(WriteTracer::new),
         start,
         audited: config.audit.then_some(storage.history.last_zxid()),
         events: sender.clone(),
@@ -323,14 +328,14 @@ fn tell_slow_flush(config: &Config, took: Duration) {
     );
 }
 
-fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, doors: &[Door]) {
+fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, doors: &[Listener]) {
     let storage = dir.storage();
     let (last, epoch) = (storage.history.last_zxid(), storage.current_epoch);
     let ensemble = match &config.members {
         None => "standalone".to_owned(),
         Some(members) => format!("one of {} servers", members.servers().len()),
     };
-    let ports: Vec<String> = doors.iter().map(Door::to_string).collect();
+    let ports: Vec<String> = doors.iter().map(Listener::to_string).collect();
     tracing::info!(
         "server {} starts, {ensemble}: clients on {}, data in {}, history up to {last} of epoch {epoch}",
         config.my_id,
@@ -395,16 +400,16 @@ pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<
 struct Machine {
     sockets: PeerSockets,
     port: Arc<ClientPort>,
-    held: Held,
+    held: OutputBuffer,
     /// Whether reads may be answered without the actor.
     has_views: bool,
     log: LogWriter<ZooKeeper>,
     clock: Clock,
     flushes: Flushes,
-    progress: Progress,
+    progress: ProtocolTracker,
     /// Those that are traced.
-    writes: Option<Writes>,
-    start: Start,
+    writes: Option<WriteTracer>,
+    start: StartupTimes,
     /// Up to where transactions are in the audit log, if there is one.
     audited: Option<Zxid>,
     events: mpsc::UnboundedSender<Event>,
@@ -453,21 +458,23 @@ impl Surroundings for Machine {
     }
 
     fn on_reaction(&mut self, reaction: StepOutcome) {
-        self.progress.on_reaction(reaction);
+        self.progress.on_step_outcome(reaction);
     }
 
     fn on_said(&mut self, to: ServerId, message: &PeerMsg) {
-        self.progress.on_said(to, message);
+        self.progress.on_send(to, message);
     }
 
     fn on_turn(&mut self, replica: &Replica, state: &State) {
         let has_views = self.has_views;
         let view = || has_views.then(|| state.service().view(replica.config()))?;
-        self.port.end_turn(&mut self.held, view);
+        self.port.end_iteration(&mut self.held, view);
         let time = self.time_of_day();
-        let advance = self.progress.on_turn(Instant::now(), time, replica, state);
+        let advance = self
+            .progress
+            .on_iteration(Instant::now(), time, replica, state);
         if let Some(writes) = &mut self.writes {
-            writes.on_turn(&state.zab().storage().history, advance);
+            writes.on_iteration(&state.zab().storage().history, advance);
         }
     }
 
@@ -538,7 +545,7 @@ fn status(server: &Server) -> Status {
         start: server.around.start,
         valid_until: transport.proof_ends(),
         snapshots: server.around.log.snapshot_times(),
-        seen: server.around.progress.seen().clone(),
+        protocol: self.progress.metrics().clone(),
         unsaved: server.around.flushes.pending(),
         stats: replica.stats(state),
         quorum: replica.quorum(state),

@@ -34,7 +34,7 @@ pub async fn tell(port: Arc<ClientPort>) {
     let most = most.max(SHORTEST);
     let (mut was_ready, mut told, mut is_deaf) = (false, "", false);
     // That the event loop answers is the sign of life.
-    while let Some((is_ready, part)) = port.standing().await {
+    while let Some((is_ready, part)) = port.readiness().await {
         let mut words = "WATCHDOG=1\n".to_owned();
         if is_ready && !was_ready {
             words += "READY=1\n";

@@ -12,7 +12,7 @@ use super::format::Codec;
 use super::purge::purge;
 use super::{Layout, StorageError};
 use config::Purge;
-use metrics::Spread;
+use metrics::Distribution;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
@@ -91,7 +91,7 @@ pub(super) struct SnapshotWriter<S> {
     queue: Option<Sender<Job<S>>>,
     thread: Option<JoinHandle<()>>,
     /// How long snapshots took.
-    times: Arc<Mutex<Spread>>,
+    times: Arc<Mutex<Distribution>>,
     /// How many snapshots are queued.
     waiting: Arc<AtomicUsize>,
 }
@@ -114,7 +114,7 @@ impl<S: 'static> SnapshotWriter<S> {
         Snapshot<S>: Send,
     {
         let (queue, jobs) = channel::<Job<S>>();
-        let times = Arc::<Mutex<Spread>>::default();
+        let times = Arc::<Mutex<Distribution>>::default();
         let kept = Arc::clone(&times);
         let waiting = Arc::<AtomicUsize>::default();
         let queued = Arc::clone(&waiting);
@@ -129,7 +129,7 @@ impl<S: 'static> SnapshotWriter<S> {
         })
     }
 
-    pub(super) fn times(&self) -> Arc<Mutex<Spread>> {
+    pub(super) fn times(&self) -> Arc<Mutex<Distribution>> {
         Arc::clone(&self.times)
     }
 
@@ -175,7 +175,7 @@ fn work<P: Payload, C: Codec<P>>(
     disk: &Disk,
     jobs: &Receiver<Job<P::Snapshot>>,
     waiting: &AtomicUsize,
-    times: &Mutex<Spread>,
+    times: &Mutex<Distribution>,
 ) {
     let interval = match layout.purge {
         Purge::Every(interval) => {

@@ -8,7 +8,7 @@ use super::save::Save;
 use super::snapshots::SnapshotWriter;
 use super::store::Store;
 use super::{DataDir, StorageError};
-use metrics::Spread;
+use metrics::Distribution;
 use std::fs::File;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,7 +34,7 @@ pub enum LogEvent {
 pub struct LogWriter<P: Payload> {
     queue: Option<Sender<Vec<Save<P>>>>,
     thread: Option<JoinHandle<()>>,
-    snapshot_times: Arc<Mutex<Spread>>,
+    snapshot_times: Arc<Mutex<Distribution>>,
     /// Held until everything is written.
     _locks: Vec<File>,
 }
@@ -72,7 +72,7 @@ where
     }
 
     /// How long snapshots took so far.
-    pub fn snapshot_times(&self) -> Spread {
+    pub fn snapshot_times(&self) -> Distribution {
         let times = self.snapshot_times.lock();
         times.unwrap_or_else(PoisonError::into_inner).clone()
     }

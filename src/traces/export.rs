@@ -1,6 +1,8 @@
-//! Who sends the spans: a thread of the library's, which speaks OTLP over HTTP.
+//! Exports spans with OTLP over HTTP, on a thread of the OpenTelemetry SDK.
 //!
-//! Spec: `spec/6-server.md`, "Traces". What it must never do: fill the log because nobody collects them.
+//! An unreachable collector is logged once, and again when it recovers.
+//!
+//! Spec: `spec/6-server.md`.
 
 use opentelemetry::KeyValue;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
@@ -15,54 +17,63 @@ use types::ServerId;
 use ureq::Agent;
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 
-/// How long one answer may take, as OpenTelemetry wants it.
+/// The timeout of one export request. This is OpenTelemetry's default.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The certificates that a collector's must follow from, in place of those that browsers trust.
-const CERTIFICATES: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
+/// The variable that names a file of CA certificates. They replace the public web roots.
+const CERTIFICATE_VARIABLE: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
 
-/// Collects spans from now on, and sends them as the environment says.
+/// The reason why the exporter cannot start.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExportError {
+    #[error(transparent)]
+    Exporter(#[from] opentelemetry_otlp::ExporterBuildError),
+    #[error("{CERTIFICATE_VARIABLE}: {file}: {reason}")]
+    Certificates { file: String, reason: String },
+}
+
+/// Starts a span processor that exports as the `OTEL_*` environment variables specify.
 ///
 /// # Errors
-/// If a variable makes no sense: which, and why.
-pub(super) fn processor(server: ServerId) -> Result<BatchSpanProcessor, String> {
+/// Fails if a variable is invalid, or the certificate file cannot be used.
+pub(super) fn processor(server: ServerId) -> Result<BatchSpanProcessor, ExportError> {
     let exporter = SpanExporter::builder()
         .with_http()
-        .with_http_client(Client::new()?);
-    let exporter = exporter.build().map_err(|error| error.to_string())?;
+        .with_http_client(Client::new()?)
+        .build()?;
     let mut processor = BatchSpanProcessor::builder(exporter).build();
     processor.set_resource(&resource(server));
     Ok(processor)
 }
 
-/// Who sends: OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES may say something else.
+/// Describes this server. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` override the defaults.
 fn resource(server: ServerId) -> Resource {
     let own = [
         KeyValue::new("service.name", "keepright"),
         KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
         KeyValue::new("service.instance.id", server.to_string()),
     ];
-    let asked = Resource::builder().build();
+    let configured = Resource::builder().build();
     let is_named = |(key, value): &(&opentelemetry::Key, &opentelemetry::Value)| {
         key.as_str() != "service.name" || !value.as_str().starts_with("unknown_service")
     };
-    let asked = asked.iter().filter(is_named);
-    let asked = asked.map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
+    let configured = configured.iter().filter(is_named);
+    let configured = configured.map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
     Resource::builder_empty()
-        .with_attributes(own.into_iter().chain(asked))
+        .with_attributes(own.into_iter().chain(configured))
         .build()
 }
 
-/// Speaks HTTP and HTTPS.
+/// The exporter's HTTP and HTTPS client.
 #[derive(Debug)]
 struct Client {
     agent: Agent,
-    /// Whether the last spans were taken.
-    is_heard: AtomicBool,
+    /// Whether the last export succeeded.
+    is_healthy: AtomicBool,
 }
 
 impl Client {
-    fn new() -> Result<Self, String> {
-        let roots = match std::env::var(CERTIFICATES) {
+    fn new() -> Result<Self, ExportError> {
+        let roots = match std::env::var(CERTIFICATE_VARIABLE) {
             Ok(file) => RootCerts::new_with_certs(&certificates(&file)?),
             Err(_) => RootCerts::WebPki,
         };
@@ -77,14 +88,14 @@ impl Client {
             .build();
         Ok(Self {
             agent: config.new_agent(),
-            is_heard: AtomicBool::new(true),
+            is_healthy: AtomicBool::new(true),
         })
     }
 
     fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, ureq::Error> {
         let (head, body) = request.into_parts();
-        let answer = self.agent.run(Request::from_parts(head, &body[..]))?;
-        let (head, mut body) = answer.into_parts();
+        let response = self.agent.run(Request::from_parts(head, &body[..]))?;
+        let (head, mut body) = response.into_parts();
         Ok(Response::from_parts(head, body.read_to_vec()?.into()))
     }
 }
@@ -92,29 +103,32 @@ impl Client {
 #[async_trait::async_trait]
 impl HttpClient for Client {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let place = request.uri().clone();
-        // The thread that waits here has nothing else to do.
-        let answer = self.send(request);
-        let problem = match &answer {
-            Ok(answer) if answer.status().is_success() => None,
-            Ok(answer) => Some(format!("it answers {}", answer.status())),
+        let endpoint = request.uri().clone();
+        // Blocking is fine, because the exporter has its own thread.
+        let response = self.send(request);
+        let problem = match &response {
+            Ok(response) if response.status().is_success() => None,
+            Ok(response) => Some(format!("HTTP status {}", response.status())),
             Err(error) => Some(error.to_string()),
         };
-        let was_heard = self.is_heard.swap(problem.is_none(), Ordering::Relaxed);
+        let was_healthy = self.is_healthy.swap(problem.is_none(), Ordering::Relaxed);
         match problem {
-            Some(problem) if was_heard => {
-                tracing::warn!("nobody takes the traces at {place}: {problem}")
+            Some(problem) if was_healthy => {
+                tracing::warn!(%endpoint, error = %problem, "cannot export traces")
             }
-            None if !was_heard => tracing::info!("traces are taken again at {place}"),
+            None if !was_healthy => tracing::info!(%endpoint, "trace export recovered"),
             _ => {}
         }
-        Ok(answer?)
+        Ok(response?)
     }
 }
 
-/// The certificates in a file.
-fn certificates(file: &str) -> Result<Vec<Certificate<'static>>, String> {
-    let problem = |problem: String| format!("{CERTIFICATES}: {file}: {problem}");
+/// Reads the certificates in a PEM file.
+fn certificates(file: &str) -> Result<Vec<Certificate<'static>>, ExportError> {
+    let problem = |reason: String| ExportError::Certificates {
+        file: file.to_owned(),
+        reason,
+    };
     let text = std::fs::read(file).map_err(|error| problem(error.to_string()))?;
     let items: Result<Vec<PemItem>, _> = parse_pem(&text).collect();
     let items = items.map_err(|error| problem(error.to_string()))?;
@@ -123,8 +137,8 @@ fn certificates(file: &str) -> Result<Vec<Certificate<'static>>, String> {
         _ => None,
     });
     let certificates: Vec<_> = certificates.collect();
-    match certificates.is_empty() {
-        true => Err(problem("it holds no certificate".to_owned())),
-        false => Ok(certificates),
+    if certificates.is_empty() {
+        return Err(problem("the file contains no certificate".to_owned()));
     }
+    Ok(certificates)
 }

@@ -1,18 +1,20 @@
-//! Traces by OpenTelemetry: where the time of a request goes, on each server that has a part in it.
+//! OpenTelemetry traces, which show where a request spends its time on each server.
 //!
-//! Spec: `spec/6-server.md`, "Traces". What it must never do: wait for who collects them, or tell the other servers anything about them.
+//! Peer messages carry no trace context. Instead, each server derives the trace id from the
+//! transaction's session, xid and zxid, and exports its own spans. The collector joins them. A
+//! sampler that is based on the trace id makes the same decision on all servers. Serving a request
+//! never waits for the collector.
 //!
-//! Elsewhere a request carries the name of its trace from server to server. Here the name follows from what every server knows of a
-//! transaction, so each sends its own part, and the parts fit together where they are collected. A sampler that goes by that name
-//! decides on all servers alike.
+//! Spec: `spec/6-server.md`.
 
 mod export;
-mod wanted;
+mod mode;
 mod writes;
 
-pub use writes::Writes;
+pub use writes::WriteTracer;
 
 use jute::Reply;
+use mode::Mode;
 use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };
@@ -26,13 +28,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use types::{ServerId, Zxid};
-use wanted::Wanted;
 use znode::SessionId;
 
-/// How long a server that stops waits for its last spans to be taken.
-const FAREWELL: Duration = Duration::from_secs(2);
+/// The time that a stopping server allows for exporting its last spans.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Chooses what is traced, and hands it to who sends it.
+/// Samples requests and passes their spans to the exporter.
 pub struct Traces {
     server: ServerId,
     sampler: Box<dyn ShouldSample>,
@@ -41,16 +42,16 @@ pub struct Traces {
     scope: InstrumentationScope,
 }
 
-/// What the spans of a request have in common.
+/// The ids that all spans of a request share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ids {
     trace: TraceId,
-    /// The span that the others are part of.
+    /// The span that is the parent of the others.
     root: SpanId,
 }
 
 impl Ids {
-    /// A client numbers its requests; a read has the zxid of what it has seen.
+    /// Derives the ids from a request. For a read, `zxid` is the last transaction that it saw.
     fn of(session: SessionId, xid: i32, zxid: Zxid) -> Self {
         let mut known = [0; 20];
         known[..8].copy_from_slice(&session.0.to_be_bytes());
@@ -65,40 +66,46 @@ impl Ids {
     }
 }
 
-/// A request of a client that is answered.
-pub struct Answered<'a> {
+/// A client request that has just completed.
+pub struct CompletedRequest<'a> {
+    /// The client's address.
     pub client: SocketAddr,
+    /// The client's session.
     pub session: SessionId,
+    /// The name of the operation, such as `getData`.
     pub operation: &'static str,
+    /// The time at which the request arrived.
     pub received: Instant,
+    /// The reply to the client.
     pub reply: &'a Reply,
 }
 
-/// A part of what happened to a request.
-struct Part {
+/// A finished span.
+struct Span {
     name: &'static str,
     id: SpanId,
     parent: SpanId,
     is_request: bool,
     begin: SystemTime,
     end: SystemTime,
-    more: Vec<KeyValue>,
+    extra_attributes: Vec<KeyValue>,
 }
 
 impl Traces {
-    /// What the variables of the environment ask for that OpenTelemetry has defined; `None` if they ask for nothing.
-    pub fn of_environment(server: ServerId) -> Option<Arc<Self>> {
-        match wanted::wanted(|name| std::env::var(name).ok()) {
-            Wanted::No => return None,
-            Wanted::Yes => {}
-            Wanted::Unserved(problem) => {
-                tracing::warn!("there will be no traces: {problem}");
+    /// Starts tracing as the standard `OTEL_*` environment variables specify. Returns `None` if
+    /// they do not enable it, or if they are invalid, which is logged.
+    pub fn from_environment(server: ServerId) -> Option<Arc<Self>> {
+        match mode::from_environment(|name| std::env::var(name).ok()) {
+            Mode::Disabled => return None,
+            Mode::Enabled => {}
+            Mode::Unsupported(problem) => {
+                tracing::warn!(error = %problem, "tracing is disabled");
                 return None;
             }
         }
         match export::processor(server) {
             Ok(processor) => {
-                tracing::info!("traces are sent by OpenTelemetry, as the variables OTEL_* say");
+                tracing::info!("exporting OpenTelemetry traces");
                 Some(Arc::new(Self {
                     server,
                     sampler: Config::default().sampler,
@@ -107,54 +114,54 @@ impl Traces {
                     scope: InstrumentationScope::builder("keepright").build(),
                 }))
             }
-            Err(problem) => {
-                tracing::warn!("there will be no traces: {problem}");
+            Err(error) => {
+                tracing::warn!(%error, "tracing is disabled");
                 None
             }
         }
     }
 
-    /// A client is answered.
-    pub fn on_answer(&self, answered: &Answered<'_>) {
-        let Answered {
+    /// Exports the root span of a completed request, if it is sampled.
+    pub fn on_response(&self, request: &CompletedRequest<'_>) {
+        let CompletedRequest {
             reply, operation, ..
-        } = answered;
-        // Pings and the like are not the application's.
+        } = request;
+        // Negative xids belong to pings and other requests of the client library itself.
         if reply.xid < 0 {
             return;
         }
-        let ids = Ids::of(answered.session, reply.xid, reply.zxid);
+        let ids = Ids::of(request.session, reply.xid, reply.zxid);
         if !self.samples(&ids, operation) {
             return;
         }
         let end = SystemTime::now();
-        let mut more = vec![
+        let mut extra_attributes = vec![
             KeyValue::new("db.system.name", "zookeeper"),
-            KeyValue::new("client.address", answered.client.to_string()),
-            KeyValue::new("keepright.session", answered.session.to_string()),
+            KeyValue::new("client.address", request.client.to_string()),
+            KeyValue::new("keepright.session", request.session.to_string()),
             KeyValue::new("keepright.zxid", format!("0x{:x}", reply.zxid.0)),
         ];
         if let Err(error) = &reply.result {
-            more.push(KeyValue::new(
+            extra_attributes.push(KeyValue::new(
                 "db.response.status_code",
                 format!("{error:?}"),
             ));
         }
-        self.tell(
+        self.export(
             &ids,
-            Part {
+            Span {
                 name: operation,
                 id: ids.root,
                 parent: SpanId::INVALID,
                 is_request: true,
-                begin: end.checked_sub(answered.received.elapsed()).unwrap_or(end),
+                begin: end.checked_sub(request.received.elapsed()).unwrap_or(end),
                 end,
-                more,
+                extra_attributes,
             },
         );
     }
 
-    /// Whether the requests with this name are traced.
+    /// Returns whether the sampler selects this trace.
     fn samples(&self, ids: &Ids, name: &str) -> bool {
         let result = self
             .sampler
@@ -162,27 +169,30 @@ impl Traces {
         result.decision == SamplingDecision::RecordAndSample
     }
 
-    fn tell(&self, ids: &Ids, part: Part) {
+    fn export(&self, ids: &Ids, span: Span) {
         let context =
             |id| SpanContext::new(ids.trace, id, TraceFlags::SAMPLED, false, TraceState::NONE);
-        let mut attributes = part.more;
+        let mut attributes = span.extra_attributes;
         attributes.push(KeyValue::new("keepright.server", i64::from(self.server.0)));
-        // If too many wait already, this one is dropped.
+        // The processor drops the span if its queue is full.
         self.processor.on_end(SpanData {
-            span_context: context(part.id),
-            parent_span_id: part.parent,
-            parent_span_is_remote: part.parent == ids.root,
-            span_kind: match part.is_request {
-                true => SpanKind::Server,
-                false => SpanKind::Internal,
+            span_context: context(span.id),
+            parent_span_id: span.parent,
+            parent_span_is_remote: span.parent == ids.root,
+            span_kind: if span.is_request {
+                SpanKind::Server
+            } else {
+                SpanKind::Internal
             },
-            // Who looks for the slow server finds it without a click.
-            name: match part.is_request {
-                true => part.name.into(),
-                false => format!("{} on {}", part.name, self.server).into(),
+            // The name includes the server id, so that a trace viewer shows the slow server
+            // directly.
+            name: if span.is_request {
+                span.name.into()
+            } else {
+                format!("{} on {}", span.name, self.server).into()
             },
-            start_time: part.begin,
-            end_time: part.end.max(part.begin),
+            start_time: span.begin,
+            end_time: span.end.max(span.begin),
             attributes,
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
@@ -196,10 +206,10 @@ impl Traces {
         self.random.new_span_id()
     }
 
-    /// The server stops: what waits is sent, if that can be done in a moment.
+    /// Exports the queued spans at shutdown, with a short timeout.
     pub fn end(&self) {
-        if let Err(error) = self.processor.shutdown_with_timeout(FAREWELL) {
-            tracing::debug!("the last traces may be lost: {error}");
+        if let Err(error) = self.processor.shutdown_with_timeout(SHUTDOWN_TIMEOUT) {
+            tracing::debug!(%error, "cannot export the last traces");
         }
     }
 }

@@ -1,8 +1,12 @@
-//! The writes on their way through a server: since when it has them, until it has flushed them and knows that a quorum has.
+//! Spans for the replication of writes: from a transaction's arrival at this server until it is
+//! durable and committed.
 //!
-//! Spec: `spec/6-server.md`, "Traces". What it must never do: tell of a transaction that this server has given up.
+//! Pending spans are discarded when the server stops serving, because their transactions may never
+//! commit.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::{Ids, Part, Traces};
+use super::{Ids, Span, Traces};
 use metrics::{Advance, between};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanId;
@@ -14,34 +18,36 @@ use types::Zxid;
 use zab::{Entry, History};
 use znode::Txn;
 
-/// Watches the writes that are traced.
-pub struct Writes {
+/// Tracks the sampled writes that are in flight on this server.
+pub struct WriteTracer {
     traces: Arc<Traces>,
-    on_the_way: VecDeque<Write>,
+    in_flight: VecDeque<Write>,
 }
 
 struct Write {
     zxid: Zxid,
     ids: Ids,
-    /// The span of this server.
+    /// This server's span for the write.
     id: SpanId,
     parent: SpanId,
     since: SystemTime,
     change: String,
 }
 
-impl Writes {
+impl WriteTracer {
+    /// Creates a tracker that exports through `traces`.
     pub fn new(traces: Arc<Traces>) -> Self {
         Self {
             traces,
-            on_the_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
         }
     }
 
-    /// A turn ends, in which transactions have come so far; `None` if the server does not serve.
-    pub fn on_turn(&mut self, history: &History<ZooKeeper>, advance: Option<Advance>) {
+    /// Starts and finishes spans at the end of an event loop iteration. `advance` is `None` if the
+    /// server is not serving.
+    pub fn on_iteration(&mut self, history: &History<ZooKeeper>, advance: Option<Advance>) {
         let Some(Advance { leads, from, to }) = advance else {
-            return self.on_the_way.clear();
+            return self.in_flight.clear();
         };
         if from == to {
             return;
@@ -49,12 +55,12 @@ impl Writes {
         let now = SystemTime::now();
         for Entry { zxid, txn } in between(history, from.last, to.last) {
             let write = self.begin(*zxid, txn, leads, now);
-            self.on_the_way.extend(write);
+            self.in_flight.extend(write);
         }
         let name = if leads { "propose" } else { "accept" };
-        for write in &self.on_the_way {
+        for write in &self.in_flight {
             if from.durable < write.zxid && write.zxid <= to.durable {
-                self.tell(
+                self.export(
                     write,
                     "flush",
                     self.traces.new_id(),
@@ -64,34 +70,36 @@ impl Writes {
                 );
             }
             if from.committed < write.zxid && write.zxid <= to.committed {
-                let more = vec![
+                let extra_attributes = vec![
                     KeyValue::new("keepright.zxid", format!("0x{:x}", write.zxid.0)),
                     KeyValue::new("keepright.change", write.change.clone()),
                 ];
-                self.tell(write, name, write.id, write.parent, now, more);
+                self.export(write, name, write.id, write.parent, now, extra_attributes);
             }
         }
         let end = to.durable.min(to.committed);
         while self
-            .on_the_way
+            .in_flight
             .front()
             .is_some_and(|write| write.zxid <= end)
         {
-            self.on_the_way.pop_front();
+            self.in_flight.pop_front();
         }
     }
 
-    /// A transaction is new here.
+    /// Starts tracking a new transaction, if it is sampled.
     fn begin(&self, zxid: Zxid, txn: &Txn, leads: bool, now: SystemTime) -> Option<Write> {
         let ids = Ids::of(txn.session, txn.cxid, zxid);
         if !self.traces.samples(&ids, "write") {
             return None;
         }
-        // What no request has asked for, such as the end of a session that has expired, begins with its leader.
+        // A transaction without a client request, such as a session expiry, has its root span on
+        // the leader.
         let is_root = leads && txn.cxid < 0;
-        let (id, parent) = match is_root {
-            true => (ids.root, SpanId::INVALID),
-            false => (self.traces.new_id(), ids.root),
+        let (id, parent) = if is_root {
+            (ids.root, SpanId::INVALID)
+        } else {
+            (self.traces.new_id(), ids.root)
         };
         Some(Write {
             zxid,
@@ -103,25 +111,25 @@ impl Writes {
         })
     }
 
-    fn tell(
+    fn export(
         &self,
         write: &Write,
         name: &'static str,
         id: SpanId,
         parent: SpanId,
         now: SystemTime,
-        more: Vec<KeyValue>,
+        extra_attributes: Vec<KeyValue>,
     ) {
-        self.traces.tell(
+        self.traces.export(
             &write.ids,
-            Part {
+            Span {
                 name,
                 id,
                 parent,
                 is_request: false,
                 begin: write.since,
                 end: now,
-                more,
+                extra_attributes,
             },
         );
     }

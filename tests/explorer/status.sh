@@ -48,7 +48,7 @@ kill -9 "$(sed -n 's/.*server 3: process \([0-9]*\),.*/\1/p' "$work/cluster.txt"
 wait_for '"health": "degraded"'
 look degraded
 expect 'data-is="no answer">no answer</td>' "who has gone"
-expect 'nobody listens there, and server 1 does not hear it</td>' "what is known of it"
+expect 'nobody listens there, and server 1 has no contact with it</td>' "what is known of it"
 
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

@@ -1,6 +1,6 @@
-//! The ways of saying where servers are, and servers that move.
+//! Tests the forms of server addresses, and address changes by reconfiguration.
 //!
-//! Spec: `spec/6-server.md`, "Peers".
+//! Spec: `spec/6-server.md`.
 
 use super::ensemble::Ensemble;
 use super::{Server, create};
@@ -8,7 +8,7 @@ use jute::{Reconfiguration, Request};
 use std::net::TcpStream;
 use support::free_port;
 
-/// The lines of three servers, as the file of server `own` has them.
+/// Returns the addresses of three servers as they appear in the configuration of server `own`.
 type Lines = fn(own: usize, ports: &[u16; 6]) -> [String; 3];
 
 fn hosts(hosts: [&str; 3], ports: &[u16; 6]) -> [String; 3] {
@@ -16,10 +16,10 @@ fn hosts(hosts: [&str; 3], ports: &[u16; 6]) -> [String; 3] {
 }
 
 #[test]
-fn every_way_of_writing_addresses_forms_an_ensemble() {
+fn every_address_form_forms_an_ensemble() {
     let ways: [(&str, Lines); 5] = [
         (
-            "0.0.0.0 for itself, an address of its own for each",
+            "0.0.0.0 for itself, and a distinct address for each server",
             |own, ports| {
                 let mut all = ["127.0.0.11", "127.0.0.12", "127.0.0.13"];
                 all[own - 1] = "0.0.0.0";
@@ -34,14 +34,11 @@ fn every_way_of_writing_addresses_forms_an_ensemble() {
         ("both families in one list", |_, ports| {
             hosts(["[::1]", "127.0.0.1", "127.0.0.1"], ports)
         }),
-        (
-            "an address that the machine has not for itself",
-            |own, ports| {
-                let mut all = ["127.0.0.1"; 3];
-                all[own - 1] = "192.0.2.1";
-                hosts(all, ports)
-            },
-        ),
+        ("a non-local address for itself", |own, ports| {
+            let mut all = ["127.0.0.1"; 3];
+            all[own - 1] = "192.0.2.1";
+            hosts(all, ports)
+        }),
         ("two addresses for each", |_, ports| {
             let first = hosts(["127.0.0.1"; 3], ports);
             [0, 1, 2].map(|at| {
@@ -53,7 +50,7 @@ fn every_way_of_writing_addresses_forms_an_ensemble() {
     let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
     for (way, lines) in ways {
         if !has_ipv6 && (way.contains("[::]") || way.contains("families")) {
-            println!("{way}: not tried, for this machine has no IPv6");
+            println!("{way}: skipped, because this machine has no IPv6");
             continue;
         }
         let ports = [(); 6].map(|()| free_port());
@@ -63,7 +60,7 @@ fn every_way_of_writing_addresses_forms_an_ensemble() {
                 .zip(lines)
                 .map(|(id, line)| format!("server.{id}={line}\n"));
             let everywhere = "quorumListenOnAllIPs=true\n";
-            let more = if way.contains("has not") {
+            let more = if way.contains("non-local") {
                 everywhere
             } else {
                 ""
@@ -91,10 +88,10 @@ fn a_server_whose_ports_are_changed_by_reconfig_listens_at_the_new_ones() {
 }
 
 #[test]
-fn a_server_whose_client_address_is_changed_and_not_its_port_serves_there_alone() {
+fn changing_only_the_client_host_moves_the_listener() {
     let mut ensemble = ensemble_to_reconfigure();
     let (peer_port, client_port) = (free_port(), ensemble.servers[1].port);
-    // From all addresses to one, to another, and back to all.
+    // Move from the wildcard address to a specific one, to another, and back to the wildcard.
     let hosts = ["127.0.0.21", "127.0.0.22", "0.0.0.0"];
     for (host, former) in hosts.into_iter().zip(["127.0.0.1", "127.0.0.21", ""]) {
         reconfigure(
@@ -107,7 +104,7 @@ fn a_server_whose_client_address_is_changed_and_not_its_port_serves_there_alone(
     }
 }
 
-/// Three servers that serve, whose members may be changed by [`reconfigure`].
+/// Starts three servers with reconfiguration enabled, and waits until they serve.
 fn ensemble_to_reconfigure() -> Ensemble {
     let digest = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     let more = format!("reconfigEnabled=true\n{digest}\n");
@@ -116,7 +113,7 @@ fn ensemble_to_reconfigure() -> Ensemble {
     ensemble
 }
 
-/// Asks the first server for a member with another line.
+/// Replaces a member's `server.N` line with a `reconfig` request to the first server.
 fn reconfigure(ensemble: &mut Ensemble, joining: String) {
     let (scheme, auth) = ("digest".to_owned(), b"super:test"[..].into());
     let auth = Request::Auth { scheme, auth };
@@ -128,7 +125,7 @@ fn reconfigure(ensemble: &mut Ensemble, joining: String) {
     assert_done(&mut ensemble.servers[0], &[&auth, &request]);
 }
 
-/// Asks a server, which may just be looking for its leader, until it has done all of this.
+/// Retries the requests until all succeed, because the server may be in an election.
 fn assert_done(server: &mut Server, requests: &[&Request]) {
     let mut is_done = || {
         let Ok(mut client) = server.try_to_be_client() else {

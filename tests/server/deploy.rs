@@ -1,4 +1,4 @@
-//! What `deploy/` says of metrics and of the book is true.
+//! Checks that the alerts and the dashboard in `deploy/` refer to existing metrics and book pages.
 
 use super::ensemble::Ensemble;
 use super::http::ask;
@@ -6,12 +6,12 @@ use super::*;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The metrics that an expression of PromQL names.
+/// Returns the metric names in a PromQL expression.
 fn metrics_in(expression: &str) -> BTreeSet<String> {
     const WORDS: [&str; 9] = [
         "by", "on", "and", "or", "unless", "offset", "ignoring", "without", "bool",
     ];
-    // What is between these are labels and times.
+    // Remove label matchers and time ranges.
     let (mut plain, mut inside) = (String::new(), None);
     for letter in expression.chars() {
         match (inside, letter) {
@@ -29,16 +29,16 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
         let (word, after) = word.split_at(end.unwrap_or(word.len()));
         let after = after.trim_start();
         rest = after;
-        match WORDS.contains(&word) {
-            // Labels follow.
-            true if after.starts_with('(') => rest = after.split_once(')').unwrap().1,
-            true => {}
-            // A function.
-            false
-                if ["(", "by ", "without "]
-                    .iter()
-                    .any(|next| after.starts_with(next)) => {}
-            false => drop(names.insert(word.to_owned())),
+        let is_function = ["(", "by ", "without "]
+            .iter()
+            .any(|next| after.starts_with(next));
+        if WORDS.contains(&word) {
+            // Skip the keyword's list of labels.
+            if after.starts_with('(') {
+                rest = after.split_once(')').unwrap().1;
+            }
+        } else if !is_function {
+            names.insert(word.to_owned());
         }
     }
     names
@@ -48,7 +48,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(support::root().join(path)).unwrap()
 }
 
-/// The expressions of the alerts.
+/// Returns the expressions of the alerts.
 fn alerts() -> Vec<String> {
     let rules = read("deploy/prometheus/keepright.rules.yml");
     let lines = rules
@@ -57,7 +57,7 @@ fn alerts() -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// Everything that stands under this name, at any depth.
+/// Collects the string values of all keys called `name`, at any depth.
 fn collect(value: &Value, name: &str, found: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {
@@ -74,14 +74,14 @@ fn collect(value: &Value, name: &str, found: &mut Vec<String>) {
 }
 
 #[test]
-fn expressions_are_taken_apart() {
+fn metric_names_are_extracted_from_expressions() {
     let expression = "sum by (job) (rate(a_sum{job=~\"x.*\"}[5m])) / on (job, instance) group_b > 0.9 * 2 ^ 32 unless up";
     let names = metrics_in(expression);
     assert_eq!(names.iter().collect::<Vec<_>>(), ["a_sum", "group_b", "up"]);
 }
 
 #[test]
-fn every_metric_of_the_alerts_and_the_dashboard_is_told_by_a_server() {
+fn servers_export_every_metric_of_the_alerts_and_the_dashboard() {
     const PROMETHEUS: &str = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let key_store = support::root().join("tests/tls/server.pem");
@@ -98,8 +98,8 @@ fn every_metric_of_the_alerts_and_the_dashboard_is_told_by_a_server() {
     let pages: String = pages.collect();
     let lines = pages.lines().filter(|line| !line.starts_with('#'));
     let names = lines.filter_map(|line| line.split([' ', '{']).next());
-    // Prometheus makes this one.
-    let told: BTreeSet<&str> = names.chain(["up"]).collect();
+    // Prometheus itself generates `up`.
+    let exported: BTreeSet<&str> = names.chain(["up"]).collect();
 
     let dashboard: Value = serde_json::from_str(&read("deploy/grafana/keepright.json")).unwrap();
     let mut expressions = Vec::new();
@@ -110,15 +110,15 @@ fn every_metric_of_the_alerts_and_the_dashboard_is_told_by_a_server() {
         assert!(!names.is_empty(), "{expression}");
         for name in names {
             assert!(
-                told.contains(name.as_str()),
-                "{name} is not told: {expression}"
+                exported.contains(name.as_str()),
+                "{name} is not exported: {expression}"
             );
         }
     }
 }
 
 #[test]
-fn every_alert_leads_to_its_place_in_the_book() {
+fn every_alert_links_to_its_section_in_the_book() {
     let rules = read("deploy/prometheus/keepright.rules.yml");
     let book = read("docs/src/operators/alerts.md");
     let after = |start: &str| -> Vec<String> {
@@ -128,8 +128,8 @@ fn every_alert_leads_to_its_place_in_the_book() {
     let (names, links) = (after("- alert: "), after("runbook_url: "));
     assert_eq!(names.len(), links.len());
     for (name, link) in names.iter().zip(links) {
-        let place = format!("docs/src/operators/alerts.md#{}", name.to_lowercase());
-        assert_eq!(link, place);
+        let section = format!("docs/src/operators/alerts.md#{}", name.to_lowercase());
+        assert_eq!(link, section);
         assert!(
             book.contains(&format!("\n## {name}\n")),
             "{name} is not in the book"

@@ -1,4 +1,4 @@
-//! Three real servers.
+//! A test harness for an ensemble of three server processes.
 
 use super::{PROGRAM, Server};
 use nix::sys::signal::Signal;
@@ -7,21 +7,22 @@ use std::path::Path;
 use std::process::Command;
 use support::free_port;
 
-/// Three servers with more lines in their configurations.
+/// Three running servers.
 pub struct Ensemble {
     pub servers: Vec<Server>,
     lines: String,
 }
 
 impl Ensemble {
-    /// `more` gives the lines of each server, which is told its folder.
+    /// Starts the servers. `more` returns extra configuration for a server's id and directory.
     pub fn start(more: impl Fn(usize, &Path) -> String) -> Self {
         let line = |id: usize| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
         let lines: String = (1..=3).map(line).collect();
         Self::start_with(&lines, |id, dir| format!("{lines}{}", more(id, dir)))
     }
 
-    /// `all` gives the lines of each server, those of its members among them.
+    /// Starts the servers. `all` returns each server's configuration, including the `server.N`
+    /// lines. `lines` holds the `server.N` lines for [`Self::restart`].
     pub fn start_with(lines: &str, all: impl Fn(usize, &Path) -> String) -> Self {
         let start = |id: usize| {
             let dir = tempfile::tempdir().unwrap();
@@ -35,12 +36,12 @@ impl Ensemble {
         }
     }
 
-    /// The same, whose lines name the client ports.
+    /// Starts servers whose `server.N` lines include the client ports.
     pub fn start_with_client_ports() -> Self {
         Self::start_with_client_ports_and("")
     }
 
-    /// The same with more lines.
+    /// Like [`Self::start_with_client_ports`], with `more` appended to each configuration.
     pub fn start_with_client_ports_and(more: &str) -> Self {
         let clients: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let line = |(id, client): (usize, &u16)| {
@@ -60,7 +61,7 @@ impl Ensemble {
         }
     }
 
-    /// Restarts one server with other lines.
+    /// Restarts one server with `more` as its extra configuration.
     pub fn restart(&mut self, id: usize, more: &str) {
         let server = &mut self.servers[id - 1];
         let (dir, port, lines) = (server.dir.path(), server.port, &self.lines);

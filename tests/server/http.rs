@@ -1,4 +1,4 @@
-//! What watches over a server by HTTP: the AdminServer, and metrics for Prometheus.
+//! Tests the AdminServer, the status page and the Prometheus endpoint.
 
 use super::ensemble::Ensemble;
 use super::*;
@@ -8,11 +8,11 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 use std::net::TcpListener;
 
-/// The class that asks for metrics over HTTP.
+/// The configuration line that enables the Prometheus endpoint.
 const PROMETHEUS: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
 
-/// The status and the body that a request is answered.
+/// Sends an HTTP request, and returns the response's status and body.
 pub fn ask(port: u16, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
@@ -29,7 +29,8 @@ fn tls_file(name: &str) -> PathBuf {
     support::root().join("tests/tls").join(name)
 }
 
-/// What a request is answered under TLS, if the server shows a certificate for this machine that the authority of the tests has signed.
+/// Sends an HTTPS request. Fails unless the test CA signed the server's certificate for
+/// `localhost`.
 fn ask_securely(port: u16, request: &str) -> io::Result<String> {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_file(tls_file("ca.pem")).unwrap();
@@ -49,7 +50,7 @@ fn ask_securely(port: u16, request: &str) -> io::Result<String> {
 }
 
 #[test]
-fn the_admin_server_speaks_tls_and_shows_a_new_certificate_as_soon_as_it_is_there() {
+fn the_admin_server_uses_tls_and_reloads_its_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let own = dir.path().join("own.pem");
     fs::copy(tls_file("server.pem"), &own).unwrap();
@@ -70,9 +71,9 @@ fn the_admin_server_speaks_tls_and_shows_a_new_certificate_as_soon_as_it_is_ther
     let mut answer = String::new();
     // The connection may also be reset.
     let _ = clear.read_to_string(&mut answer);
-    assert_eq!(answer, "", "nothing is said in the clear");
+    assert_eq!(answer, "", "a plaintext request gets no response");
 
-    // That of a client does not name this machine.
+    // An invalid file is ignored. The client certificate is loaded, but is not for `localhost`.
     fs::write(&own, "half of a file").unwrap();
     server.wait_until(|server| server.log().contains("the old certificate stays in use"));
     assert!(ask_securely(port, "GET /live").is_ok());
@@ -83,7 +84,7 @@ fn the_admin_server_speaks_tls_and_shows_a_new_certificate_as_soon_as_it_is_ther
 }
 
 #[test]
-fn the_admin_server_may_speak_both_and_counts_who_asks_in_clear() {
+fn the_admin_server_can_accept_both_protocols_and_counts_plaintext_requests() {
     let port = free_port();
     let own = tls_file("server.pem");
     let keys = format!(
@@ -91,7 +92,7 @@ fn the_admin_server_may_speak_both_and_counts_who_asks_in_clear() {
         own.display()
     );
     let mut server = Server::start(&keys);
-    // There are no metrics before it serves.
+    // Metrics are available only once the server serves.
     drop(server.client());
     server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     assert!(ask_securely(port, "GET /live").unwrap().contains("200 OK"));
@@ -112,7 +113,7 @@ fn command(port: u16, name: &str) -> Value {
     serde_json::from_str(&body).unwrap()
 }
 
-/// A metric of Prometheus, by the beginning of its line.
+/// Returns the value of a metric in Prometheus's text format.
 fn metric(text: &str, name: &str) -> f64 {
     let mut lines = text.lines();
     let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -123,7 +124,7 @@ fn metric(text: &str, name: &str) -> f64 {
 }
 
 #[test]
-fn prometheus_and_the_commands_tell_what_clients_have_done() {
+fn prometheus_and_admin_commands_report_client_activity() {
     let (admin, metrics) = (free_port(), free_port());
     let keys =
         format!("admin.serverPort={admin}\nmetricsProvider.httpPort={metrics}\n{PROMETHEUS}");
@@ -139,7 +140,7 @@ fn prometheus_and_the_commands_tell_what_clients_have_done() {
     assert!(client.ask(&watch).result.is_ok());
     let (status, text) = ask(metrics, "GET /metrics");
     assert_eq!(status, 200);
-    // The session and three znodes; what the server has made for itself was no client's.
+    // One session and three znodes. The server's internal transactions do not count.
     assert_eq!(metric(&text, "updatelatency_count"), 4.0);
     assert_eq!(metric(&text, "readlatency_count"), 1.0);
     assert_eq!(metric(&text, "watch_count"), 1.0);
@@ -208,7 +209,8 @@ fn a_server_is_ready_when_it_serves_and_alive_before() {
     let key = |id: usize| format!("admin.serverPort={}\n", ports[id - 1]);
     let mut ensemble = Ensemble::start(|id, _| key(id));
     ensemble.all_serve();
-    // Who came to others that had data already serves a little before it counts.
+    // A server that starts after the others have data serves briefly before it counts toward a
+    // quorum.
     for (server, port) in ensemble.servers.iter_mut().zip(&ports) {
         server.wait_until(|_| ask(*port, "GET /ready").0 == 200);
     }
@@ -256,7 +258,8 @@ fn the_status_page_of_each_server_shows_the_whole_ensemble_and_who_is_missing() 
     };
     for (server, port) in ensemble.servers.iter_mut().zip(&ports) {
         server.wait_until(|_| status(*port)["health"] == "well");
-        // The list of members does not name the client ports, so who does not lead knows of one follower only that it is there.
+        // The `server.N` lines have no client ports, so a follower knows only that the other
+        // follower is running.
         let all = roles(*port);
         assert_eq!(all.iter().filter(|role| *role == "leader").count(), 1);
         assert!(!all.iter().any(|role| role == "no answer"), "{all:?}");
@@ -273,7 +276,7 @@ fn the_status_page_of_each_server_shows_the_whole_ensemble_and_who_is_missing() 
 }
 
 #[test]
-fn the_way_of_a_transaction_is_counted_by_its_leader_and_by_those_who_follow() {
+fn the_leader_and_the_followers_measure_each_transaction_stage() {
     let mut ensemble = Ensemble::start(|_, _| String::new());
     ensemble.all_serve();
     let mut client = ensemble.servers[0].client();
@@ -291,13 +294,14 @@ fn the_way_of_a_transaction_is_counted_by_its_leader_and_by_those_who_follow() {
     };
     for server in &mut ensemble.servers {
         let leads = server.word("srvr").contains("Mode: leader");
-        let names = match leads {
-            true => ["proposal_count", "commit_count", "cnt_quorum_ack_latency"],
-            false => [
+        let names = if leads {
+            ["proposal_count", "commit_count", "cnt_quorum_ack_latency"]
+        } else {
+            [
                 "learner_proposal_received_count",
                 "learner_commit_received_count",
                 "cnt_commit_propagation_latency",
-            ],
+            ]
         };
         let everywhere = [
             "cnt_propagation_latency",
@@ -318,27 +322,27 @@ fn the_way_of_a_transaction_is_counted_by_its_leader_and_by_those_who_follow() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_a_warning_and_clients_are_served() {
+fn an_admin_port_in_use_causes_a_warning_and_clients_are_served() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = taken.local_addr().unwrap().port();
     let keys = format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n");
     let mut server = Server::start(&keys);
     assert!(server.client().ask(&create("/a", b"")).result.is_ok());
     let log = server.log();
-    let warning = format!("no HTTP for the AdminServer: port {port} cannot be had");
+    let warning = format!("configure another port server=AdminServer port={port} ");
     assert!(log.contains(&warning), "{log}");
 }
 
 #[test]
-fn clients_that_say_nothing_keep_nobody_from_being_served() {
+fn idle_http_connections_do_not_block_clients() {
     let admin = free_port();
     let mut server = Server::start(&format!("admin.serverPort={admin}\n"));
     let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).unwrap();
-    // It may listen for clients before.
+    // The client port may open before the admin port.
     server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).is_ok());
     let silent: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
     assert!(server.client().ask(&create("/a", b"")).result.is_ok());
-    // Those beyond the limit are closed at once.
+    // Connections beyond the limit are closed at once.
     let mut last = &silent[99];
     last.set_read_timeout(Some(LIMIT)).unwrap();
     assert_eq!(last.read(&mut [0]).unwrap(), 0);
@@ -353,8 +357,7 @@ fn clients_that_say_nothing_keep_nobody_from_being_served() {
 
 #[test]
 fn every_metric_is_in_the_book() {
-    let ensemble = Ensemble::start(|_, _| String::new());
-    let mut ensemble = ensemble;
+    let mut ensemble = Ensemble::start(|_, _| String::new());
     ensemble.all_serve();
     let book = support::root().join("docs/src/reference/words.md");
     let book = fs::read_to_string(book).unwrap();

@@ -1,4 +1,4 @@
-//! `keepright move-leader`, with real servers.
+//! Tests `keepright move-leader` with real servers.
 
 use super::ensemble::Ensemble;
 use super::operators::run;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 const PROOF: &str = "digest super:test";
 
-/// Who leads, once all three serve.
+/// Waits until all three servers serve, and returns the leader's id.
 fn leader(host: &str) -> u64 {
     let start = Instant::now();
     loop {
@@ -23,8 +23,8 @@ fn leader(host: &str) -> u64 {
 }
 
 #[test]
-fn whoever_may_replace_the_members_may_say_who_leads() {
-    // Ticks that leave a slow machine the time for an election.
+fn a_client_that_may_reconfigure_may_move_the_leader() {
+    // Long ticks give a slow machine enough time for an election.
     let digest = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=";
     let mut ensemble = Ensemble::start_with_client_ports_and(&format!("{digest}\ntickTime=1000\n"));
     ensemble.all_serve();
@@ -41,7 +41,7 @@ fn whoever_may_replace_the_members_may_say_who_leads() {
         (error.as_str(), code),
         ("server 7 is no other server that votes", 1)
     );
-    assert_eq!(leader(&host), old, "it was refused");
+    assert_eq!(leader(&host), old, "the requests were rejected");
     let (out, error, code) = ask(&[&old.to_string()], PROOF);
     assert_eq!(
         (out, code),
@@ -49,7 +49,7 @@ fn whoever_may_replace_the_members_may_say_who_leads() {
         "{error}"
     );
 
-    // The one with the lowest number, which no election prefers; and then whichever.
+    // First choose the lowest id, which an election would not prefer. Then let the server choose.
     let lowest = if old == 1 { 2 } else { 1 };
     let (out, error, code) = ask(&[&lowest.to_string()], PROOF);
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
@@ -61,7 +61,7 @@ fn whoever_may_replace_the_members_may_say_who_leads() {
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
     assert_ne!(leader(&host), lowest);
 
-    // Alone with the leader nobody is left to take over.
+    // Leadership cannot move to a server that is down.
     let server = &mut ensemble.servers[2];
     server.process.kill().unwrap();
     server.process.wait().unwrap();

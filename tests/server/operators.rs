@@ -1,4 +1,4 @@
-//! What operators have in front of them: `keepright status` and `keepright shell`, with real servers.
+//! Tests the operator commands `status`, `shell`, `backup` and `restore` with real servers.
 
 use super::ensemble::Ensemble;
 use super::*;
@@ -8,13 +8,13 @@ use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 
-/// What the program says, on both of its outputs, and its exit code.
+/// Runs the program, and returns its stdout, its stderr and its exit code.
 pub fn run(arguments: &[&str], input: &str) -> (String, String, i32) {
     let mut program = Command::new(PROGRAM);
     program.args(arguments).stdin(Stdio::piped());
     program.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running = program.spawn().unwrap();
-    // Who needs none may have ended already.
+    // A command that needs no input may have exited already.
     let _ = running.stdin.take().unwrap().write_all(input.as_bytes());
     let ended = running.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap().trim_end().to_owned();
@@ -22,7 +22,7 @@ pub fn run(arguments: &[&str], input: &str) -> (String, String, i32) {
     (text(ended.stdout), text(ended.stderr), code)
 }
 
-/// What a command of the shell prints.
+/// Runs a shell command that must succeed, and returns its output.
 fn shell(server: &Server, arguments: &[&str]) -> String {
     let host = format!("127.0.0.1:{}", server.port);
     let all = [&["shell", host.as_str()][..], arguments].concat();
@@ -57,7 +57,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
             assert!(start.elapsed() < LIMIT, "{status}");
         }
     };
-    // Since then each of them counts, so that one may be lost.
+    // Now every server counts toward a quorum, so the ensemble can lose one.
     wait_for(0);
     let (table, _, code) = run(&["status", &host], "");
     assert_eq!(code, 0, "{table}");
@@ -83,7 +83,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
 }
 
 #[test]
-fn a_server_that_has_left_tells_who_leads_the_others() {
+fn status_finds_the_ensemble_through_a_removed_server() {
     let mut ensemble = Ensemble::start_with_client_ports_and("reconfigEnabled=true\nskipACL=yes\n");
     ensemble.all_serve();
     let ports: Vec<u16> = ensemble.servers.iter().map(|server| server.port).collect();
@@ -116,7 +116,7 @@ fn znodes_are_read_and_changed_by_the_commands_of_zookeeper() {
     assert_eq!(say(&["create", "-e", "/a/e"]), "Created /a/e");
     assert_eq!(say(&["get", "/a"]), "some text");
     assert_eq!(say(&["get", "/a/t"]), "null");
-    // The ephemeral has gone with its session.
+    // The ephemeral znode was deleted when its session closed.
     assert_eq!(say(&["ls", "/a"]), "[n-0000000000, t]");
     assert_eq!(say(&["ls", "-R", "/a"]), "/a\n/a/n-0000000000\n/a/t");
     assert_eq!(say(&["set", "-v", "0", "/a", "{\"b\": 1}"]), "");
@@ -133,7 +133,7 @@ fn znodes_are_read_and_changed_by_the_commands_of_zookeeper() {
 }
 
 #[test]
-fn a_script_may_ask_for_json_after_the_servers_and_has_to_close_its_quotation_marks() {
+fn shell_scripts_support_json_output_and_reject_unclosed_quotes() {
     let mut server = Server::start("");
     drop(server.client());
     let host = format!("127.0.0.1:{}", server.port);
@@ -154,7 +154,7 @@ fn a_script_may_ask_for_json_after_the_servers_and_has_to_close_its_quotation_ma
 }
 
 #[test]
-fn a_watch_tells_of_every_change_until_it_is_removed() {
+fn a_persistent_watch_reports_every_change_until_it_is_removed() {
     let mut server = Server::start("");
     drop(server.client());
     let host = format!("127.0.0.1:{}", server.port);
@@ -175,7 +175,7 @@ fn a_watch_tells_of_every_change_until_it_is_removed() {
 }
 
 #[test]
-fn what_is_refused_is_told_in_the_words_of_zookeeper_and_ends_a_script() {
+fn shell_errors_use_the_text_of_zookeeper_and_stop_a_script() {
     let mut server = Server::start("");
     drop(server.client());
     let host = format!("127.0.0.1:{}", server.port);
@@ -183,21 +183,21 @@ fn what_is_refused_is_told_in_the_words_of_zookeeper_and_ends_a_script() {
         let (_, error, code) = run(&[&["shell", host.as_str()][..], arguments].concat(), "");
         (error, code)
     };
-    let told = |words: &str, code| (words.to_owned(), code);
+    let expected = |message: &str, code| (message.to_owned(), code);
     assert_eq!(
         refused(&["get", "/no"]),
-        told("Node does not exist: /no", 1)
+        expected("Node does not exist: /no", 1)
     );
     assert_eq!(
         refused(&["create", "/zookeeper"]),
-        told("Node already exists: /zookeeper", 1)
+        expected("Node already exists: /zookeeper", 1)
     );
     let path = "Path must start with / character: no";
-    assert_eq!(refused(&["get", "no"]), told(path, 64));
+    assert_eq!(refused(&["get", "no"]), expected(path, 64));
     assert_eq!(refused(&["setAcl", "/", "world:anyone"]).1, 64);
     assert!(refused(&["frob"]).0.contains("Usage: COMMAND"));
 
-    // With a root of its own.
+    // Use a chroot.
     assert_eq!(shell(&server, &["create", "/app"]), "Created /app");
     let script = "addauth digest ann:secret\ncreate /a 1 auth::cdrwa\nget /a\nget /b\nset /a 2\n";
     let (out, error, code) = run(&["shell", "--json", &format!("{host}/app")], script);
@@ -205,10 +205,10 @@ fn what_is_refused_is_told_in_the_words_of_zookeeper_and_ends_a_script() {
     let last: Value = serde_json::from_str(out.lines().last().unwrap()).unwrap();
     assert_eq!((&last["path"], &last["data"]), (&"/a".into(), &"1".into()));
     let private = refused(&["get", "/app/a"]);
-    assert_eq!(private, told("Insufficient permission : /app/a", 1));
+    assert_eq!(private, expected("Insufficient permission : /app/a", 1));
 }
 
-/// Stops a server, and gives its directory other data.
+/// Stops a server, replaces its data with `keepright restore`, and starts it again.
 fn restore_in(server: &mut Server, more: &[&str]) {
     server.signal(Signal::SIGTERM);
     server.process.wait().unwrap();
@@ -220,7 +220,7 @@ fn restore_in(server: &mut Server, more: &[&str]) {
 }
 
 #[test]
-fn an_ensemble_goes_on_from_a_backup_at_any_transaction_and_keeps_the_old_data_out() {
+fn an_ensemble_restores_to_any_zxid_and_rejects_a_server_with_the_old_data() {
     let mut ensemble = Ensemble::start_with_client_ports();
     ensemble.all_serve();
     let first = &ensemble.servers[0];
@@ -233,14 +233,14 @@ fn an_ensemble_goes_on_from_a_backup_at_any_transaction_and_keeps_the_old_data_o
     shell(first, &["set", "/a", "after"]);
     shell(first, &["create", "/later", ""]);
     shell(first, &["sync"]);
-    // While it runs.
+    // Take the backup while the server runs.
     let file = ensemble.servers[0].dir.path().join("backup.tar.gz");
     let file = file.to_str().unwrap().to_owned();
     let dir = ensemble.servers[0].dir.path().to_str().unwrap().to_owned();
     let (out, error, code) = run(&["backup", &dir, &file], "");
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
     let mode = fs::metadata(&file).unwrap().permissions().mode();
-    assert_eq!(mode & 0o077, 0, "nobody else may read it");
+    assert_eq!(mode & 0o077, 0, "only the owner may read a backup");
     assert_eq!(
         run(&["backup", &dir, &file], "").2,
         1,
@@ -278,7 +278,7 @@ fn an_ensemble_goes_on_from_a_backup_at_any_transaction_and_keeps_the_old_data_o
 }
 
 #[test]
-fn a_backup_that_is_damaged_or_does_not_reach_so_far_is_refused() {
+fn a_corrupt_or_too_short_backup_is_rejected() {
     let mut server = Server::start("");
     drop(server.client());
     let dir = tempfile::tempdir().unwrap();
@@ -306,7 +306,7 @@ fn a_backup_that_is_damaged_or_does_not_reach_so_far_is_refused() {
     assert_eq!(run(&["restore", &file, &target], "").2, 0);
     let (_, error, code) = run(&["restore", &file, &target], "");
     assert!(code == 1 && error.contains("holds data"), "{error}");
-    // What goes on from there now must not be taken for what did before.
+    // A second restore needs another epoch, so that the two resulting histories differ.
     let data = PathBuf::from(&target);
     fs::rename(data.join("version-2"), data.join("version-2.old")).unwrap();
     let (_, error, code) = run(&["restore", &file, &target], "");
@@ -317,16 +317,16 @@ fn a_backup_that_is_damaged_or_does_not_reach_so_far_is_refused() {
     );
     let none = path("none");
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    packed.write_all(&[0; 1024]).unwrap(); // A tar archive of nothing.
+    packed.write_all(&[0; 1024]).unwrap(); // An empty tar archive.
     fs::write(&file, packed.finish().unwrap()).unwrap();
     let (_, error, code) = run(&["restore", &file, &none], "");
     assert!(code == 1 && error.contains("is no backup"), "{error}");
     assert_eq!(run(&["fsck", &target], "").2, 0);
 }
 
-/// Whoever pastes a page of commands into a terminal gets all of them done, and so does a script that types ahead.
+/// The shell runs every command that is pasted into a terminal or typed before the prompt appears.
 #[test]
-fn what_is_typed_ahead_or_pasted_into_the_shell_is_not_lost() {
+fn pasted_and_typed_ahead_input_is_not_lost() {
     let server = Server::start("");
     let home = tempfile::tempdir().unwrap();
     let terminal = openpty(None, None).unwrap();
@@ -346,7 +346,7 @@ fn what_is_typed_ahead_or_pasted_into_the_shell_is_not_lost() {
     while running.try_wait().unwrap().is_none() {
         if start.elapsed() > LIMIT {
             running.kill().unwrap();
-            panic!("it waits for what was typed long ago");
+            panic!("the shell waits for input that was already typed");
         }
         sleep(Duration::from_millis(20));
     }

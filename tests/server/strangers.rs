@@ -1,6 +1,6 @@
-//! Ensembles whose servers prove to each other that they belong together.
+//! Tests authentication between servers with a shared ensemble key.
 //!
-//! Spec: `spec/6-server.md`, "Strangers".
+//! Spec: `spec/6-server.md`.
 
 use super::ensemble::Ensemble;
 use super::{Client, PROGRAM, create, spawn};
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Writes for so long, and asks that each write is acknowledged.
+/// Writes for `duration`, and asserts that every write succeeds.
 fn write_for(client: &mut Client, duration: Duration, count: &mut u32) {
     let start = Instant::now();
     while start.elapsed() < duration {
@@ -42,7 +42,7 @@ fn a_key_is_replaced_under_load_without_an_election() {
         }
         write_for(&mut client, Duration::from_secs(2), &mut count);
     }
-    assert_eq!(ensemble.epoch(), epoch, "nobody has looked for a leader");
+    assert_eq!(ensemble.epoch(), epoch, "there was no election");
     for server in &ensemble.servers {
         let log = server.log();
         assert_eq!(log.matches("by its new files").count(), 3, "{log}");
@@ -50,7 +50,7 @@ fn a_key_is_replaced_under_load_without_an_election() {
 }
 
 #[test]
-fn a_server_with_another_key_is_kept_out_and_both_ends_say_why() {
+fn a_server_with_another_key_is_rejected_and_both_sides_log_it() {
     let [ours, another] = [new_key(), new_key()];
     let mut ensemble = Ensemble::start(|id, dir| {
         let file = dir.join("ensemble.key");
@@ -70,7 +70,7 @@ fn a_server_with_another_key_is_kept_out_and_both_ends_say_why() {
 }
 
 #[test]
-fn an_ensemble_in_clear_gets_its_key_one_server_after_the_other() {
+fn a_plaintext_ensemble_adopts_a_key_by_rolling_restarts() {
     let mut ensemble = Ensemble::start(|_, _| String::new());
     ensemble.all_serve();
     let file = ensemble.servers[0].dir.path().join("ensemble.key");
@@ -105,7 +105,7 @@ fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
     assert!(!again.status.success());
     assert!(String::from_utf8_lossy(&again.stderr).contains("name a new file"));
     assert_eq!(fs::read(&file).unwrap(), before);
-    // A line that is no key stops the start, with its number.
+    // An invalid key prevents startup, and the error names its line.
     fs::write(&file, "# old\nsecret\n").unwrap();
     let more = format!(
         "dataDir={}\nclientPort=1\nserver.1=a:1:1\nserver.2=b:1:1\nensembleKeyFile={}\n",

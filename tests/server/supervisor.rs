@@ -1,11 +1,11 @@
-//! What a server tells whoever supervises it, as systemd does.
+//! Tests the integration with a service manager such as systemd: notifications and SIGHUP.
 //!
-//! Spec: `spec/6-server.md`, "Supervisors".
+//! Spec: `spec/6-server.md`.
 
 use super::*;
 use std::os::unix::net::UnixDatagram;
 
-/// Takes words until one holds this, and returns all of them.
+/// Receives notifications until one has the line `expected`, and returns all of them.
 fn until(supervisor: &UnixDatagram, expected: &str) -> String {
     let (mut all, mut word) = (String::new(), [0; 1024]);
     let start = Instant::now();
@@ -19,7 +19,7 @@ fn until(supervisor: &UnixDatagram, expected: &str) -> String {
 }
 
 #[test]
-fn a_server_is_ready_when_there_is_a_quorum_shows_that_it_is_alive_and_says_that_it_stops() {
+fn a_server_notifies_readiness_watchdog_and_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("notify");
     let supervisor = UnixDatagram::bind(&socket).unwrap();
@@ -70,7 +70,7 @@ fn a_supervisor_may_listen_without_a_file_and_need_not_read() {
 }
 
 #[test]
-fn sighup_makes_the_level_of_the_log_be_read_again_and_the_log_may_be_json() {
+fn sighup_reloads_the_log_level_and_the_log_can_be_json() {
     let mut shell = Command::new("sh");
     shell.args(["-c", "exec \"$@\" --log json", "sh", PROGRAM]);
     let mut server = Server::start_by(shell, tempfile::tempdir().unwrap(), "logLevel=warn\n");
@@ -80,10 +80,10 @@ fn sighup_makes_the_level_of_the_log_be_read_again_and_the_log_may_be_json() {
     fs::write(&file, text.replace("=warn", "=debug")).unwrap();
     server.signal(Signal::SIGHUP);
     server.wait_until(|server| server.log().contains("level of the log is debug"));
-    // A client that comes and goes is worth a line of that level.
+    // A client that connects and disconnects causes a debug line.
     drop(server.client());
     server.wait_until(|server| server.log().contains("\"DEBUG\""));
-    // What cannot be used changes nothing.
+    // An invalid file changes nothing.
     fs::write(&file, "nonsense").unwrap();
     server.signal(Signal::SIGHUP);
     server.wait_until(|server| server.log().contains("everything stays as it was"));

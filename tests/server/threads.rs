@@ -1,4 +1,4 @@
-//! Reads that are answered without the event loop, by its thread or by others.
+//! Tests reads that are served from the read view, with and without client threads.
 
 use super::client::{Client, create, get, read_message};
 use super::{LIMIT, Server};
@@ -21,7 +21,8 @@ fn from_view(server: &Server) -> u64 {
     mntr.lines().find_map(count).unwrap()
 }
 
-/// Reads on and on, with a watch that stays: each read shows as many writes as it was told of before.
+/// Reads repeatedly under a persistent watch. Each read must show exactly as many writes as the
+/// client has received events.
 fn watch_and_read(client: &mut Client) {
     let (mut events, read) = (0, get("/a"));
     while events < WRITES {
@@ -44,7 +45,7 @@ fn watch_and_read(client: &mut Client) {
 }
 
 #[test]
-fn a_read_shows_what_any_client_of_its_server_was_told_and_nothing_before_its_event() {
+fn reads_reflect_acknowledged_writes_and_never_precede_their_events() {
     for threads in [0, 3] {
         let more = format!("clientThreads={threads}\n4lw.commands.whitelist=*\n");
         let mut server = Server::start(&more);

@@ -1,10 +1,10 @@
-//! What a server says of what goes wrong and of what was done, and what its programs do when nobody can read that.
+//! Tests the server's diagnostics, the order of its responses, and optional features.
 
 use super::ensemble::Ensemble;
 use super::*;
 
 #[test]
-fn a_client_that_has_seen_more_is_sent_away_with_a_line_that_says_so() {
+fn a_client_with_a_later_zxid_is_rejected_and_logged_once() {
     let mut server = Server::start("");
     drop(server.client());
     let ahead = ConnectRequest {
@@ -14,15 +14,15 @@ fn a_client_that_has_seen_more_is_sent_away_with_a_line_that_says_so() {
     for _ in 0..3 {
         let mut stream = server.connect().unwrap();
         stream.write_all(&encode_connect(&ahead)).unwrap();
-        assert!(read_message(&mut stream).is_err(), "it is sent away");
+        assert!(read_message(&mut stream).is_err(), "the client is rejected");
     }
     let log = server.log();
-    let told = log.matches("sent away: it has seen zxid 0x7000000007");
-    assert_eq!(told.count(), 1, "{log}");
+    let warnings = log.matches("client_zxid=0x7000000007");
+    assert_eq!(warnings.count(), 1, "{log}");
 }
 
 #[test]
-fn what_is_told_after_a_long_list_waits_for_it() {
+fn responses_after_a_long_list_wait_for_it() {
     let mut server = Server::start("");
     let mut client = server.client();
     let names: Vec<String> = (0..5_000).map(|n| format!("{n:04}")).collect();
@@ -47,18 +47,18 @@ fn what_is_told_after_a_long_list_waits_for_it() {
         list(false),
         create("/a", b""),
     ];
-    // At once, so that what is answered quickly is ready before the list.
+    // Send all at once, so that the cheap responses are ready before the list.
     let numbered = (2..).zip(&requests);
     let all = numbered.flat_map(|(xid, request)| encode_request(xid, request));
     client.stream.write_all(&all.collect::<Vec<_>>()).unwrap();
     for (request, expected) in requests.iter().zip([5_001, 0, 5_003, 5_001]) {
-        let told = match client.receive(request).result {
+        let length = match client.receive(request).result {
             Ok(Response::Children(names)) => names.len(),
             Ok(Response::Data(data, _)) => data.len(),
             Ok(Response::Count(count)) => count as usize,
             other => panic!("{other:?}"),
         };
-        assert_eq!(told, expected, "{request:?}");
+        assert_eq!(length, expected, "{request:?}");
     }
     let event = decode_event(&read_message(&mut client.stream).unwrap()).unwrap();
     assert_eq!(event.kind, EventType::ChildrenChanged);
@@ -66,8 +66,8 @@ fn what_is_told_after_a_long_list_waits_for_it() {
 }
 
 #[test]
-fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_end() {
-    // The end of such a session waits for no disk.
+fn a_cached_list_is_current_and_deferred_responses_precede_the_close() {
+    // Closing a local session does not wait for the disk.
     let mut server = Server::start("localSessionsEnabled=true");
     let mut client = server.client();
     let creates = (0..12_000).map(|n| create(&format!("/{n}"), b""));
@@ -83,7 +83,7 @@ fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_
     let again = client.ask(&list);
     assert_eq!((again.zxid, &again.result), (elsewhere.zxid, &first.result));
     assert!(client.ask(&create("/a", b"")).result.is_ok());
-    // A second long answer: the end is decided before that is made.
+    // Add a second deferred response. The actor closes the session before it is built.
     let count = Request::GetAllChildrenNumber {
         path: "/".to_owned(),
     };
@@ -100,7 +100,7 @@ fn a_long_list_is_always_the_present_one_and_what_follows_it_is_told_before_the_
 }
 
 #[test]
-fn a_server_says_what_it_is_doing_when_it_is_asked_by_sigquit_and_goes_on() {
+fn sigquit_logs_a_report_and_the_server_keeps_running() {
     let mut server = Server::start("");
     let mut client = server.client();
     for signal in [Signal::SIGUSR1, Signal::SIGALRM, Signal::SIGQUIT] {
@@ -108,14 +108,14 @@ fn a_server_says_what_it_is_doing_when_it_is_asked_by_sigquit_and_goes_on() {
     }
     server.wait_until(|server| server.log().contains("zk_znode_count"));
     let log = server.log();
-    for line in ["Role: LEADING", "Requests that wait: 0", "Threads: "] {
+    for line in ["Role: LEADING", "Queued requests: 0", "Threads: "] {
         assert!(log.contains(line), "{line}: {log}");
     }
     assert!(client.ask(&create("/after", b"")).result.is_ok());
 }
 
 #[test]
-fn the_log_has_who_has_changed_what() {
+fn the_audit_log_records_writes() {
     let mut server = Server::start("audit.enable=true\n");
     let mut client = server.client();
     let auth = Request::Auth {
@@ -137,11 +137,15 @@ fn the_log_has_who_has_changed_what() {
     server.wait_until(|server| server.log().contains(&refused));
     let log = server.log();
     assert!(log.contains(&done), "{log}");
-    assert_eq!(log.matches("operation=").count(), 3, "and the start: {log}");
+    assert_eq!(
+        log.matches("operation=").count(),
+        3,
+        "two writes and the start: {log}"
+    );
 }
 
 #[test]
-fn a_request_that_ends_too_soon_is_answered_in_its_place_and_the_connection_lives() {
+fn a_truncated_request_gets_an_error_in_order_and_the_connection_stays_open() {
     let mut server = Server::start("");
     let mut client = server.client();
     let write = create("/a", b"x");
@@ -163,7 +167,7 @@ fn a_request_that_ends_too_soon_is_answered_in_its_place_and_the_connection_live
 }
 
 #[test]
-fn an_output_that_cannot_be_written_is_an_error_and_a_reader_that_has_gone_is_none() {
+fn a_full_stdout_is_an_error_and_a_closed_pipe_is_silent() {
     let run = |argument: &str, output: Stdio| {
         let mut program = Command::new(PROGRAM);
         program.arg(argument).stdout(output).stderr(Stdio::piped());
@@ -209,7 +213,7 @@ fn the_log_names_the_port_that_the_system_has_chosen() {
 }
 
 #[test]
-fn words_that_tell_of_znodes_are_answered_where_the_configuration_names_them() {
+fn listing_commands_work_only_if_whitelisted() {
     let lines = "4lw.commands.whitelist=wchc, dump,srst, hash\n";
     let (mut client, server) = Server::start(lines).client_and_server();
     let mut ephemeral = create("/e", b"");
@@ -240,11 +244,14 @@ fn words_that_tell_of_znodes_are_answered_where_the_configuration_names_them() {
     assert!(!server.word("srvr").contains("Sent: 1\n"));
     assert_eq!(server.word("srst"), "Server stats reset.\n");
     let srvr = server.word("srvr");
-    assert!(srvr.contains("Sent: 1\n"), "the answer before: {srvr}");
+    assert!(
+        srvr.contains("Sent: 1\n"),
+        "only the response to `srst`: {srvr}"
+    );
 }
 
 #[test]
-fn clickhouse_keepers_operations_are_there_if_the_configuration_says_so() {
+fn clickhouse_keeper_operations_work_only_if_enabled() {
     let remove = Request::KeeperWrite(jute::KeeperWrite::RemoveRecursive {
         path: "/a".to_owned(),
         limit: 2,
@@ -266,7 +273,7 @@ fn clickhouse_keepers_operations_are_there_if_the_configuration_says_so() {
 }
 
 #[test]
-fn the_log_says_when_clients_may_only_read() {
+fn entering_read_only_mode_is_logged() {
     let mut ensemble = Ensemble::start(|_, _| "readonlymode.enabled=true\n".to_owned());
     ensemble.all_serve();
     let mut left = ensemble.servers.remove(0);
@@ -275,21 +282,29 @@ fn the_log_says_when_clients_may_only_read() {
 }
 
 #[test]
-fn the_trace_mask_chooses_what_the_log_tells_of_clients() {
+fn the_trace_mask_selects_the_logged_requests() {
     let lines = "4lw.commands.whitelist=*\nlogLevel=trace\n";
     let (mut client, server) = Server::start(lines).client_and_server();
-    let told = |path: &str| server.log().contains(&format!(": create {path:?}"));
+    let logged = |path: &str| {
+        server
+            .log()
+            .contains(&format!("operation=create path={path:?}"))
+    };
     assert_eq!(server.word("gtmk"), "306");
-    assert!(client.ask(&create("/told", b"secret")).result.is_ok());
+    assert!(client.ask(&create("/logged", b"secret")).result.is_ok());
     assert_eq!(server.word("stmk\0\0\0\0\0\0\0\u{20}"), "32");
-    assert!(client.ask(&create("/untold", b"")).result.is_ok());
+    assert!(client.ask(&create("/unlogged", b"")).result.is_ok());
     assert_eq!(server.word("gtmk"), "32");
-    assert!(told("/told") && !told("/untold"), "{}", server.log());
+    assert!(
+        logged("/logged") && !logged("/unlogged"),
+        "{}",
+        server.log()
+    );
     assert!(!server.log().contains("secret"));
 }
 
 #[test]
-fn lists_do_not_count_where_the_configuration_says_so() {
+fn skip_acl_disables_acl_checks() {
     for (lines, expected) in [("", Err(ErrorCode::NoAuth)), ("skipACL=yes\n", Ok(()))] {
         let (mut client, _server) = Server::start(lines).client_and_server();
         let nobody = Acl {

@@ -1,17 +1,18 @@
-//! `keepright bench`, `keepright config check`, what shells and man are told, and the tools that speak TLS.
+//! Tests `keepright bench`, `config check`, shell completions, man pages and the tools' TLS
+//! support.
 
 use super::operators::run;
 use super::*;
 use serde_json::Value;
 
-/// A key or a certificate for tests.
+/// Returns the path of a test key or certificate.
 fn pem(name: &str) -> String {
     let path = support::root().join("tests/tls").join(name);
     path.to_str().unwrap().to_owned()
 }
 
 #[test]
-fn a_benchmark_counts_what_was_answered_and_leaves_no_znode() {
+fn a_benchmark_counts_its_responses_and_leaves_no_znode() {
     let mut server = Server::start("");
     drop(server.client());
     let host = format!("127.0.0.1:{}", server.port);
@@ -25,7 +26,7 @@ fn a_benchmark_counts_what_was_answered_and_leaves_no_znode() {
     let count = |figures: &Value, kind: &str| figures[kind]["count"].as_u64().unwrap();
     let (reads, writes) = (count(&closed, "reads"), count(&closed, "writes"));
     assert!(writes > 0 && reads.abs_diff(3 * writes) <= 9, "{closed}");
-    // What the server has counted, but for the sessions and their znodes.
+    // The server counted the same reads. Its write count also includes sessions and setup.
     let mntr = server.word("mntr");
     assert!(
         mntr.contains(&format!("zk_cnt_readlatency\t{reads}\n")),
@@ -43,7 +44,7 @@ fn a_benchmark_counts_what_was_answered_and_leaves_no_znode() {
 }
 
 #[test]
-fn the_tools_speak_tls_with_whom_they_trust() {
+fn the_tools_use_tls_and_verify_the_server() {
     let port = free_port();
     let keys = format!(
         "secureClientPort={port}\nssl.keyStore.location={}\nssl.trustStore.location={}\n",
@@ -123,7 +124,7 @@ fn a_configuration_is_examined_without_a_start() {
         "{said}"
     );
 
-    // All of them, not the first alone.
+    // All errors are reported, not only the first.
     let (said, code) = check("clientPort=http\ntickTime=0\n", &[]);
     assert_eq!((code, said.matches("error: ").count()), (2, 2), "{said}");
     let tls = format!(
@@ -136,7 +137,7 @@ fn a_configuration_is_examined_without_a_start() {
 }
 
 #[test]
-fn shells_and_man_are_told_of_every_command() {
+fn completions_and_man_pages_cover_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let (script, _, code) = run(&["completions", shell], "");
         assert!(code == 0 && script.contains("bench"), "{shell}: {script}");

@@ -1,4 +1,4 @@
-//! Traces by OpenTelemetry: three servers send the parts of a write to a collector, which finds that they fit together.
+//! Tests that the OpenTelemetry spans which three servers export for a write form one trace.
 
 use super::*;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -9,10 +9,10 @@ use std::io::BufReader;
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// A span, and the server that has sent it.
+/// The id of the exporting server, and a span.
 type Sent = (String, Span);
 
-/// Takes what comes over a connection, which is kept for the next spans.
+/// Receives spans from one keep-alive OTLP connection.
 fn collect(stream: TcpStream, spans: &Sender<Sent>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     loop {
@@ -42,7 +42,7 @@ fn collect(stream: TcpStream, spans: &Sender<Sent>) -> io::Result<()> {
                 .into_iter()
                 .flat_map(|scope| scope.spans)
             {
-                // The test may have what it wants.
+                // The test may have finished already.
                 let _ = spans.send((server.clone(), span));
             }
         }
@@ -60,7 +60,7 @@ fn text(attributes: &[KeyValue], key: &str) -> String {
     }
 }
 
-/// A collector at a port of its own.
+/// Starts a collector on a free port.
 fn collector() -> (u16, Receiver<Sent>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -74,7 +74,7 @@ fn collector() -> (u16, Receiver<Sent>) {
     (port, spans)
 }
 
-/// Three servers that send their traces to a port.
+/// Starts three servers that export their traces to the port `collector`.
 fn start(collector: u16) -> Vec<Server> {
     let line = |id: usize| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
     let lines: String = (1..=3).map(line).collect();
@@ -106,10 +106,10 @@ fn the_parts_of_a_write_on_three_servers_make_one_trace() {
     let reply = client.ask(&create("/a", b"text"));
     assert!(reply.result.is_ok());
 
-    // The request, what its leader and two others have done for it, and a flush of each.
+    // Expect seven spans: the request, and one replication span and one flush span per server.
     let mut seen: Vec<Sent> = Vec::new();
     let trace = loop {
-        seen.push(spans.recv_timeout(LIMIT).expect("the write is told of"));
+        seen.push(spans.recv_timeout(LIMIT).expect("the write is traced"));
         let root = seen.iter().find(|(_, span)| span.name == "create");
         let trace = root.map(|(_, root)| {
             let parts = seen
@@ -150,7 +150,7 @@ fn the_parts_of_a_write_on_three_servers_make_one_trace() {
 }
 
 #[test]
-fn a_collector_that_is_gone_is_reported_once_and_hinders_nobody() {
+fn an_unreachable_collector_is_logged_once_and_does_not_block_requests() {
     let mut server = {
         let mut program = Command::new(PROGRAM);
         program.env(
@@ -163,7 +163,7 @@ fn a_collector_that_is_gone_is_reported_once_and_hinders_nobody() {
     let mut client = server.client();
     for path in ["/a", "/b", "/c"] {
         assert!(client.ask(&create(path, b"")).result.is_ok());
-        server.wait_until(|server| server.log().contains("nobody takes the traces"));
+        server.wait_until(|server| server.log().contains("cannot export traces"));
     }
-    assert_eq!(server.log().matches("nobody takes the traces").count(), 1);
+    assert_eq!(server.log().matches("cannot export traces").count(), 1);
 }

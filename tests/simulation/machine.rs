@@ -7,7 +7,7 @@ use super::port::Port;
 use super::strangers::Foreign;
 use super::{Options, World, keys, story};
 use ::port::ConnectionId;
-use ::port::turns::Turns;
+use ::port::scheduler::Scheduler;
 use config::Config;
 use members::PeerAddress;
 use peer::transport::Greeting;
@@ -326,7 +326,7 @@ impl Machine {
             peers: None,
         };
         let throttling = &config.throttling;
-        let turns = Turns::new(throttling.outstanding, throttling.at_a_time);
+        let scheduler = Scheduler::new(throttling.outstanding, throttling.at_a_time);
         let seed = chance.draw();
         let end = dir.take_end();
         let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, around);
@@ -334,7 +334,7 @@ impl Machine {
         self.process = Some(Process {
             life: chance.draw(),
             event_loop,
-            port: Port::new(turns, now),
+            port: Port::new(scheduler, now),
             log: Log::new(dir),
             queue: VecDeque::new(),
             writing: 0,

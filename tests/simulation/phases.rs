@@ -168,12 +168,12 @@ impl World {
             if kept.0 > streams
                 || kept.1 > watches
                 || kept.2 > 0
-                || process.port.turns.count() > streams
+                || process.port.scheduler.count() > streams
             {
                 return Err(format!(
                     "in the end server {} keeps {kept:?} connections, watches and requests, and {} lines; its clients have {streams} and {watches}",
                     machine.sid,
-                    process.port.turns.count()
+                    process.port.scheduler.count()
                 ));
             }
         }

@@ -5,7 +5,7 @@
 
 use super::{Event, World};
 use ::port::ConnectionId;
-use ::port::turns::Turns;
+use ::port::scheduler::Scheduler;
 use service::{ClientInput, Input};
 use stateright::actor::Id;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub const MOST: usize = 10 << 20;
 
 /// The client port of a process.
 pub struct Port {
-    pub turns: Turns,
+    pub scheduler: Scheduler,
     /// When it has done what it has begun.
     free: Instant,
     /// Whether it is to go on then.
@@ -26,9 +26,9 @@ pub struct Port {
 }
 
 impl Port {
-    pub fn new(turns: Turns, now: Instant) -> Self {
+    pub fn new(scheduler: Scheduler, now: Instant) -> Self {
         Self {
-            turns,
+            scheduler,
             free: now,
             is_due: false,
         }
@@ -80,11 +80,11 @@ impl World {
             ClientInput::Request { request, .. } => service.response_size(request),
             ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
         };
-        let Some((id, input)) = port.turns.next(size) else {
+        let Some((id, input)) = port.scheduler.next(size) else {
             return;
         };
         let took = REQUEST + BYTE * size(&input).min(1 << 20) as u32;
-        port.turns.on_served(id, took);
+        port.scheduler.on_served(id, took);
         port.free = now + took;
         let stream = usize::from(Id::from(id)) as u64;
         self.turn(sid, |server| {
@@ -101,7 +101,7 @@ impl World {
             return;
         };
         let port = &mut process.port;
-        if port.turns.is_ready() && !std::mem::replace(&mut port.is_due, true) {
+        if port.scheduler.is_ready() && !std::mem::replace(&mut port.is_due, true) {
             let (rest, life) = (port.free.saturating_duration_since(now), process.life);
             self.later(rest, Event::Free { sid, life });
         }

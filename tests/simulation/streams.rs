@@ -36,7 +36,7 @@ impl World {
         let (client, sid, life, untaken) = (known.client, known.sid, known.life, known.untaken);
         if let Some(port) = self.port(sid, life) {
             let answers = usize::from(answers);
-            port.turns.on_answer(connection(stream), answers, bytes);
+            port.scheduler.on_output(connection(stream), answers, bytes);
         }
         if untaken > MOST {
             self.fail(format!(
@@ -81,7 +81,7 @@ impl World {
         };
         known.untaken -= message.len();
         if let Some(port) = self.port(sid, life) {
-            port.turns.on_taken(connection(stream), message.len());
+            port.scheduler.on_written(connection(stream), message.len());
             self.serve(sid);
         }
         if !is_there {
@@ -99,7 +99,7 @@ impl World {
         if let Some(Stream { sid, life, .. }) = self.streams.remove(&stream)
             && let Some(port) = self.port(sid, life)
         {
-            port.turns.leave(connection(stream));
+            port.scheduler.on_closed(connection(stream));
             self.serve(sid);
         }
     }
@@ -184,7 +184,7 @@ impl World {
         let greeted = known.greeted;
         let may_read = |world: &mut Self| {
             let port = world.port(sid, life);
-            port.is_some_and(|port| port.turns.may_read(connection(stream)))
+            port.is_some_and(|port| port.scheduler.may_read(connection(stream)))
         };
         if greeted && is_there && stops_until > self.now {
             // A part of the message has come.
@@ -226,7 +226,7 @@ impl World {
             },
         };
         if let Some(port) = self.port(sid, life) {
-            port.turns.push(connection(stream), input);
+            port.scheduler.push(connection(stream), input);
             self.serve(sid);
         }
     }

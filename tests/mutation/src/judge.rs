@@ -111,10 +111,10 @@ pub const SUBJECTS: &[Subject] = &[
         package: "keepright-port",
         root: "src/port/lib.rs",
         files: &[
-            "src/port/answers.rs",
+            "src/port/output_queue.rs",
             "src/port/frames.rs",
             "src/port/throttle.rs",
-            "src/port/turns.rs",
+            "src/port/scheduler.rs",
         ],
         suites: OF_PORT,
     },

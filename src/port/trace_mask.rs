@@ -1,7 +1,9 @@
-//! Which lines about clients the log has at its level `trace`.
+//! ZooKeeper's trace mask, which selects the client requests that are logged at level `trace`.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". ZooKeeper's words `gtmk` and `stmk` tell and set a mask; the bits that have lines here have
-//! the same meaning. What it must never do: tell data or passwords, or cost anything at another level.
+//! The four-letter commands `gtmk` and `stmk` get and set the mask. The supported bits mean the
+//! same as in ZooKeeper. The log lines contain no znode data and no passwords.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::operation::Operation;
 use jute::Request;
@@ -13,7 +15,8 @@ const REQUESTS: i64 = 1 << 1;
 const PINGS: i64 = 1 << 3;
 const SESSIONS: i64 = 1 << 5;
 
-/// ZooKeeper's mask. It begins with requests, sessions, and two kinds of lines that are not here.
+/// The trace mask. ZooKeeper's default selects requests, sessions, and two categories that
+/// keepright does not log.
 #[derive(Debug)]
 pub(super) struct TraceMask(AtomicI64);
 
@@ -32,14 +35,11 @@ impl TraceMask {
         self.0.store(mask, Relaxed);
     }
 
-    /// A client has asked for something.
+    /// Logs an input if the log level and the mask select it.
     pub(super) fn on_input(&self, from: SocketAddr, input: &ClientInput) {
         if tracing::enabled!(tracing::Level::TRACE) && self.get() & kind(input) != 0 {
-            let name = Operation::of(input).full;
-            match path(input) {
-                Some(path) => tracing::trace!("{from}: {name} {path:?}"),
-                None => tracing::trace!("{from}: {name}"),
-            }
+            let operation = Operation::of(input).full;
+            tracing::trace!(client = %from, %operation, path = path(input), "client request");
         }
     }
 }
@@ -56,7 +56,7 @@ fn kind(input: &ClientInput) -> i64 {
     }
 }
 
-/// The znode that a request is about, if it is one.
+/// Returns the znode path of a request, if it has one.
 fn path(input: &ClientInput) -> Option<&str> {
     let ClientInput::Request { request, .. } = input else {
         return None;

@@ -1,9 +1,11 @@
-//! The status page: how the ensemble and this server are, as a page and as JSON.
+//! The status page, which shows the health of the ensemble and of this server as HTML and JSON.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". The others are asked by four-letter words, when somebody looks and at most once a second.
-//! What it must never do: show what it does not know as if it was well.
+//! The server queries the other members with four-letter commands, on demand and at most once a
+//! second. An unknown state is never shown as healthy.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::pace::{PERIOD, Pace};
+use super::rates::{Rates, SAMPLE_INTERVAL};
 use super::{Response, page, template};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,51 +22,51 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-/// The page without its values.
-const PAGE: &str = include_str!("overview.html");
+/// The HTML template.
+const PAGE: &str = include_str!("status_page.html");
 
-/// How long another server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long its answer is good for all who look.
-const FRESH: Duration = Duration::from_secs(1);
+/// The timeout for querying another member.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for which query results are cached.
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// What is kept from one look to the next.
+/// The state that persists between page loads.
 #[derive(Default)]
 pub(super) struct StatusPage {
-    pace: RefCell<Pace>,
+    rates: RefCell<Rates>,
     others: Mutex<Option<(Instant, Vec<Server>)>>,
 }
 
 impl StatusPage {
-    /// Counts what clients ask for, as long as the server runs. Runs on a `LocalSet`.
+    /// Starts a task that samples the request counts. Must be called within a `LocalSet`.
     pub(super) fn start(self: &Rc<Self>, port: &Arc<ClientPort>) {
         let (page, port) = (Rc::downgrade(self), Arc::clone(port));
         tokio::task::spawn_local(async move {
             while let Some(page) = page.upgrade() {
-                let requests = port.requests_so_far();
-                page.pace.borrow_mut().on_count(Instant::now(), requests);
+                let requests = port.request_counts();
+                page.rates.borrow_mut().on_sample(Instant::now(), requests);
                 drop(page);
-                sleep(PERIOD).await;
+                sleep(SAMPLE_INTERVAL).await;
             }
         });
     }
 
-    /// The page; `None` if the server is just stopping.
+    /// Renders the page. Returns `None` during shutdown.
     pub(super) async fn html(&self, port: &ClientPort) -> Option<String> {
         Some(template::fill(PAGE, &self.values(port).await?))
     }
 
-    /// What the page shows, for its script and for others.
+    /// Returns the page's data as JSON, or `None` during shutdown.
     pub(super) async fn json(&self, port: &ClientPort) -> Option<String> {
         let values = self.values(port).await?;
-        // Text, numbers and maps with text for keys can always be written.
+        // Serializing strings, numbers and maps with string keys cannot fail.
         Some(serde_json::to_string_pretty(&values).unwrap_or_default())
     }
 
     async fn values(&self, port: &ClientPort) -> Option<Value> {
         let members = port.overview().await?.others;
         let mut servers = self.others(members).await;
-        // After the others: what has happened meanwhile must not make this server look as if it was behind.
+        // Read the local state after the others, so that writes in between do not appear as lag.
         let overview = port.overview().await?;
         let mut own = overview.own.clone();
         let goal = survey::leader(&servers).and_then(|leader| leader.zxid);
@@ -76,37 +78,38 @@ impl StatusPage {
         for server in &mut servers {
             overview.complete(server);
         }
-        let asked = overview.own.id;
+        let server_id = overview.own.id;
         let mut values = json!(Ensemble::new(servers));
-        values["asked"] = json!(asked);
-        values["figures"] = overview.figures;
-        let (figures, pace) = (&mut values["figures"], self.pace.borrow());
-        let both = pace.reads.iter().chain(&pace.writes);
-        figures["greatest_rate"] = json!(both.max().copied().unwrap_or(0));
-        figures["read_rate"] = json!(pace.reads.back());
-        figures["write_rate"] = json!(pace.writes.back());
-        figures["read_rates"] = json!(pace.reads);
-        figures["write_rates"] = json!(pace.writes);
+        values["server_id"] = json!(server_id);
+        values["metrics"] = overview.metrics;
+        let (metrics, rates) = (&mut values["metrics"], self.rates.borrow());
+        let both = rates.reads.iter().chain(&rates.writes);
+        metrics["max_rate"] = json!(both.max().copied().unwrap_or(0));
+        metrics["read_rate"] = json!(rates.reads.back());
+        metrics["write_rate"] = json!(rates.writes.back());
+        metrics["read_rates"] = json!(rates.reads);
+        metrics["write_rates"] = json!(rates.writes);
         Some(values)
     }
 
-    /// How the others are. Whoever looks at the same time waits for the same answers.
+    /// Queries the other members. Concurrent page loads share one round of queries.
     async fn others(&self, members: Vec<Known>) -> Vec<Server> {
         let mut last = self.others.lock().await;
         if let Some((at, servers)) = &*last
-            && at.elapsed() < FRESH
+            && at.elapsed() < CACHE_TTL
         {
             return servers.clone();
         }
-        let manner = PATIENCE.into();
-        let mut servers = survey::ask_all(members, &manner).await;
-        survey::measure_lag(&mut servers, &manner).await;
+        let options = QUERY_TIMEOUT.into();
+        let mut servers = survey::ask_all(members, &options).await;
+        survey::measure_lag(&mut servers, &options).await;
         *last = Some((Instant::now(), servers.clone()));
         servers
     }
 }
 
-/// An answer with the page. A browser may run its script, use its style and ask this server, and nothing else.
+/// Builds the HTML response. Its content security policy allows only the page's own script and
+/// style, and requests to this server.
 pub(super) fn response(html: String) -> Response {
     let script = PAGE.split_once("<script>");
     let script = script.and_then(|(_, rest)| rest.split_once("</script>"));

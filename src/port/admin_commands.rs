@@ -1,14 +1,17 @@
-//! The commands of ZooKeeper's AdminServer, as far as they only read.
+//! The read-only commands of ZooKeeper's AdminServer.
 //!
-//! Spec: `spec/6-server.md`, "AdminServer". The JSON is ZooKeeper's; a field that has no value here is left out. What this must never do: change
-//! anything, tell secrets, or go through the tree or all watches on the thread of the event loop.
+//! The JSON format is ZooKeeper's, without the fields that have no meaning in keepright. Commands
+//! change nothing and reveal no secrets. Commands that traverse the tree or all watches run on a
+//! blocking thread, so that they do not stall the event loop.
+//!
+//! Spec: `spec/6-server.md`.
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 
-use super::figures::{figures, uptime};
+use super::collector::{collect_metrics, uptime};
+use super::four_letter::{NOT_SERVING, environment};
 use super::stats::ConnectionStats;
 use super::status::Status;
-use super::words::{NOT_SERVING, environment};
 use super::{ClientPort, VERSION};
 use members::PeerAddress;
 use metrics::Sizes;
@@ -23,7 +26,7 @@ use tokio::task::spawn_blocking;
 use types::ServerId;
 use znode::SessionId;
 
-/// A command that is served.
+/// A supported command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Command {
     Configuration,
@@ -48,7 +51,7 @@ enum Command {
     ZabState,
 }
 
-/// The commands with their names; the first is the one that answers bear.
+/// Each command with its names. Responses use the first name.
 const COMMANDS: [(Command, &[&str]); 20] = [
     (Command::Configuration, &["configuration", "conf", "config"]),
     (Command::Connections, &["connections", "cons"]),
@@ -72,17 +75,30 @@ const COMMANDS: [(Command, &[&str]); 20] = [
     (Command::ZabState, &["zabstate"]),
 ];
 
-/// The fields of an answer.
+/// The fields of a response.
 pub(super) type Fields = Map<String, Value>;
 
-/// An answer in ZooKeeper's order: which command, and what went wrong, come last.
-struct Answer {
+/// The reason why a command failed. The text appears in the response's `error` field.
+#[derive(Debug, thiserror::Error)]
+enum CommandError {
+    #[error("Unknown command: {0}")]
+    Unknown(String),
+    #[error("{}", NOT_SERVING.trim())]
+    NotServing,
+    #[error("there is no snapshot")]
+    NoSnapshot,
+    #[error("server is not initialized")]
+    NoLeader,
+}
+
+/// A response. As in ZooKeeper, `command` and `error` are serialized last.
+struct CommandResponse {
     fields: Fields,
     command: String,
     error: Option<String>,
 }
 
-impl Serialize for Answer {
+impl Serialize for CommandResponse {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         for (name, value) in &self.fields {
@@ -95,48 +111,49 @@ impl Serialize for Answer {
 }
 
 impl ClientPort {
-    /// The names of the commands.
+    /// Returns the primary name of each AdminServer command.
     pub fn commands() -> impl Iterator<Item = &'static str> {
         COMMANDS
             .iter()
             .filter_map(|(_, names)| names.first().copied())
     }
 
-    /// What a command answers, as JSON. Errors are answers, too.
+    /// Runs an AdminServer command and returns its JSON response. A failure is reported in the
+    /// `error` field.
     pub async fn command(&self, name: &str) -> String {
         let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
         let (command, outcome) = match known {
             Some((command, names)) => (names[0], self.outcome(*command).await),
-            None => (name, Err(format!("Unknown command: {name}"))),
+            None => (name, Err(CommandError::Unknown(name.to_owned()))),
         };
         let (fields, error) = match outcome {
             Ok(fields) => (fields, None),
-            Err(error) => (Fields::new(), Some(error)),
+            Err(error) => (Fields::new(), Some(error.to_string())),
         };
-        let answer = Answer {
+        let response = CommandResponse {
             fields,
             command: command.to_owned(),
             error,
         };
-        // Text, numbers and maps with text for keys can always be written.
-        serde_json::to_string_pretty(&answer).unwrap_or_default()
+        // Serializing strings, numbers and maps with string keys cannot fail.
+        serde_json::to_string_pretty(&response).unwrap_or_default()
     }
 
-    /// What a command tells, for the word of the same name; `None` while nobody is served.
-    pub(super) async fn told(&self, name: &str) -> Option<Fields> {
+    /// Runs a command on behalf of the four-letter command of the same name. Returns `None` if the
+    /// server is not serving.
+    pub(super) async fn command_fields(&self, name: &str) -> Option<Fields> {
         let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
         self.outcome(known?.0).await.ok()
     }
 
-    async fn outcome(&self, command: Command) -> Result<Fields, String> {
-        let status = self.status().await;
-        let status = status.ok_or_else(|| NOT_SERVING.trim().to_owned())?;
-        let answers_always = matches!(
+    async fn outcome(&self, command: Command) -> Result<Fields, CommandError> {
+        let status = self.status().await.ok_or(CommandError::NotServing)?;
+        let is_always_available = matches!(
             command,
             Command::Environment | Command::ZabState | Command::TraceMask
         );
-        if status.stats.mode == Mode::Looking && !answers_always {
-            return Err(NOT_SERVING.trim().to_owned());
+        if status.stats.mode == Mode::Looking && !is_always_available {
+            return Err(CommandError::NotServing);
         }
         let value = match command {
             Command::Configuration => self.configuration(),
@@ -151,7 +168,7 @@ impl ClientPort {
             Command::IsReadOnly => json!({"read_only": status.stats.mode == Mode::ReadOnly}),
             Command::LastSnapshot => self.last_snapshot().await?,
             Command::Leader => leader(&status)?,
-            Command::Monitor => Value::Object(metrics::object(&figures(self, &status))),
+            Command::Monitor => Value::Object(metrics::object(&collect_metrics(self, &status))),
             Command::Observers => observers(&status),
             Command::Ruok => json!({}),
             Command::ServerStats => self.server_stats(&status).await,
@@ -192,18 +209,19 @@ impl ClientPort {
         })
     }
 
-    /// The connections of both ports, with their sessions or in short.
-    fn connections(&self, in_full: bool) -> Value {
+    /// Lists the connections of both ports, with session details if `is_detailed` is set.
+    fn connections(&self, is_detailed: bool) -> Value {
         let connections = self.connections.lock();
         let shown = |is_secure: bool| -> Vec<Value> {
             let all = connections.values().map(|handle| handle.stats.lock());
             let own = all.filter(|stats| stats.is_secure == is_secure);
-            own.map(|stats| self.connection(&stats, in_full)).collect()
+            own.map(|stats| self.connection(&stats, is_detailed))
+                .collect()
         };
         json!({"connections": shown(false), "secure_connections": shown(true)})
     }
 
-    fn connection(&self, stats: &ConnectionStats, in_full: bool) -> Value {
+    fn connection(&self, stats: &ConnectionStats, is_detailed: bool) -> Value {
         let mut shown = json!({
             "remote_socket_address": stats.address.to_string(),
             "interest_ops": 1,
@@ -212,7 +230,7 @@ impl ClientPort {
             "packets_sent": stats.sent,
         });
         if let Value::Object(shown) = &mut shown
-            && in_full
+            && is_detailed
         {
             let latency = stats.latency;
             let more = [
@@ -227,36 +245,36 @@ impl ClientPort {
                     json!(self.elapsed(stats.last_response) as u64),
                 ),
                 ("last_latency", json!(stats.last_latency)),
-                ("min_latency", json!(latency.least)),
+                ("min_latency", json!(latency.min)),
                 ("avg_latency", json!(latency.average().round() as u64)),
-                ("max_latency", json!(latency.most)),
+                ("max_latency", json!(latency.max)),
             ];
             shown.extend(more.map(|(name, value)| (name.to_owned(), value)));
         }
         shown
     }
 
-    /// The bytes of the files in both directories.
+    /// Returns the total file sizes of `dataDir` and `dataLogDir`, in bytes.
     pub(super) async fn sizes(&self) -> [u64; 2] {
         let layout = Layout::from(&self.config);
-        // It fails only while the server stops.
+        // The task fails only during shutdown.
         spawn_blocking(move || layout.sizes())
             .await
             .unwrap_or_default()
     }
 
-    async fn last_snapshot(&self) -> Result<Value, String> {
+    async fn last_snapshot(&self) -> Result<Value, CommandError> {
         let layout = Layout::from(&self.config);
         let newest = spawn_blocking(move || layout.newest_snapshot()).await;
-        let (zxid, seconds) = newest.ok().flatten().ok_or("there is no snapshot")?;
+        let (zxid, seconds) = newest.ok().flatten().ok_or(CommandError::NoSnapshot)?;
         Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds}))
     }
 
     async fn server_stats(&self, status: &Status) -> Value {
         let [data, log] = self.sizes().await;
         let stats = self.stats.lock();
-        let (arrivals, latency) = (&stats.arrivals, stats.latency);
-        let answers = buffer(&stats.answers);
+        let (connects, latency) = (&stats.connects, stats.latency);
+        let responses = buffer(&stats.response_sizes);
         let mut shown = json!({
             "version": VERSION,
             "read_only": status.stats.mode == Mode::ReadOnly,
@@ -264,31 +282,31 @@ impl ClientPort {
                 "packets_sent": stats.sent,
                 "packets_received": stats.received,
                 "fsync_threshold_exceed_count": status.slow_flushes,
-                "client_response_stats": answers,
+                "client_response_stats": responses,
                 "data_dir_size": data,
                 "log_dir_size": log,
                 "last_processed_zxid": status.stats.applied.0,
                 "outstanding_requests": stats.outstanding,
                 "server_state": status.stats.mode.name(),
                 "avg_latency": metrics::rounded(latency.average()),
-                "max_latency": latency.most,
-                "min_latency": latency.least,
+                "max_latency": latency.max,
+                "min_latency": latency.min,
                 "num_alive_client_connections": self.connection_count(),
-                "auth_failed_count": arrivals.unproved,
-                "non_mtlsremote_conn_count": arrivals.clear_remote,
-                "non_mtlslocal_conn_count": arrivals.clear_local,
+                "auth_failed_count": connects.auth_failures,
+                "non_mtlsremote_conn_count": connects.plaintext_remote,
+                "non_mtlslocal_conn_count": connects.plaintext_local,
                 "uptime": uptime(status),
             },
-            "client_response": answers,
+            "client_response": responses,
             "node_count": status.stats.znodes,
         });
         if status.stats.mode == Mode::Leader {
-            shown["proposal_stats"] = buffer(&status.seen.proposals);
+            shown["proposal_stats"] = buffer(&status.protocol.proposals);
         }
         shown
     }
 
-    /// Whose session each connection is.
+    /// Returns the session of each connection.
     fn sessions(&self) -> BTreeMap<Id, SessionId> {
         let connections = self.connections.lock();
         let sessions = connections.iter();
@@ -297,7 +315,7 @@ impl ClientPort {
             .collect()
     }
 
-    /// The watches by session, by path, or counted.
+    /// Groups the watches by session or by path, or counts them, depending on `command`.
     async fn watches(&self, command: Command, status: Status) -> Value {
         let sessions = self.sessions();
         let sorted = spawn_blocking(move || {
@@ -335,11 +353,11 @@ impl ClientPort {
 }
 
 fn buffer(sizes: &Sizes) -> Value {
-    let [last, least, most] = sizes.shown();
-    json!({"last_buffer_size": last, "min_buffer_size": least, "max_buffer_size": most})
+    let [last, min, max] = sizes.shown();
+    json!({"last_buffer_size": last, "min_buffer_size": min, "max_buffer_size": max})
 }
 
-/// The digests of the tree after some of the last transactions.
+/// Lists the tree digests that were recorded after recent transactions.
 fn digests(status: &Status) -> Value {
     let shown = status.digests.iter().map(|(zxid, digest)| {
         json!({"zxid": zxid.0, "digest": digest, "digest_version": znode::digest::VERSION})
@@ -347,7 +365,7 @@ fn digests(status: &Status) -> Value {
     json!({"digests": shown.collect::<Vec<_>>()})
 }
 
-/// The sessions with their timeouts, and the ephemerals of each.
+/// Lists the timeout and the ephemeral znodes of each session.
 async fn ephemerals(status: Status) -> Value {
     let found = spawn_blocking(move || {
         let sessions = status.tree.sessions().keys();
@@ -363,7 +381,7 @@ async fn ephemerals(status: Status) -> Value {
     found.await.unwrap_or_default()
 }
 
-/// The server that leads, as far as this one knows.
+/// Returns the leader, if this server knows one.
 fn leader_of(status: &Status) -> Option<ServerId> {
     match status.quorum.role {
         ServerRole::Looking { .. } => None,
@@ -372,9 +390,9 @@ fn leader_of(status: &Status) -> Option<ServerId> {
     }
 }
 
-fn leader(status: &Status) -> Result<Value, String> {
+fn leader(status: &Status) -> Result<Value, CommandError> {
     let leader = leader_of(status).filter(|_| status.stats.mode != Mode::Standalone);
-    let leader = leader.ok_or("server is not initialized")?;
+    let leader = leader.ok_or(CommandError::NoLeader)?;
     let host = status.servers.get(&leader);
     Ok(json!({
         "is_leader": leader == status.quorum.sid,
@@ -383,7 +401,7 @@ fn leader(status: &Status) -> Result<Value, String> {
     }))
 }
 
-/// The observers that this leader has brought up to date.
+/// Lists the observers that have synchronized with this leader.
 fn observers(status: &Status) -> Value {
     let learners = status.stats.synced_learners.iter();
     let observers =
@@ -398,13 +416,14 @@ fn observers(status: &Status) -> Value {
 }
 
 fn endpoint(host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 
-/// Where a server speaks with its peers, and the port that ZooKeeper has for elections.
+/// Returns the quorum addresses and the election addresses of a server.
 fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
     let places = || server.places.iter();
     let of_peers = places().map(|place| endpoint(&place.peer.host, place.peer.port));
@@ -414,9 +433,10 @@ fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
 
 fn client_address(server: &PeerAddress) -> Option<String> {
     let client = server.client.as_ref()?;
-    let host = match client.host.is_empty() {
-        true => "0.0.0.0",
-        false => &client.host,
+    let host = if client.host.is_empty() {
+        "0.0.0.0"
+    } else {
+        &client.host
     };
     Some(endpoint(host, client.port))
 }

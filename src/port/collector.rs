@@ -1,20 +1,24 @@
-//! The metrics of a server: what there is of ZooKeeper's, and a few of our own.
+//! Collects the metrics of a server: those of ZooKeeper that apply, and a few additional ones.
 //!
-//! Spec: `spec/6-server.md`, "Metrics". `docs/src/reference/words.md` says what each means. What this must never do: tell a value that was
-//! not measured, or count what did not happen.
+//! Only measured values are reported. `docs/src/reference/words.md` describes each metric.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::status::Status;
 use super::{ClientPort, VERSION};
 use Value::{Counter, Decimal, Gauge, Percentiles, Summary, Text};
 use client::survey;
-use metrics::{Metric, Spread, Value, most_files, open_files};
+use metrics::{Distribution, Metric, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
 use std::time::{Duration, Instant};
 
-/// What ZooKeeper counts and what cannot happen here: there is no command `snapshot` or `restore`, no TCP
-/// connection between servers, no learner that has to ask its leader for a session, nothing that is dropped by chance or after a time, and no error
-/// that a server survives without having recovered. Who watches that these do not grow finds them.
+/// ZooKeeper counters that are always zero in keepright. They are exported so that existing alerts
+/// find them.
+///
+/// keepright has no `snapshot` or `restore` command and no TCP between servers. Learners do not
+/// revalidate sessions with the leader, requests are not dropped at random or after a delay, and a
+/// server never keeps running after an unrecoverable error.
 const NEVER_COUNTED: [&str; 8] = [
     "restore_error_count",
     "restore_rate_limited_count",
@@ -27,8 +31,8 @@ const NEVER_COUNTED: [&str; 8] = [
 ];
 const NEVER_TIMED: [&str; 2] = ["restore_time", "socket_closing_time"];
 
-/// All metrics, in an order that stays.
-pub(super) fn figures(port: &ClientPort, status: &Status) -> Vec<Metric> {
+/// Returns all metrics, in a stable order.
+pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Vec<Metric> {
     let parts = [
         role(status),
         clients(port),
@@ -50,16 +54,16 @@ fn list<const N: usize>(metrics: [(&'static str, Value); N]) -> Vec<Metric> {
         .collect()
 }
 
-/// A number of things that are there now.
-fn count(things: usize) -> Value {
-    Gauge(things as i64)
+/// Returns a gauge for a number of items.
+fn count(items: usize) -> Value {
+    Gauge(items as i64)
 }
 
-/// A single duration.
+/// Returns a summary of a single duration, in milliseconds.
 fn once(took: Duration) -> Value {
-    let mut spread = Spread::default();
-    spread.add(took.as_millis() as u64);
-    Summary(spread)
+    let mut distribution = Distribution::default();
+    distribution.add(took.as_millis() as u64);
+    Summary(distribution)
 }
 
 fn role(status: &Status) -> Vec<Metric> {
@@ -87,20 +91,20 @@ fn role(status: &Status) -> Vec<Metric> {
     metrics
 }
 
-/// For how many milliseconds this server has served in its present role.
+/// Returns how long the server has served in its current role, in milliseconds.
 pub(super) fn uptime(status: &Status) -> Option<i64> {
-    let since = status.seen.serving_since?;
+    let since = status.protocol.serving_since?;
     Some(Instant::now().duration_since(since).as_millis() as i64)
 }
 
 fn clients(port: &ClientPort) -> Vec<Metric> {
-    let (stats, turns) = (port.stats.lock(), port.turns.lock());
-    let arrivals = &stats.arrivals;
-    let [last, least, most] = stats.answers.shown();
+    let (stats, scheduler) = (port.stats.lock(), port.scheduler.lock());
+    let connects = &stats.connects;
+    let [last, min, max] = stats.response_sizes.shown();
     list([
         ("avg_latency", Decimal(stats.latency.average())),
-        ("min_latency", Gauge(stats.latency.least as i64)),
-        ("max_latency", Gauge(stats.latency.most as i64)),
+        ("min_latency", Gauge(stats.latency.min as i64)),
+        ("max_latency", Gauge(stats.latency.max as i64)),
         ("packets_received", Gauge(stats.received as i64)),
         ("packets_sent", Gauge(stats.sent as i64)),
         (
@@ -111,42 +115,48 @@ fn clients(port: &ClientPort) -> Vec<Metric> {
         ("readlatency", Percentiles(stats.reads.clone())),
         ("updatelatency", Percentiles(stats.updates.clone())),
         ("bytes_received_count", Counter(stats.bytes_received)),
-        ("response_bytes", Counter(stats.bytes_of_answers)),
+        ("response_bytes", Counter(stats.response_bytes)),
         ("last_client_response_size", Gauge(last)),
-        ("min_client_response_size", Gauge(least)),
-        ("max_client_response_size", Gauge(most)),
+        ("min_client_response_size", Gauge(min)),
+        ("max_client_response_size", Gauge(max)),
         ("large_requests_rejected", Counter(stats.too_large)),
-        ("request_throttle_wait_count", Counter(stats.held_back)),
-        ("stale_requests", Counter(turns.stale)),
-        ("stale_requests_dropped", Counter(turns.dropped)),
-        ("connection_request_count", Counter(arrivals.sessions)),
-        ("connection_revalidate_count", Counter(arrivals.renewed)),
-        ("connection_rejected", Counter(arrivals.rejected)),
-        ("connection_drop_count", Counter(arrivals.throttled)),
+        ("request_throttle_wait_count", Counter(stats.read_pauses)),
+        ("stale_requests", Counter(scheduler.stale)),
+        ("stale_requests_dropped", Counter(scheduler.dropped)),
+        ("connection_request_count", Counter(connects.sessions)),
+        ("connection_revalidate_count", Counter(connects.renewed)),
+        ("connection_rejected", Counter(connects.rejected)),
+        ("connection_drop_count", Counter(connects.throttled)),
         ("connection_drop_probability", Decimal(0.0)),
         (
             "connection_token_deficit",
-            Summary(arrivals.deficit.clone()),
+            Summary(connects.deficit.clone()),
         ),
-        ("sessionless_connections_expired", Counter(arrivals.silent)),
-        ("auth_failed_count", Gauge(arrivals.unproved as i64)),
-        ("ensemble_auth_skip", Counter(arrivals.for_any)),
-        ("ensemble_auth_success", Counter(arrivals.for_this)),
-        ("ensemble_auth_fail", Counter(arrivals.for_another)),
+        (
+            "sessionless_connections_expired",
+            Counter(connects.timed_out),
+        ),
+        ("auth_failed_count", Gauge(connects.auth_failures as i64)),
+        ("ensemble_auth_skip", Counter(connects.ensemble_skipped)),
+        ("ensemble_auth_success", Counter(connects.ensemble_matched)),
+        ("ensemble_auth_fail", Counter(connects.ensemble_mismatched)),
         (
             "non_mtls_local_conn_count",
-            Gauge(arrivals.clear_local as i64),
+            Gauge(connects.plaintext_local as i64),
         ),
         (
             "non_mtls_remote_conn_count",
-            Gauge(arrivals.clear_remote as i64),
+            Gauge(connects.plaintext_remote as i64),
         ),
         (
             "outstanding_tls_handshake",
-            Gauge(arrivals.shaking_hands as i64),
+            Gauge(connects.handshakes_in_progress as i64),
         ),
-        ("unsuccessful_handshake", Counter(arrivals.not_shaken)),
-        ("insecure_admin_count", Counter(arrivals.clear_admin)),
+        (
+            "unsuccessful_handshake",
+            Counter(connects.handshake_failures),
+        ),
+        ("insecure_admin_count", Counter(connects.plaintext_admin)),
     ])
 }
 
@@ -167,51 +177,63 @@ fn sessions_and_watches(port: &ClientPort, status: &Status) -> Vec<Metric> {
         ("local_sessions", count(stats.local_sessions)),
         (
             "stale_sessions_expired",
-            Counter(status.seen.expired_sessions),
+            Counter(status.protocol.expired_sessions),
         ),
         ("watch_count", count(stats.watches)),
-        ("watch_bytes", Counter(clients.bytes_of_events)),
+        ("watch_bytes", Counter(clients.event_bytes)),
     ]);
-    let fired = clients.watches.clone().spreads().into_iter();
-    metrics.extend(fired.map(|(name, spread)| Metric::new(name, Summary(spread))));
+    let fired = clients.watches.clone().distributions().into_iter();
+    metrics.extend(fired.map(|(name, distribution)| Metric::new(name, Summary(distribution))));
     metrics
 }
 
 fn protocol(status: &Status) -> Vec<Metric> {
-    let seen = status.seen.clone();
+    let protocol = status.protocol.clone();
     list([
-        ("looking_count", Counter(seen.looked)),
-        ("election_time", Summary(seen.elections)),
-        ("unavailable_time", Summary(seen.unavailable)),
-        ("leader_unavailable_time", Summary(seen.leader_unavailable)),
-        ("follower_sync_time", Summary(seen.follower_syncs)),
-        ("observer_sync_time", Summary(seen.observer_syncs)),
+        ("looking_count", Counter(protocol.looking_count)),
+        ("election_time", Summary(protocol.elections)),
+        ("unavailable_time", Summary(protocol.unavailable)),
+        (
+            "leader_unavailable_time",
+            Summary(protocol.leader_unavailable),
+        ),
+        ("follower_sync_time", Summary(protocol.follower_syncs)),
+        ("observer_sync_time", Summary(protocol.observer_syncs)),
         (
             "quit_leading_due_to_disloyal_voter",
-            Counter(seen.disloyal_voters),
+            Counter(protocol.disloyal_voters),
         ),
-        ("diff_count", Counter(seen.diffs.all.count)),
-        ("snap_count", Counter(seen.snaps.all.count)),
-        ("inflight_diff_count", Summary(seen.diffs)),
-        ("inflight_snap_count", Summary(seen.snaps)),
-        ("proposal_count", Counter(seen.proposed)),
-        ("commit_count", Counter(seen.committed)),
+        ("diff_count", Counter(protocol.diffs.all.count)),
+        ("snap_count", Counter(protocol.snaps.all.count)),
+        ("inflight_diff_count", Summary(protocol.diffs)),
+        ("inflight_snap_count", Summary(protocol.snaps)),
+        ("proposal_count", Counter(protocol.proposed)),
+        ("commit_count", Counter(protocol.committed)),
         (
             "learner_proposal_received_count",
-            Counter(seen.proposals_heard),
+            Counter(protocol.proposals_received),
         ),
-        ("learner_commit_received_count", Counter(seen.commits_heard)),
-        ("proposal_latency", Percentiles(seen.heard)),
-        ("proposal_ack_creation_latency", Percentiles(seen.durable)),
-        ("quorum_ack_latency", Percentiles(seen.quorum)),
-        ("commit_propagation_latency", Percentiles(seen.told)),
-        ("propagation_latency", Percentiles(seen.applied)),
+        (
+            "learner_commit_received_count",
+            Counter(protocol.commits_received),
+        ),
+        ("proposal_latency", Percentiles(protocol.proposal_latency)),
+        (
+            "proposal_ack_creation_latency",
+            Percentiles(protocol.durable),
+        ),
+        ("quorum_ack_latency", Percentiles(protocol.quorum)),
+        (
+            "commit_propagation_latency",
+            Percentiles(protocol.commit_latency),
+        ),
+        ("propagation_latency", Percentiles(protocol.applied)),
     ])
 }
 
 fn storage(status: &Status) -> Vec<Metric> {
     let start = &status.start;
-    let mut loaded = Spread::default();
+    let mut loaded = Distribution::default();
     loaded.add(start.loading.transactions as u64);
     let mut metrics = list([
         ("fsynctime", Summary(status.flushes.clone())),
@@ -223,20 +245,20 @@ fn storage(status: &Status) -> Vec<Metric> {
     ]);
     let files = [
         ("open_file_descriptor_count", open_files()),
-        ("max_file_descriptor_count", most_files()),
+        ("max_file_descriptor_count", max_files()),
     ];
     let known = files.into_iter();
     metrics.extend(known.filter_map(|(name, files)| Some(Metric::new(name, Gauge(files?)))));
     metrics
 }
 
-/// What only a leader knows.
+/// Returns the metrics that only a leader reports.
 fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
     let stats = &status.stats;
     if stats.mode != Mode::Leader {
         return Vec::new();
     }
-    let [last, least, most] = status.seen.proposals.shown();
+    let [last, min, max] = status.protocol.proposals.shown();
     let learners = stats.synced_learners.iter();
     let observers =
         learners.filter(|learner| status.quorum.membership.observers.contains(**learner));
@@ -252,28 +274,28 @@ fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
         ("synced_observers", count(observers)),
         ("pending_syncs", Gauge(port.stats.lock().syncs as i64)),
         ("last_proposal_size", Gauge(last)),
-        ("min_proposal_size", Gauge(least)),
-        ("max_proposal_size", Gauge(most)),
+        ("min_proposal_size", Gauge(min)),
+        ("max_proposal_size", Gauge(max)),
         ("outstanding_proposals", count(stats.waiting_proposals)),
-        ("learner_lag", Gauge(greatest_lag(&status.quorum) as i64)),
+        ("learner_lag", Gauge(max_lag(&status.quorum) as i64)),
     ]);
     let uptime = uptime(status);
     metrics.extend(uptime.map(|millis| Metric::new("leader_uptime", Gauge(millis))));
     metrics
 }
 
-/// How many transactions the last of those who follow has not acknowledged.
-fn greatest_lag(quorum: &QuorumStatus) -> u64 {
+/// Returns the number of transactions that the slowest learner has not acknowledged.
+fn max_lag(quorum: &QuorumStatus) -> u64 {
     let ServerRole::Leading { active, .. } = &quorum.role else {
         return 0;
     };
-    // Who has acknowledged nothing yet is being brought up to date.
+    // Skip learners that have acknowledged nothing: they are still synchronizing.
     let acknowledged = active.values().copied().flatten();
     let lags = acknowledged.map(|zxid| survey::lag(quorum.last, zxid));
     lags.max().unwrap_or(0)
 }
 
-/// What ZooKeeper does not have.
+/// Returns the metrics that ZooKeeper does not have.
 fn own(port: &ClientPort, status: &Status) -> Vec<Metric> {
     let exposed = port.config.peers.are_exposed;
     let clients = port.tls.as_ref().and_then(|tls| tls.valid_until());
@@ -299,6 +321,6 @@ fn own(port: &ClientPort, status: &Status) -> Vec<Metric> {
 
 fn never() -> Vec<Metric> {
     let counted = NEVER_COUNTED.map(|name| Metric::new(name, Counter(0)));
-    let timed = NEVER_TIMED.map(|name| Metric::new(name, Summary(Spread::default())));
+    let timed = NEVER_TIMED.map(|name| Metric::new(name, Summary(Distribution::default())));
     counted.into_iter().chain(timed).collect()
 }

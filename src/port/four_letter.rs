@@ -1,11 +1,13 @@
-//! Four-letter words: how scripts ask a server how it is.
+//! Four-letter commands, with which scripts query a server's state.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: change anything but its own counts, or wait for
-//! a quorum. The form of the answers is ZooKeeper's, so that what parses those parses these.
+//! The output format is ZooKeeper's, so that existing parsers work. A command never waits for a
+//! quorum, and changes nothing except statistics and the trace mask.
+//!
+//! Spec: `spec/6-server.md`.
 //!
 //! Departs from ZooKeeper: D24 and D53 in `spec/deviations.toml`.
 
-use super::figures::figures;
+use super::collector::collect_metrics;
 use super::listings;
 use super::quorum::quor;
 use super::status::Status;
@@ -18,9 +20,9 @@ use znode::CONFIG;
 
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// A word of ours.
+/// A four-letter command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Word {
+pub(super) enum FourLetterCommand {
     Ruok,
     Srvr,
     Stat,
@@ -29,49 +31,50 @@ pub(super) enum Word {
     Cons,
     Envi,
     Isro,
-    /// What the server knows of the quorum: a word that ZooKeeper does not have.
+    /// Shows the server's view of the quorum. ZooKeeper does not have this command.
     Quor,
-    /// One that tells of znodes and sessions: see [`listings`].
+    /// Lists znodes or sessions. See [`listings`].
     Listing(&'static str),
-    /// One that begins to count anew.
+    /// Resets statistics.
     Reset(&'static str),
-    /// One that tells or sets [which lines the log has](super::mask).
+    /// Gets or sets the trace mask.
     Mask(&'static str),
-    /// One of ZooKeeper's that is not served.
+    /// A ZooKeeper command that keepright does not support.
     Other([u8; 4]),
 }
 
-/// ZooKeeper's words that are not served here: they must not be taken for the length of a message.
-const OTHERS: [&[u8; 4]; 3] = [b"kill", b"reqs", b"lsnp"];
+/// The unsupported ZooKeeper commands. They are recognized so that they are not mistaken for a
+/// message length.
+const UNSUPPORTED: [&[u8; 4]; 3] = [b"kill", b"reqs", b"lsnp"];
 
-/// The word that a connection begins with, if it does.
-pub(super) fn word(first: [u8; 4]) -> Option<Word> {
+/// Parses the first four bytes of a connection as a command.
+pub(super) fn word(first: [u8; 4]) -> Option<FourLetterCommand> {
     let mut listings = LISTINGS.into_iter();
     if let Some(word) = listings.find(|word| word.as_bytes() == first) {
-        return Some(Word::Listing(word));
+        return Some(FourLetterCommand::Listing(word));
     }
     if let Some(word) = RESETS.into_iter().find(|word| word.as_bytes() == first) {
-        return Some(Word::Reset(word));
+        return Some(FourLetterCommand::Reset(word));
     }
     if let Some(word) = MASKS.into_iter().find(|word| word.as_bytes() == first) {
-        return Some(Word::Mask(word));
+        return Some(FourLetterCommand::Mask(word));
     }
     Some(match &first {
-        b"ruok" => Word::Ruok,
-        b"srvr" => Word::Srvr,
-        b"stat" => Word::Stat,
-        b"mntr" => Word::Mntr,
-        b"conf" => Word::Conf,
-        b"cons" => Word::Cons,
-        b"envi" => Word::Envi,
-        b"isro" => Word::Isro,
-        b"quor" => Word::Quor,
-        other if OTHERS.contains(&other) => Word::Other(first),
+        b"ruok" => FourLetterCommand::Ruok,
+        b"srvr" => FourLetterCommand::Srvr,
+        b"stat" => FourLetterCommand::Stat,
+        b"mntr" => FourLetterCommand::Mntr,
+        b"conf" => FourLetterCommand::Conf,
+        b"cons" => FourLetterCommand::Cons,
+        b"envi" => FourLetterCommand::Envi,
+        b"isro" => FourLetterCommand::Isro,
+        b"quor" => FourLetterCommand::Quor,
+        other if UNSUPPORTED.contains(&other) => FourLetterCommand::Other(first),
         _ => return None,
     })
 }
 
-impl fmt::Display for Word {
+impl fmt::Display for FourLetterCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Ruok => "ruok",
@@ -89,93 +92,102 @@ impl fmt::Display for Word {
     }
 }
 
-/// Whether the configuration lets a word be answered.
-pub(super) fn is_allowed(port: &ClientPort, word: Word) -> bool {
+/// Returns whether `4lw.commands.whitelist` allows a command.
+pub(super) fn is_allowed(port: &ClientPort, word: FourLetterCommand) -> bool {
     let allowed = &port.config.four_letter_words;
     allowed.contains("*") || allowed.contains(&word.to_string())
 }
 
-/// The answer to a word.
-pub(super) async fn answer(port: &ClientPort, asker: ConnectionId, word: Word) -> String {
-    port.stats.lock().on_word();
-    let text = text(port, asker, word).await;
+/// Runs a command for the connection `requester` and returns its output.
+pub(super) async fn run(
+    port: &ClientPort,
+    requester: ConnectionId,
+    word: FourLetterCommand,
+) -> String {
+    port.stats.lock().on_command();
+    let text = text(port, requester, word).await;
     port.stats.lock().sent += 1;
     text
 }
 
-async fn text(port: &ClientPort, asker: ConnectionId, word: Word) -> String {
+async fn text(port: &ClientPort, requester: ConnectionId, word: FourLetterCommand) -> String {
     if !is_allowed(port, word) {
-        // ZooKeeper's sentence, word for word: scripts look for it.
+        // Keep ZooKeeper's exact text, because scripts match on it.
         return format!("{word} is not executed because it is not in the whitelist.\n");
     }
-    if let Word::Other(_) = word {
+    if let FourLetterCommand::Other(_) = word {
         return format!(
-            "{word} is not served by keepright; there are {}\n",
+            "{word} is not supported by keepright; commands: {}\n",
             all_words().join(" ")
         );
     }
     match word {
-        Word::Ruok => return "imok".to_owned(),
-        Word::Envi => return envi(),
-        Word::Mask(_) => return port.mask.get().to_string(),
-        Word::Listing(word) => {
-            let told = port.told(word).await;
-            return told.map_or(NOT_SERVING.to_owned(), |told| listings::text(word, &told));
+        FourLetterCommand::Ruok => return "imok".to_owned(),
+        FourLetterCommand::Envi => return envi(),
+        FourLetterCommand::Mask(_) => return port.mask.get().to_string(),
+        FourLetterCommand::Listing(word) => {
+            let fields = port.command_fields(word).await;
+            return fields.map_or(NOT_SERVING.to_owned(), |fields| {
+                listings::text(word, &fields)
+            });
         }
         _ => {}
     }
     let Some(status) = port.status().await else {
-        return NOT_SERVING.to_owned(); // It is just stopping.
+        return NOT_SERVING.to_owned(); // The server is shutting down.
     };
     let serves = status.stats.mode != Mode::Looking;
     match word {
-        Word::Conf => conf(port, &status, port.sizes().await),
-        Word::Quor => quor(&status.quorum, &status.links),
-        Word::Isro => match status.stats.mode {
+        FourLetterCommand::Conf => conf(port, &status, port.sizes().await),
+        FourLetterCommand::Quor => quor(&status.quorum, &status.links),
+        FourLetterCommand::Isro => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
             _ => "rw".to_owned(),
         },
-        // Why it does not serve.
-        Word::Mntr if status.stats.digest_mismatches > 0 => metrics::mntr(&figures(port, &status)),
+        // After a digest mismatch, the metrics show why the server has stopped serving.
+        FourLetterCommand::Mntr if status.stats.digest_mismatches > 0 => {
+            metrics::mntr(&collect_metrics(port, &status))
+        }
         _ if !serves => NOT_SERVING.to_owned(),
-        Word::Reset("crst") => {
+        FourLetterCommand::Reset("crst") => {
             let connections = port.connections.lock();
             let all = connections.values();
             all.for_each(|handle| handle.stats.lock().reset());
             "Connection stats reset.\n".to_owned()
         }
-        Word::Reset(_) => {
+        FourLetterCommand::Reset(_) => {
             port.stats.lock().reset();
             "Server stats reset.\n".to_owned()
         }
-        Word::Stat => stat(port, &status, Some(asker)),
-        Word::Mntr => metrics::mntr(&figures(port, &status)),
-        Word::Cons => cons(port, asker),
-        Word::Srvr
-        | Word::Ruok
-        | Word::Envi
-        | Word::Listing(_)
-        | Word::Mask(_)
-        | Word::Other(_) => stat(port, &status, None),
+        FourLetterCommand::Stat => stat(port, &status, Some(requester)),
+        FourLetterCommand::Mntr => metrics::mntr(&collect_metrics(port, &status)),
+        FourLetterCommand::Cons => cons(port, requester),
+        FourLetterCommand::Srvr
+        | FourLetterCommand::Ruok
+        | FourLetterCommand::Envi
+        | FourLetterCommand::Listing(_)
+        | FourLetterCommand::Mask(_)
+        | FourLetterCommand::Other(_) => stat(port, &status, None),
     }
 }
 
-/// Everything at once, for the log: the quorum, the figures of `mntr`, queues and threads.
+/// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
 pub(super) fn report(port: &ClientPort, status: &Status) -> String {
-    let waiting = port.turns.lock().waiting();
+    let waiting = port.scheduler.lock().waiting();
     let queues = format!(
-        "Requests that wait: {waiting}\nSaves that are not durable: {}\n",
+        "Queued requests: {waiting}\nPending saves: {}\n",
         status.unsaved
     );
-    let (quorum, figures) = (
+    let (quorum, metrics) = (
         quor(&status.quorum, &status.links),
-        metrics::mntr(&figures(port, status)),
+        metrics::mntr(&collect_metrics(port, status)),
     );
-    quorum + &queues + &threads() + &figures
+    quorum + &queues + &threads() + &metrics
 }
 
-/// The names of this process's threads, and whether each runs (R) or waits (S, D for a disk), as far as the system tells.
+/// Lists the process's threads with their states from `/proc`: R is running, S is sleeping, and D
+/// is waiting for a disk.
 fn threads() -> String {
     let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten();
     let stats = tasks.flatten().filter_map(|task| {
@@ -188,11 +200,11 @@ fn threads() -> String {
     format!("Threads: {}\n", stats.join(", "))
 }
 
-fn stat(port: &ClientPort, status: &Status, asker: Option<ConnectionId>) -> String {
+fn stat(port: &ClientPort, status: &Status, requester: Option<ConnectionId>) -> String {
     let mut text = format!("Zookeeper version: {VERSION}\n");
-    if let Some(asker) = asker {
+    if let Some(requester) = requester {
         text += "Clients:\n";
-        text += &newcomers(port, asker);
+        text += &sessionless(port, requester);
         for handle in port.connections.lock().values() {
             let stats = handle.stats.lock();
             let (queued, received, sent) = (stats.queued(), stats.received, stats.sent);
@@ -206,9 +218,9 @@ fn stat(port: &ClientPort, status: &Status, asker: Option<ConnectionId>) -> Stri
     text += &format!(
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\n\
          Connections: {}\nOutstanding: {}\nZxid: 0x{:x}\nMode: {}\nNode count: {}\n",
-        latency.least,
+        latency.min,
         metrics::decimal(latency.average()),
-        latency.most,
+        latency.max,
         stats.received,
         stats.sent,
         port.connection_count(),
@@ -218,24 +230,25 @@ fn stat(port: &ClientPort, status: &Status, asker: Option<ConnectionId>) -> Stri
         status.stats.znodes,
     );
     if status.stats.mode == Mode::Leader {
-        let [last, least, most] = status.seen.proposals.shown();
-        text += &format!("Proposal sizes last/min/max: {last}/{least}/{most}\n");
+        let [last, min, max] = status.protocol.proposals.shown();
+        text += &format!("Proposal sizes last/min/max: {last}/{min}/{max}\n");
     }
     text
 }
 
-/// Lines of those that have not asked for a session. The one that asks now waits for its answer, and is not listened to.
-fn newcomers(port: &ClientPort, asker: ConnectionId) -> String {
-    let newcomers = port.newcomers.lock();
-    let lines = newcomers.iter().map(|(id, address)| {
-        let asks = u8::from(*id == asker);
-        let listens = 1 - asks;
-        format!(" /{address}[{listens}](queued=0,recved={asks},sent=0)\n")
+/// Lists the connections without a session. The requesting connection has interest set `[0]`,
+/// because the server is not reading from it.
+fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
+    let sessionless = port.sessionless.lock();
+    let lines = sessionless.iter().map(|(id, address)| {
+        let received = u8::from(*id == requester);
+        let listens = 1 - received;
+        format!(" /{address}[{listens}](queued=0,recved={received},sent=0)\n")
     });
     lines.collect()
 }
 
-/// The configuration in effect, with what both directories hold.
+/// Formats the active configuration, with the sizes of both data directories.
 fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
     let (config, servers) = (&port.config, &status.servers);
     let shown = |port: Option<u16>| port.map_or(-1, i32::from);
@@ -253,7 +266,7 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         config.max_session_timeout.as_millis(),
         config.my_id,
     );
-    // Who has left the ensemble still knows who is in it.
+    // A server that was removed from the ensemble uses its line in the configuration file.
     let configured = config.members.as_ref().map(Members::servers);
     let configured = configured.and_then(|servers| servers.get(&config.my_id));
     if let Some(own) = servers.get(&config.my_id).or(configured) {
@@ -279,8 +292,8 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
     text
 }
 
-fn cons(port: &ClientPort, asker: ConnectionId) -> String {
-    let mut text = newcomers(port, asker);
+fn cons(port: &ClientPort, requester: ConnectionId) -> String {
+    let mut text = sessionless(port, requester);
     for handle in port.connections.lock().values() {
         let stats = handle.stats.lock();
         let latency = stats.latency;
@@ -299,9 +312,9 @@ fn cons(port: &ClientPort, asker: ConnectionId) -> String {
             stats.last_zxid.0,
             port.elapsed(stats.last_response),
             stats.last_latency,
-            latency.least,
+            latency.min,
             latency.average(),
-            latency.most,
+            latency.max,
         );
     }
     text + "\n"
@@ -312,7 +325,7 @@ fn envi() -> String {
     "Environment:\n".to_owned() + &lines.concat()
 }
 
-/// Where the server runs, by ZooKeeper's names.
+/// Describes the server's environment, with ZooKeeper's property names.
 pub(super) fn environment() -> [(&'static str, String); 5] {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
     let directory = std::env::current_dir().unwrap_or_default();

@@ -1,0 +1,395 @@
+//! Protocol metrics: elections, synchronization, and the latency of each transaction's stages.
+//!
+//! The tracker only observes the actor. As in ZooKeeper, latencies are measured from the timestamp
+//! that the leader gave the transaction. On other servers they therefore include clock skew.
+//!
+//! Spec: `spec/6-server.md`.
+
+use super::{Distribution, Sizes};
+use service::leader::NO_CXID;
+use service::replica::State;
+use service::{PeerMsg, Replica, ZooKeeper};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use types::{Epoch, ServerId, Zxid};
+use zab::{Difference, ElectionReason, Entry, History, Message, Role, StepOutcome};
+use znode::{Txn, TxnBody};
+
+/// The protocol metrics since the server started. Durations are in milliseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProtocolMetrics {
+    /// The number of times that the server entered the LOOKING state.
+    pub looking_count: u64,
+    /// The time from entering LOOKING until a leader was found.
+    pub elections: Distribution,
+    /// The length of each period in which the server did not serve.
+    pub unavailable: Distribution,
+    /// The periods of `unavailable` after which this server was the leader.
+    pub leader_unavailable: Distribution,
+    /// The time from finding a leader until serving as a follower.
+    pub follower_syncs: Distribution,
+    /// The time from finding a leader until serving as an observer.
+    pub observer_syncs: Distribution,
+    /// The time at which the server started to serve in its current role.
+    pub serving_since: Option<Instant>,
+    /// Whether the server is serving as the leader.
+    pub leads: bool,
+    /// The number of times that it stepped down because a follower had accepted a later epoch.
+    pub disloyal_voters: u64,
+    /// One sample for each DIFF synchronization: the number of DIFFs in progress at its start.
+    pub diffs: Distribution,
+    /// One sample for each SNAP synchronization: the number of SNAPs in progress at its start.
+    pub snaps: Distribution,
+    /// The transactions that the server proposed as the leader.
+    pub proposed: u64,
+    /// The transactions that the server committed as the leader.
+    pub committed: u64,
+    /// The sizes of the server's proposals.
+    pub proposals: Sizes,
+    /// The sessions that the server expired as the leader.
+    pub expired_sessions: u64,
+    /// The proposals that the server received as a follower.
+    pub proposals_received: u64,
+    /// The commits that the server received as a learner.
+    pub commits_received: u64,
+    /// The time from a transaction's creation until this follower received it.
+    pub proposal_latency: Distribution,
+    /// The time from a transaction's creation until it was durable on this server.
+    pub durable: Distribution,
+    /// The time from a transaction's creation until this leader committed it.
+    pub quorum: Distribution,
+    /// The time from a transaction's creation until this learner received its commit.
+    pub commit_latency: Distribution,
+    /// The time from a transaction's creation until this server applied it.
+    pub applied: Distribution,
+}
+
+/// The server's role at the end of an event loop iteration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Looking,
+    /// The server has found a leader, but does not serve yet.
+    Joining,
+    Leading,
+    Following,
+    Observing,
+}
+
+impl Phase {
+    fn serves(self) -> bool {
+        matches!(self, Self::Leading | Self::Following | Self::Observing)
+    }
+}
+
+/// The last zxid that has reached each stage on this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Positions {
+    /// The last transaction in the history.
+    pub last: Zxid,
+    /// The last durable transaction.
+    pub durable: Zxid,
+    /// The last committed transaction.
+    pub committed: Zxid,
+    applied: Zxid,
+}
+
+/// The progress of a serving server during one event loop iteration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Advance {
+    /// Whether the server is the leader.
+    pub leads: bool,
+    /// The positions before the iteration.
+    pub from: Positions,
+    /// The positions after the iteration.
+    pub to: Positions,
+}
+
+impl Positions {
+    fn of(state: &State) -> Self {
+        let zab = state.zab();
+        Self {
+            last: zab.storage().history.last_zxid(),
+            durable: zab.durable().last_zxid,
+            committed: zab.committed(),
+            applied: state.service().applied(),
+        }
+    }
+
+    /// Raises all positions to at least `begin`. Earlier transactions are not measured, because the
+    /// tracker did not see them arrive.
+    fn from(self, begin: Zxid) -> Self {
+        Self {
+            last: self.last.max(begin),
+            durable: self.durable.max(begin),
+            committed: self.committed.max(begin),
+            applied: self.applied.max(begin),
+        }
+    }
+
+    /// Returns the last zxid that has passed every stage.
+    fn completed(self) -> Zxid {
+        self.durable.min(self.committed).min(self.applied)
+    }
+}
+
+/// The method by which a learner is synchronized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SyncMode {
+    Diff,
+    Trunc,
+    Snap,
+}
+
+/// Derives the protocol metrics from the actor's state after each event loop iteration.
+#[derive(Debug)]
+pub struct ProtocolTracker {
+    metrics: ProtocolMetrics,
+    phase: Phase,
+    /// The start of the current role.
+    since: Instant,
+    /// The time at which the server last stopped serving.
+    unavailable_since: Instant,
+    positions: Option<Positions>,
+    /// The last zxid of the history when the server started to serve.
+    begin: Zxid,
+    /// The transactions that have not passed every stage, with their timestamps. Looking them up in
+    /// the history at each stage would dominate the tracker's cost.
+    in_flight: VecDeque<(Zxid, i64)>,
+    /// The learners that are synchronizing.
+    learners: BTreeMap<ServerId, (Epoch, SyncMode)>,
+}
+
+impl ProtocolTracker {
+    /// Creates the tracker of a starting server, which is LOOKING.
+    pub fn new(now: Instant) -> Self {
+        Self {
+            metrics: ProtocolMetrics {
+                looking_count: 1,
+                ..ProtocolMetrics::default()
+            },
+            phase: Phase::Looking,
+            since: now,
+            unavailable_since: now,
+            positions: None,
+            begin: Zxid::ZERO,
+            in_flight: VecDeque::new(),
+            learners: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the metrics so far.
+    pub fn metrics(&self) -> &ProtocolMetrics {
+        &self.metrics
+    }
+
+    /// Updates the metrics at the end of an iteration. `time` is the wall-clock time since the Unix
+    /// epoch. Returns the iteration's progress, or `None` if the server is not serving.
+    pub fn on_iteration(
+        &mut self,
+        now: Instant,
+        time: Duration,
+        replica: &Replica,
+        state: &State,
+    ) -> Option<Advance> {
+        self.update_phase(now, replica, state);
+        if !self.learners.is_empty() {
+            let (learners, leads) = (state.zab().learners(), state.zab().is_leading());
+            self.learners
+                .retain(|peer, _| leads && !learners.contains(*peer));
+        }
+        if self.positions.is_none() {
+            self.begin = state.zab().storage().history.last_zxid();
+        }
+        let positions = self
+            .phase
+            .serves()
+            .then(|| Positions::of(state).from(self.begin));
+        let former = std::mem::replace(&mut self.positions, positions);
+        let history = &state.zab().storage().history;
+        match (former, positions) {
+            (Some(former), Some(positions)) if former != positions => {
+                let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+                self.record_progress(millis, history, former, positions);
+            }
+            (None, Some(positions)) => {
+                let entries = between(history, positions.completed(), positions.last);
+                self.in_flight = entries.map(|entry| (entry.zxid, entry.txn.time)).collect();
+            }
+            (_, None) => self.in_flight.clear(),
+            (Some(_), Some(_)) => {}
+        }
+        positions.map(|to| Advance {
+            leads: self.phase == Phase::Leading,
+            from: former.unwrap_or(to),
+            to,
+        })
+    }
+
+    fn update_phase(&mut self, now: Instant, replica: &Replica, state: &State) {
+        let phase = match state.zab().role() {
+            Role::Looking(_) => Phase::Looking,
+            _ if !state.serving() => Phase::Joining,
+            Role::Leading(_) => Phase::Leading,
+            Role::Following(_) if self.phase.serves() => self.phase,
+            Role::Following(_) => {
+                let observers = replica.zab().voter_config(state.zab()).observers();
+                if observers.contains(replica.config().sid) {
+                    Phase::Observing
+                } else {
+                    Phase::Following
+                }
+            }
+        };
+        let former = std::mem::replace(&mut self.phase, phase);
+        if former == phase {
+            return;
+        }
+        let millis = |since: Instant| now.duration_since(since).as_millis() as u64;
+        let (lasted, metrics) = (millis(self.since), &mut self.metrics);
+        if former == Phase::Looking {
+            metrics.elections.add(lasted);
+        }
+        if phase == Phase::Looking {
+            metrics.looking_count += 1;
+        }
+        if former.serves() {
+            self.unavailable_since = now;
+        }
+        if phase.serves() {
+            // The time before a leader was found belongs to the election.
+            let synced = if former == Phase::Joining { lasted } else { 0 };
+            let missed = millis(self.unavailable_since);
+            metrics.unavailable.add(missed);
+            match phase {
+                Phase::Leading => metrics.leader_unavailable.add(missed),
+                Phase::Observing => metrics.observer_syncs.add(synced),
+                Phase::Following | Phase::Looking | Phase::Joining => {
+                    metrics.follower_syncs.add(synced)
+                }
+            }
+        }
+        metrics.serving_since = phase.serves().then_some(now);
+        metrics.leads = phase == Phase::Leading;
+        self.since = now;
+    }
+
+    /// Records the transactions that reached a new stage between `from` and `to`.
+    fn record_progress(
+        &mut self,
+        now: i64,
+        history: &History<ZooKeeper>,
+        from: Positions,
+        to: Positions,
+    ) {
+        let (phase, metrics) = (self.phase, &mut self.metrics);
+        for Entry { zxid, txn } in between(history, from.last, to.last) {
+            self.in_flight.push_back((*zxid, txn.time));
+            match phase {
+                Phase::Leading => {
+                    metrics.proposed += 1;
+                    metrics.proposals.add(txn.body.weight() as u64);
+                    let is_end = matches!(txn.body, TxnBody::CloseSession { .. });
+                    metrics.expired_sessions += u64::from(is_end && txn.cxid == NO_CXID);
+                }
+                // An observer receives only committed transactions.
+                Phase::Observing => {}
+                Phase::Following | Phase::Looking | Phase::Joining => {
+                    metrics.proposals_received += 1;
+                    record_age(&mut metrics.proposal_latency, now, txn.time);
+                }
+            }
+        }
+        let in_flight = &self.in_flight;
+        let passed = |after: Zxid, through: Zxid| {
+            let first = in_flight.partition_point(|(zxid, _)| *zxid <= after);
+            let passed = in_flight.range(first..);
+            let passed = passed.take_while(move |(zxid, _)| *zxid <= through);
+            passed.map(|(_, time)| *time)
+        };
+        if phase != Phase::Observing {
+            for time in passed(from.durable, to.durable) {
+                record_age(&mut metrics.durable, now, time);
+            }
+        }
+        let (count, ages) = match phase {
+            Phase::Leading => (&mut metrics.committed, &mut metrics.quorum),
+            _ => (&mut metrics.commits_received, &mut metrics.commit_latency),
+        };
+        for time in passed(from.committed, to.committed) {
+            *count += 1;
+            record_age(ages, now, time);
+        }
+        for time in passed(from.applied, to.applied) {
+            record_age(&mut metrics.applied, now, time);
+        }
+        let arrived = |(zxid, _): &(Zxid, i64)| *zxid <= to.completed();
+        while self.in_flight.front().is_some_and(arrived) {
+            self.in_flight.pop_front();
+        }
+    }
+
+    /// Inspects an outgoing message to count the synchronizations that this leader starts.
+    pub fn on_send(&mut self, to: ServerId, message: &PeerMsg) {
+        let (epoch, mode) = match message {
+            PeerMsg::Zab(Message::Sync(zab::SyncStep { epoch, step, .. })) => match step {
+                Difference::Diff { .. } => (*epoch, SyncMode::Diff),
+                Difference::Trunc { .. } => (*epoch, SyncMode::Trunc),
+                Difference::Snap { .. } => (*epoch, SyncMode::Snap),
+            },
+            // Without an earlier `Sync`, the learner is up to date. This counts as an empty DIFF.
+            PeerMsg::Zab(Message::NewLeader(zab::NewLeader { epoch, .. })) => {
+                (*epoch, SyncMode::Diff)
+            }
+            PeerMsg::Zab(_)
+            | PeerMsg::Forward(_)
+            | PeerMsg::Accepted { .. }
+            | PeerMsg::StreamRejected { .. }
+            | PeerMsg::DigestMismatch { .. }
+            | PeerMsg::Touch { .. }
+            | PeerMsg::DeclineLeadership { .. } => return,
+        };
+        let known = self.learners.get(&to);
+        if known.is_some_and(|(known, _)| *known == epoch) {
+            return; // The message continues or repeats a synchronization that was counted.
+        }
+        self.learners.insert(to, (epoch, mode));
+        let alike = self.learners.values().filter(|(_, other)| *other == mode);
+        let alike = alike.count() as u64;
+        match mode {
+            SyncMode::Diff => self.metrics.diffs.add(alike),
+            SyncMode::Snap => self.metrics.snaps.add(alike),
+            SyncMode::Trunc => {}
+        }
+    }
+
+    /// Inspects the outcome of a protocol step to count the times that the leader stepped down for
+    /// a later epoch.
+    pub fn on_step_outcome(&mut self, reaction: StepOutcome) {
+        if matches!(
+            reaction,
+            StepOutcome::StartedElection(ElectionReason::HigherEpoch(_))
+        ) {
+            self.metrics.disloyal_voters += 1;
+        }
+    }
+}
+
+/// Returns the transactions with `after < zxid <= through`.
+pub fn between(
+    history: &History<ZooKeeper>,
+    after: Zxid,
+    through: Zxid,
+) -> impl Iterator<Item = &Entry<Arc<Txn>>> {
+    let entries = (after < through).then(|| history.after(after));
+    let entries = entries.into_iter().flatten();
+    entries.take_while(move |entry| entry.zxid <= through)
+}
+
+/// Records the age of a transaction in milliseconds. Skips transactions that the leader created by
+/// itself, which have no timestamp.
+fn record_age(of: &mut Distribution, now: i64, made: i64) {
+    if made > 0 {
+        of.add(u64::try_from(now.saturating_sub(made)).unwrap_or(0));
+    }
+}

@@ -1,0 +1,132 @@
+//! The ordered queue of output that waits to be written to one client.
+//!
+//! An expensive response is queued as a placeholder and built later. Nothing that was queued after
+//! the placeholder may overtake it.
+//!
+//! Spec: `spec/6-server.md`.
+
+use std::collections::VecDeque;
+
+/// The buffer capacity that a connection keeps between writes. Larger buffers are freed.
+const RETAINED_BYTES: usize = 16 << 10;
+
+/// Encoded messages, interleaved with deferred responses of type `L`.
+pub(super) struct OutputQueue<L> {
+    /// The bytes at the front of the queue.
+    ready: Vec<u8>,
+    /// Each deferred response, with the bytes that follow it.
+    later: VecDeque<(L, Vec<u8>)>,
+}
+
+impl<L> Default for OutputQueue<L> {
+    fn default() -> Self {
+        let (ready, later) = (Vec::new(), VecDeque::new());
+        Self { ready, later }
+    }
+}
+
+impl<L> OutputQueue<L> {
+    /// Appends an encoded message.
+    pub(super) fn push(&mut self, message: Vec<u8>) {
+        let last = match self.later.back_mut() {
+            Some((_, after)) => after,
+            None => &mut self.ready,
+        };
+        if last.is_empty() && message.len() > RETAINED_BYTES {
+            *last = message;
+        } else {
+            last.extend(message);
+        }
+    }
+
+    /// Appends a response that is built when it reaches the front of the queue.
+    pub(super) fn push_deferred(&mut self, response: L) {
+        self.later.push_back((response, Vec::new()));
+    }
+
+    /// Moves the bytes at the front of the queue into `bytes`. If a deferred response is at the
+    /// front instead, removes and returns it.
+    pub(super) fn take(&mut self, bytes: &mut Vec<u8>) -> Option<L> {
+        bytes.clear();
+        bytes.shrink_to(RETAINED_BYTES);
+        std::mem::swap(bytes, &mut self.ready);
+        if !bytes.is_empty() {
+            return None;
+        }
+        let (response, after) = self.later.pop_front()?;
+        self.ready = after;
+        Some(response)
+    }
+
+    /// Returns the number of bytes at the front of the queue.
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.ready.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// The value 0 is a deferred response, and 4 is a long message. The client reads from the
+        /// queue after each `true`.
+        #[test]
+        fn nothing_overtakes_a_deferred_response(
+            pushed in prop::collection::vec((0..5_u8, any::<bool>()), 0..30)
+        ) {
+            let mut queue = OutputQueue::default();
+            let (mut written, mut bytes) = (Vec::new(), Vec::new());
+            let mut take = |queue: &mut OutputQueue<u8>| {
+                let later = queue.take(&mut bytes);
+                written.extend(bytes.iter().copied().chain(later));
+                later.is_some() || !bytes.is_empty()
+            };
+            for (message, takes) in &pushed {
+                match message {
+                    0 => queue.push_deferred(0),
+                    4 => queue.push(vec![4; RETAINED_BYTES + 1]),
+                    byte => queue.push(vec![*byte]),
+                }
+                if *takes {
+                    take(&mut queue);
+                }
+            }
+            while take(&mut queue) {}
+            let of = |message| vec![message; if message == 4 { RETAINED_BYTES + 1 } else { 1 }];
+            let expected: Vec<u8> = pushed.into_iter().flat_map(|(message, _)| of(message)).collect();
+            prop_assert!(written == expected);
+        }
+    }
+
+    #[test]
+    fn the_buffer_of_a_long_response_is_freed_after_use() {
+        let (mut queue, mut bytes) = (OutputQueue::<u8>::default(), Vec::new());
+        queue.push(vec![1; 9 * RETAINED_BYTES]);
+        queue.take(&mut bytes);
+        assert_eq!(bytes.len(), 9 * RETAINED_BYTES);
+        queue.take(&mut bytes);
+        assert!(queue.ready.capacity().max(bytes.capacity()) <= RETAINED_BYTES);
+    }
+
+    #[test]
+    fn a_deferred_response_waits_for_the_bytes_before_it() {
+        let (mut queue, mut bytes) = (OutputQueue::default(), Vec::new());
+        queue.push(vec![1]);
+        queue.push_deferred(2);
+        assert_eq!(queue.take(&mut bytes), None);
+        assert_eq!(queue.take(&mut bytes), Some(2));
+    }
+
+    #[test]
+    fn a_long_response_is_not_copied() {
+        for (length, is_moved) in [(RETAINED_BYTES, false), (RETAINED_BYTES + 1, true)] {
+            let (mut queue, message) = (OutputQueue::<u8>::default(), vec![1; length]);
+            let pointer = message.as_ptr();
+            queue.push(message);
+            assert_eq!(queue.ready.as_ptr() == pointer, is_moved);
+        }
+    }
+}
