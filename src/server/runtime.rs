@@ -545,7 +545,7 @@ fn status(server: &Server) -> Status {
         start: server.around.start,
         valid_until: transport.proof_ends(),
         snapshots: server.around.log.snapshot_times(),
-        protocol: self.progress.metrics().clone(),
+        protocol: server.around.progress.metrics().clone(),
         unsaved: server.around.flushes.pending(),
         stats: replica.stats(state),
         quorum: replica.quorum(state),
