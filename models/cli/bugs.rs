@@ -3,17 +3,17 @@
 use super::mutants::caught;
 use crate::bugs::elsewhere::{self, Elsewhere};
 use crate::bugs::{self, Bug};
-use crate::mutants::controls::{Smaller, explore_faithful, explore_smaller, try_out};
+use crate::mutants::controls::{Smaller, explore_faithful, explore_smaller, find_violation};
 use crate::mutants::{self, cases};
 use crate::report::elsewhere::{Row, TITLE, story, table};
 use crate::report::{self, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::unknown::unknown;
-use explore::checked::Tried;
-use explore::output::Output;
+use explore::exploration::MutantCase;
+use explore::output::OutputOptions;
 use explore::run::interrupted;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use search::engine::{Limits, Outcome};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub fn run_bugs(
     name: Option<&str>,
     smallest: bool,
     limits: Limits,
-    output: &Output,
+    output: &OutputOptions,
 ) -> Result<bool, String> {
     let is_asked = |known: &str| name.is_none_or(|name| known == name);
     let bugs: Vec<_> = bugs::ALL.iter().filter(|bug| is_asked(bug.name)).collect();
@@ -51,7 +51,7 @@ pub fn run_bugs(
     let told = &search.told;
     output.files.write(told.first())?;
     if !output.json {
-        told.iter().for_each(Told::print);
+        told.iter().for_each(TraceReport::print);
     }
 
     // The controls. Those of the mutants are for `check mutants`, but for the one that was asked for.
@@ -61,7 +61,7 @@ pub fn run_bugs(
     let faithful = explore_faithful(of_bugs.chain(of_mutant.map(|(_, case)| case)), limits);
     let smaller = smallest.then(|| {
         let of_bugs = bugs.iter();
-        let of_bugs = of_bugs.filter_map(|bug| Some((bug.name, bug.case()? as &dyn Tried)));
+        let of_bugs = of_bugs.filter_map(|bug| Some((bug.name, bug.case()? as &dyn MutantCase)));
         let of_mutant = mutant.and_then(|name| Some((name, &*searched.get(name)?.0)));
         explore_smaller(of_bugs.chain(of_mutant), limits)
     });
@@ -92,19 +92,19 @@ pub fn run_bugs(
 type Rows<'a> = [(&'a Bug, Option<Outcome>)];
 
 /// The mutants that stand for bugs of other systems, by name: each is searched once.
-type Searched<'a> = BTreeMap<&'a str, (Box<dyn Tried>, Outcome)>;
+type Searched<'a> = BTreeMap<&'a str, (Box<dyn MutantCase>, Outcome)>;
 
 struct Search {
     limits: Limits,
     prints: bool,
     /// Whether one bug alone was asked for: then its counterexample is told.
     is_one: bool,
-    told: Vec<Told>,
+    told: Vec<TraceReport>,
 }
 
 impl Search {
-    fn try_out(&mut self, name: &str, case: &dyn Tried) -> Outcome {
-        let (outcome, told) = try_out(name, case, self.limits, self.is_one);
+    fn find_violation(&mut self, name: &str, case: &dyn MutantCase) -> Outcome {
+        let (outcome, told) = find_violation(name, case, self.limits, self.is_one);
         self.told.extend(told);
         outcome
     }
@@ -121,11 +121,11 @@ impl Search {
             return rows;
         }
         let cases = bugs.iter();
-        let cases = cases.filter_map(|bug| Some((bug.name, bug.case()? as &dyn Tried)));
+        let cases = cases.filter_map(|bug| Some((bug.name, bug.case()? as &dyn MutantCase)));
         let table = report::cases::table("bug", cases);
         self.print(|| format!("{}\n{}", report::cases::COLUMNS, table.header()));
         for bug in bugs {
-            let outcome = bug.case().map(|case| self.try_out(bug.name, case));
+            let outcome = bug.case().map(|case| self.find_violation(bug.name, case));
             self.print(|| match (bug.case(), &outcome) {
                 (Some(case), Some(outcome)) => {
                     table.row(report::cases::row(bug.name, case, outcome))
@@ -150,7 +150,7 @@ impl Search {
         {
             let table = report::cases::table("bug", [(&*bug.name, &*case)].into_iter());
             self.print(|| format!("{}\n{}", report::cases::COLUMNS, table.header()));
-            let outcome = self.try_out(name, &*case);
+            let outcome = self.find_violation(name, &*case);
             self.print(|| table.row(report::cases::row(&bug.name, &*case, &outcome)));
             searched.insert(name, (case, outcome));
         }
@@ -173,7 +173,7 @@ impl Search {
                 && row(bug, known, &searched).tried.is_none()
                 && let Some(case) = mutants::find(name)
             {
-                let outcome = self.try_out(name, &*case);
+                let outcome = self.find_violation(name, &*case);
                 searched.insert(name, (case, outcome));
             }
             if system != bug.system {
@@ -191,7 +191,7 @@ impl Search {
 fn row<'a>(bug: &'a Elsewhere, known: &'a Rows<'_>, searched: &'a Searched<'_>) -> Row<'a> {
     let of_bug = |name| {
         let (bug, outcome) = known.iter().find(|(bug, _)| bug.name == name)?;
-        Some((bug.case()? as &dyn Tried, outcome.as_ref()?))
+        Some((bug.case()? as &dyn MutantCase, outcome.as_ref()?))
     };
     let of_mutant = |name| {
         let (case, outcome) = searched.get(name)?;

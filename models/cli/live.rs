@@ -10,7 +10,7 @@ use crate::zab::bounds as budgets;
 use clap::Args;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
-use display::style::Paint;
+use display::style::Palette;
 use display::table::{grouped, seconds};
 use display::unknown::unknown;
 use explore::trace_file;
@@ -77,7 +77,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
         let title = run.trace.title();
         console::write_stdout(format_args!(
             "{}",
-            run.trace.text(&title, Paint::of_stdout())
+            run.trace.text(&title, Palette::of_stdout())
         ));
         outln!();
         if let Some(file) = &options.svg {

@@ -3,6 +3,7 @@
 mod bench;
 mod bounds;
 mod bugs;
+mod exact;
 mod help;
 mod how;
 mod induct;
@@ -31,9 +32,8 @@ use crate::zab::coverage;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use console::outln;
-use explore::coverage::Tally;
-use explore::exact;
-use explore::output::{Files, Output};
+use explore::coverage::Coverage;
+use explore::output::{OutputFiles, OutputOptions};
 use how::{How, Pace};
 use run::Engine;
 use search::engine::Limits;
@@ -65,7 +65,7 @@ struct Everything {
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
     #[command(flatten, next_help_heading = "Output")]
-    files: Files,
+    files: OutputFiles,
     #[command(flatten, next_help_heading = "Limits")]
     how: How,
 }
@@ -104,7 +104,7 @@ enum Command {
         #[arg(long, help_heading = "Output")]
         coverage: bool,
         #[command(flatten, next_help_heading = "Output")]
-        output: Output,
+        output: OutputOptions,
         #[command(flatten, next_help_heading = "Search")]
         together: Together,
         #[command(flatten, next_help_heading = "Limits")]
@@ -128,7 +128,7 @@ enum Command {
         #[arg(long)]
         smallest: bool,
         #[command(flatten, next_help_heading = "Output (--save and --svg with a name)")]
-        output: Output,
+        output: OutputOptions,
         #[command(flatten, next_help_heading = "Limits")]
         how: How,
     },
@@ -141,7 +141,7 @@ enum Command {
         #[arg(long)]
         smallest: bool,
         #[command(flatten, next_help_heading = "Output (--save and --svg with a name)")]
-        output: Output,
+        output: OutputOptions,
         #[command(flatten, next_help_heading = "Limits")]
         how: How,
     },
@@ -183,7 +183,7 @@ enum Command {
         #[command(flatten)]
         options: simulate::Options,
         #[command(flatten, next_help_heading = "Output")]
-        files: Files,
+        files: OutputFiles,
         #[command(flatten, next_help_heading = "Limits")]
         pace: Pace,
     },
@@ -194,7 +194,7 @@ enum Command {
         #[arg(required = true, value_name = "FILE")]
         tallies: Vec<PathBuf>,
         #[command(flatten, next_help_heading = "Output")]
-        files: Files,
+        files: OutputFiles,
     },
     /// Walk through the states of a model in a browser
     #[command(after_help = help::EXPLORE)]
@@ -223,7 +223,7 @@ enum Command {
         #[arg(long, default_value_t = 3000)]
         port: u16,
         #[command(flatten, next_help_heading = "Output")]
-        files: Files,
+        files: OutputFiles,
         #[command(flatten, next_help_heading = "Output")]
         window: Option<journal::Window>,
     },
@@ -361,10 +361,10 @@ impl Cli {
                 let conclusion =
                     match select::to_converge(model.as_deref(), worst, bounds, service)? {
                         Convergence::OfZab(runs) => {
-                            converge::run_all(&runs, worst, limits, &Tally::new(&coverage::AXES))
+                            converge::run_all(&runs, worst, limits, &Coverage::new(&coverage::AXES))
                         }
                         Convergence::OfService(plan) => {
-                            let output = Output::default();
+                            let output = OutputOptions::default();
                             run::run_all(plan, Engine::Check, limits, &output)?.conclusion
                         }
                     };
@@ -377,7 +377,7 @@ impl Cli {
                 let plan = scope.plan()?;
                 match plan.runs.is_empty() {
                     true => Err("--claim has no effect here: it is for check run".to_owned()),
-                    false => Ok(exact::run_all(plan.runs, how.limits())),
+                    false => Ok(exact::run(plan.runs, how.limits())),
                 }
             }
             Some(Command::Mutants {
@@ -448,7 +448,7 @@ fn run_together(
     plan: Plan,
     together: &Together,
     how: &How,
-    mut output: Output,
+    mut output: OutputOptions,
 ) -> Result<run::Done, String> {
     let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
     let limits = Limits {
@@ -458,7 +458,7 @@ fn run_together(
     };
     let joined = together.join(&planned, limits)?;
     if !together.writes() {
-        output.files = Files::default();
+        output.files = OutputFiles::default();
     }
     let team = joined
         .as_ref()
@@ -480,7 +480,7 @@ fn run_together(
 const MANY: usize = 1 << 22;
 
 /// An error if files are asked for and there will be many counterexamples.
-fn with_a_name(command: &str, name: Option<&str>, output: &Output) -> Result<(), String> {
+fn with_a_name(command: &str, name: Option<&str>, output: &OutputOptions) -> Result<(), String> {
     match name.is_none() && output.files.are_wanted() {
         true => Err(format!(
             "--save and --svg are for one counterexample: check {command} NAME --save FILE"
@@ -492,7 +492,7 @@ fn with_a_name(command: &str, name: Option<&str>, output: &Output) -> Result<(),
 fn replay(
     paths: &[PathBuf],
     port: Option<u16>,
-    files: &Files,
+    files: &OutputFiles,
     window: Option<journal::Window>,
 ) -> Result<bool, String> {
     match paths.iter().filter(|path| path.is_dir()).count() {
@@ -519,7 +519,7 @@ impl Everything {
     /// Every model within its default bounds, convergence, and whether that has exercised all handlers.
     fn run(&self) -> Result<bool, String> {
         let limits = self.how.limits();
-        let output = Output {
+        let output = OutputOptions {
             json: false,
             files: self.files.clone(),
         };

@@ -1,14 +1,14 @@
 //! `check mutants`: what is broken must be noticed.
 
 use crate::bugs;
-use crate::mutants::controls::{Smaller, explore_smaller, try_out};
+use crate::mutants::controls::{Smaller, explore_smaller, find_violation};
 use crate::report::{cases, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::unknown::unknown;
-use explore::output::Output;
+use explore::output::OutputOptions;
 use explore::run::interrupted;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub fn run_mutants(
     name: Option<&str>,
     (smallest, unbounded): (bool, bool),
     limits: Limits,
-    output: &Output,
+    output: &OutputOptions,
 ) -> Result<bool, String> {
     let all = || -> Box<dyn Iterator<Item = _>> {
         match unbounded {
@@ -47,7 +47,7 @@ pub fn run_mutants(
     let planned = chosen.len();
     let (mut rows, mut told) = (Vec::new(), Vec::new());
     for (known, case) in chosen {
-        let (outcome, trace) = try_out(known, &*case, limits, name.is_some());
+        let (outcome, trace) = find_violation(known, &*case, limits, name.is_some());
         if !output.json {
             outln!("{}", table.row(cases::row(known, &*case, &outcome)));
         }
@@ -59,7 +59,7 @@ pub fn run_mutants(
     }
     output.files.write(told.first())?;
     if !output.json {
-        told.iter().for_each(Told::print);
+        told.iter().for_each(TraceReport::print);
     }
     let outcomes = rows.iter().map(|(_, _, outcome)| outcome);
     let names: BTreeSet<_> = rows.iter().map(|(name, ..)| *name).collect();

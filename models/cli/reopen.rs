@@ -9,7 +9,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::Environment;
 use clap::Parser;
-use explore::checked::Exploration;
+use explore::exploration::Exploration;
 use explore::trace::{self, Trace};
 use zab::Mutant;
 
@@ -45,7 +45,7 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(&trace.model) {
         let asked = bounds::of_protocol(&kind.card(), bounds, others.as_ref())?;
-        let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::FAITHFUL);
+        let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
         return kind.reopen(asked.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref());
     }
     bounds::not_of_others(others.as_ref())?;
@@ -108,10 +108,10 @@ fn service_of(
 
 fn unknown_variant(trace: &Trace) -> String {
     let Trace { variant, model, .. } = trace;
-    format!("{model} has no variant {variant}: the file is of another version, or damaged")
+    format!("{model} has no variant {variant}: the file is of another version, or is corrupt")
 }
 
 fn unknown_invariant(trace: &Trace, id: &str) -> String {
     let model = &trace.model;
-    format!("{model} has no invariant {id}: the file is of another version, or damaged")
+    format!("{model} has no invariant {id}: the file is of another version, or is corrupt")
 }

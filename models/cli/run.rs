@@ -6,11 +6,11 @@ use crate::zab::coverage;
 use clap::ValueEnum;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
-use explore::coverage::Tally;
-use explore::output::Output;
+use explore::coverage::Coverage;
+use explore::output::OutputOptions;
 use explore::run::{Run, interrupted};
 use explore::summary;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use protocols::claims;
 use search::engine::{End, Limits};
 
@@ -36,12 +36,12 @@ pub fn run_all(
     plan: Plan,
     engine: Engine,
     limits: Limits,
-    output: &Output,
+    output: &OutputOptions,
 ) -> Result<Done, String> {
     let table = summary::runs();
     let has_table = !output.json && !plan.runs.is_empty();
     if has_table {
-        outln!("{}\n{}", summary::BOUNDS, table.header());
+        outln!("{}\n{}", summary::BOUNDS_LEGEND, table.header());
     }
     let mut done: Vec<Run> = Vec::new();
     let planned = plan.runs.len();
@@ -90,11 +90,15 @@ pub fn run_all(
     } else {
         if has_table {
             outln!("\n{}", summary::remarks(&done));
-            outln!("{}\n{}\n", summary::VERDICTS, summary::verdicts(&done));
+            outln!(
+                "{}\n{}\n",
+                summary::STATUS_LEGEND,
+                summary::invariant_table(&done)
+            );
         }
-        told.into_iter().for_each(Told::print);
+        told.into_iter().for_each(TraceReport::print);
         if plan.told {
-            of_claims.for_each(Told::print);
+            of_claims.for_each(TraceReport::print);
         }
         console::write_stdout(format_args!("{}", claims::table(&claims)));
     }
@@ -105,15 +109,15 @@ pub fn run_all(
 }
 
 /// The handlers of the actor that some runs have exercised.
-pub fn exercised(runs: &[Run]) -> Tally {
-    let tally = Tally::new(&coverage::AXES);
-    let counted = runs.iter().filter_map(|run| run.tally.as_ref());
+pub fn exercised(runs: &[Run]) -> Coverage {
+    let tally = Coverage::new(&coverage::AXES);
+    let counted = runs.iter().filter_map(|run| run.coverage.as_ref());
     counted.for_each(|run| tally.merge(run));
     tally
 }
 
 /// Whether every kind of input has had an effect somewhere.
-pub fn covered(tally: &Tally) -> Conclusion {
+pub fn covered(tally: &Coverage) -> Conclusion {
     let missing = tally.missing();
     if missing.is_empty() {
         return Conclusion::new(Verdict::Passed, "every kind of input had an effect");

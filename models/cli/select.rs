@@ -12,7 +12,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::Environment;
 use display::unknown::unknown;
-use explore::checked::Exploration;
+use explore::exploration::Exploration;
 use explore::summary::Witnesses;
 use protocols::{self, claims::Claimed, kind::Kind};
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ impl Plan {
                 .collect(),
             claims: others.flat_map(|kind| kind.claims(None)).collect(),
             told: false,
-            witnesses: Witnesses::Demanded,
+            witnesses: Witnesses::Required,
         }
     }
 
@@ -125,8 +125,8 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
 /// Default bounds must put every invariant to the test.
 fn demanded(default: bool) -> Witnesses {
     match default {
-        true => Witnesses::Demanded,
-        false => Witnesses::AsFound,
+        true => Witnesses::Required,
+        false => Witnesses::Optional,
     }
 }
 

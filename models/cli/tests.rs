@@ -26,7 +26,7 @@ fn opened(model: &str, flags: &str) -> (Option<String>, Option<Bounds>, Option<O
 #[test]
 fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
     for (name, case) in cases::all() {
-        let flags = case.environment().about().flags;
+        let flags = case.environment().info().flags;
         let (mutant, bounds, options) = opened(case.model, &flags);
         let bounds = bounds::not_of_service(bounds, options).expect("bounds of the protocol");
         let again = select::to_explore(case.model, mutant.as_deref(), bounds).expect(name);
@@ -46,7 +46,7 @@ fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
     for spec in catalogue::ALL {
         for bounds in spec.bounds {
             let name = spec.setting.name;
-            let (mutant, again, _) = opened(name, &spec.unmodified(*bounds).about().flags);
+            let (mutant, again, _) = opened(name, &spec.unmodified(*bounds).info().flags);
             assert_eq!((mutant, again), (None, Some(*bounds)), "{name} {bounds}");
         }
     }
@@ -56,20 +56,20 @@ fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
 fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
     for mutant in service::mutants::ALL {
         let case = mutant.case();
-        let (name, bounds, options) = opened(service::NAME, &case.model().about().flags);
+        let (name, bounds, options) = opened(service::NAME, &case.model().info().flags);
         let bounds = bounds::of_service(bounds, options).expect("bounds of the service");
         let again = select::service_to_explore(name.as_deref(), bounds).expect(mutant.name);
         let found = (again.bounds, again.variant);
         assert_eq!(found, (case.bounds, case.variant), "{}", mutant.name);
-        let checks = |named: &explore::checked::Named| named.id == case.invariant;
+        let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
         assert!(
-            again.about().invariants.iter().any(checks),
+            again.info().invariants.iter().any(checks),
             "{}",
             mutant.name
         );
     }
     for bounds in service::BOUNDS {
-        let (_, again, options) = opened(service::NAME, &service::faithful(*bounds).about().flags);
+        let (_, again, options) = opened(service::NAME, &service::faithful(*bounds).info().flags);
         let again = bounds::of_service(again, options).expect("bounds of the service");
         assert_eq!(again, Some(*bounds));
     }
@@ -156,7 +156,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check run zab --writes 255", "0..=100"),
         (
             "check run nothing",
-            "there are election, zab, ensemble, replaced, alone, links, unbounded, service, primary_backup",
+            "expected one of: election, zab, ensemble, replaced, alone, links, unbounded, service, primary_backup",
         ),
         ("check run zab --acceptors 3", "the other protocols alone"),
         ("check run paxos --servers 5", "--proposers and --acceptors"),
@@ -170,14 +170,17 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check run two_phase --proposers 2",
             "--servers and --writes",
         ),
-        ("check run paxos --claim nothing", "there are paxos_duel"),
+        (
+            "check run paxos --claim nothing",
+            "expected one of: paxos_duel",
+        ),
         (
             "check explore paxos --mutant nothing",
-            "there are paxos_own_value",
+            "expected one of: paxos_own_value",
         ),
         (
             "check explore paxos --claim nothing",
-            "there are paxos_duel",
+            "expected one of: paxos_duel",
         ),
         ("check converge paxos", "not a model of Zab"),
         ("check converge service --worst", "the models of Zab"),
@@ -185,11 +188,11 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check run ensemble --por", "for the model zab"),
         ("check run zab --por --link-failures 1", "--por goes with"),
         ("check converge zab --scenario locks", "the model service"),
-        ("check run ensembel", "is ensemble meant?"),
-        ("check mutants no_trunk", "is no_trunc meant?"),
+        ("check run ensembel", "did you mean ensemble?"),
+        ("check mutants no_trunk", "did you mean no_trunc?"),
         ("check mutants zk962", "check bugs zk962"),
         ("check mutants etcd13766", "check bugs etcd13766"),
-        ("check bugs etcd13767", "is etcd13766 meant?"),
+        ("check bugs etcd13767", "did you mean etcd13766?"),
         ("check bugs no_trunc", "check mutants no_trunc"),
         ("check muatnts", "'mutants'"),
         ("check bugs --svg x", "check bugs NAME"),
@@ -208,13 +211,13 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check converge unbounded", "check run, explore and exact"),
         (
             "check live --mutant nothing",
-            "no mutant is called nothing; there are",
+            "unknown mutant nothing; expected one of",
         ),
         ("check live --epochs 0", "1..=40"),
         ("check induct --epochs 4", "1..=3"),
         (
             "check induct --mutant nothing",
-            "no mutant is called nothing; there are",
+            "unknown mutant nothing; expected one of",
         ),
         ("check run ensemble --malformed-votes 2", "at most 1"),
         ("check run zab --scenario locks", "the model service"),
@@ -224,19 +227,19 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ),
         (
             "check run service --scenario nothing",
-            "no scenario is called nothing; there are",
+            "unknown scenario nothing; expected one of",
         ),
-        ("check converge nothing", "there are"),
+        ("check converge nothing", "expected one of"),
         (
             "check mutants nothing",
-            "no mutant is called nothing; there are",
+            "unknown mutant nothing; expected one of",
         ),
-        ("check bugs nothing", "no bug is called nothing; there are"),
+        ("check bugs nothing", "unknown bug nothing; expected one of"),
         (
             "check explore zab --mutant nothing",
-            "no mutant of zab is called nothing; there are",
+            "unknown mutant of zab nothing; expected one of",
         ),
-        ("check explore service --mutant nothing", "there are"),
+        ("check explore service --mutant nothing", "expected one of"),
         ("check --record x run zab", "cannot be used with"),
     ] {
         let error = match Cli::try_parse_from(line.split_whitespace()) {

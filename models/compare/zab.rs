@@ -8,7 +8,7 @@ use crate::zab::catalogue;
 use crate::zab::faults::CrashOutcome;
 use crate::zab::model::{Action, Environment, Setting};
 use crate::zab::state::World;
-use explore::checked::Exploration;
+use explore::exploration::Exploration;
 use protocols::cost::Cost;
 use protocols::protocol::Term;
 use search::engine::fingerprint;

@@ -1,17 +1,19 @@
-//! What a command has come to: the one line that its output ends with.
+//! The verdict that ends the output of a command.
 //!
-//! What it must never do: say PASSED where a part has failed, or was not evaluated.
+//! A combined verdict is PASSED only if every part ran to completion and passed.
 
 use anstyle::{AnsiColor, Style};
 use std::fmt;
 use std::io::Write;
 
-/// The worst comes last.
+/// The result of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
+    /// The check finished and found no problem.
     Passed,
-    /// Not everything was explored.
+    /// The check found no problem, but stopped before it finished.
     Incomplete,
+    /// The check found a problem.
     Failed,
 }
 
@@ -20,28 +22,30 @@ pub enum Verdict {
 pub struct Conclusion {
     verdict: Verdict,
     reasons: Vec<String>,
-    /// How much that took.
-    figures: Option<String>,
+    /// The amount of work, such as the number of states and the time.
+    totals: Option<String>,
 }
 
 impl Conclusion {
+    /// Creates a conclusion with one reason.
     pub fn new(verdict: Verdict, reason: impl Into<String>) -> Self {
         Self {
             verdict,
             reasons: vec![reason.into()],
-            figures: None,
+            totals: None,
         }
     }
 
-    /// The same with figures at the end.
-    pub fn with_figures(self, figures: String) -> Self {
-        let figures = Some(figures);
-        Self { figures, ..self }
+    /// Sets the totals that are printed after the reasons.
+    pub fn with_totals(self, totals: String) -> Self {
+        let totals = Some(totals);
+        Self { totals, ..self }
     }
 
-    /// Both together: the worse verdict, with its own reasons alone.
+    /// Combines two conclusions. The result has the worse verdict and only the reasons for that
+    /// verdict.
     pub fn and(mut self, other: Self) -> Self {
-        let figures = self.figures.take().or(other.figures.clone());
+        let totals = self.totals.take().or(other.totals.clone());
         let mut both = match self.verdict.cmp(&other.verdict) {
             std::cmp::Ordering::Less => other,
             std::cmp::Ordering::Greater => self,
@@ -50,15 +54,16 @@ impl Conclusion {
                 self
             }
         };
-        both.figures = figures;
+        both.totals = totals;
         both
     }
 
+    /// Returns whether the verdict is [`Verdict::Passed`].
     pub fn is_passed(&self) -> bool {
         self.verdict == Verdict::Passed
     }
 
-    /// Prints it, the verdict in a colour if this is a terminal and `NO_COLOR` is not set.
+    /// Prints the conclusion. The verdict is coloured on a terminal unless `NO_COLOR` is set.
     pub fn print(&self) {
         let colour = match self.verdict {
             Verdict::Passed => AnsiColor::Green,
@@ -83,8 +88,8 @@ impl fmt::Display for Conclusion {
             Verdict::Failed => "FAILED: ",
         })?;
         f.write_str(&self.reasons.join(", "))?;
-        match &self.figures {
-            Some(figures) => write!(f, "; {figures}"),
+        match &self.totals {
+            Some(totals) => write!(f, "; {totals}"),
             None => Ok(()),
         }
     }
@@ -95,9 +100,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worse_part_decides_and_gives_the_reasons() {
+    fn combined_conclusion_has_the_worse_verdict_and_its_reasons() {
         let holds = Conclusion::new(Verdict::Passed, "everything holds");
-        let holds = holds.with_figures("9 states".to_owned());
+        let holds = holds.with_totals("9 states".to_owned());
         let converges = Conclusion::new(Verdict::Passed, "converges");
         let stopped = Conclusion::new(Verdict::Incomplete, "stopped after 1 of 2 runs");
         let broken = Conclusion::new(Verdict::Failed, "agreement is violated");

@@ -1,6 +1,6 @@
-//! How things look: colours and lines of a terminal, tables, the last line, sequence diagrams.
+//! Output formatting for the checker: colours, line wrapping, tables, verdicts and sequence diagrams.
 //!
-//! It knows no model. May use: no other room.
+//! This crate does not depend on any model.
 
 pub mod conclusion;
 pub mod messages;

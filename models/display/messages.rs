@@ -1,9 +1,9 @@
-//! The messages of a path, for its sequence diagram: when each was sent, and which never arrived.
+//! Tracks when the messages of a path are sent and delivered, for its sequence diagram.
 
 use super::svg::{Arrow, Undelivered};
 use std::collections::BTreeMap;
 
-/// Messages by what tells them apart.
+/// The messages sent so far, identified by keys of type `K`.
 pub struct Messages<K> {
     sent: BTreeMap<K, Sent>,
 }
@@ -12,9 +12,9 @@ struct Sent {
     from: usize,
     to: usize,
     row: usize,
-    /// What is written at its arrow.
+    /// The label of the arrow.
     label: String,
-    /// The row in which it arrived first.
+    /// The row in which the message was first delivered.
     arrived: Option<usize>,
 }
 
@@ -26,25 +26,27 @@ impl<K: Ord> Default for Messages<K> {
 }
 
 impl<K: Ord> Messages<K> {
-    /// A message is under way after this row. `words` is asked when it is so for the first time.
-    pub fn is_under_way(
+    /// Records that a message is in flight after `row`. Only the first call for a key has an effect
+    /// and calls `describe`.
+    pub fn record_in_flight(
         &mut self,
         key: K,
         row: usize,
         from: usize,
         to: usize,
-        words: impl FnOnce() -> String,
+        describe: impl FnOnce() -> String,
     ) {
         self.sent.entry(key).or_insert_with(|| Sent {
             from,
             to,
             row,
-            label: short(&words()),
+            label: short(&describe()),
             arrived: None,
         });
     }
 
-    /// The arrow of a message that arrives in this row.
+    /// Records the delivery of a message in `row` and returns its arrow. Returns `None` if the
+    /// message was never recorded as in flight.
     pub fn arrive(&mut self, key: &K, row: usize) -> Option<Arrow> {
         let sent = self.sent.get_mut(key)?;
         sent.arrived.get_or_insert(row);
@@ -56,21 +58,24 @@ impl<K: Ord> Messages<K> {
         })
     }
 
-    /// The messages that never arrived, of those that matter: another server has received the same one; or, if its kind is among
-    /// those of which `each` counts, its destination has received a later one from the same sender. Messages of the kind
-    /// `none` never matter.
-    pub fn undelivered(&self, each: &[&str], none: &str) -> Vec<Undelivered> {
+    /// Returns the lost messages that are worth drawing.
+    ///
+    /// A lost message is drawn if another server received the same message. A message whose kind is
+    /// in `ordered_kinds` is also drawn if its destination received a later one of that kind from
+    /// the same sender. Messages of `ignored_kind` are never drawn.
+    pub fn undelivered(&self, ordered_kinds: &[&str], ignored_kind: &str) -> Vec<Undelivered> {
         fn kind(sent: &Sent) -> &str {
             sent.label.split(' ').next().unwrap_or_default()
         }
         let lost = self.sent.values().filter(|sent| sent.arrived.is_none());
-        let lost = lost.filter(|sent| kind(sent) != none);
+        let lost = lost.filter(|sent| kind(sent) != ignored_kind);
         let matters = |lost: &&Sent| {
             let mut arrived = self.sent.values().filter(|sent| sent.arrived.is_some());
             arrived.any(|other| {
                 let same = other.row == lost.row && other.label == lost.label;
                 let is_later = other.row > lost.row && other.to == lost.to;
-                let overtaken = is_later && kind(other) == kind(lost) && each.contains(&kind(lost));
+                let overtaken =
+                    is_later && kind(other) == kind(lost) && ordered_kinds.contains(&kind(lost));
                 other.from == lost.from && (same || overtaken)
             })
         };
@@ -90,28 +95,28 @@ impl<K: Ord> Messages<K> {
     }
 }
 
-/// The most letters at an arrow.
-const LETTERS: usize = 22;
+/// The maximum length of an arrow's label, in characters.
+const MAX_LABEL_CHARS: usize = 22;
 
-/// A message in a few words: its name, and the first thing that it says if there is room.
+/// Shortens the description of a message to its name and, if it fits, its first field.
 pub fn short(message: &str) -> String {
     let (name, rest) = message.split_once('(').unwrap_or((message, ""));
     let name = name.trim_end().trim_start_matches("a ");
-    let said = rest.trim_end_matches(')').split(", ");
-    // The epoch is that of the lane.
-    let mut said = said.filter(|part| !part.starts_with("epoch ") && !part.starts_with("round "));
-    let said = said.next().unwrap_or_default();
-    let said = said.split(" after ").next().unwrap_or_default();
-    let said = said.split(" with ").next().unwrap_or_default();
-    let both = format!("{name} {said}");
-    let fits = |text: &str| text.chars().count() <= LETTERS;
+    let field = rest.trim_end_matches(')').split(", ");
+    // The lane already shows the epoch.
+    let mut field = field.filter(|part| !part.starts_with("epoch ") && !part.starts_with("round "));
+    let field = field.next().unwrap_or_default();
+    let field = field.split(" after ").next().unwrap_or_default();
+    let field = field.split(" with ").next().unwrap_or_default();
+    let both = format!("{name} {field}");
+    let fits = |text: &str| text.chars().count() <= MAX_LABEL_CHARS;
     match both.trim_end() {
         both if fits(both) => both.to_owned(),
         _ if fits(name) => name.to_owned(),
         _ => {
             let words = name.split(' ').scan(0, |used, word| {
                 *used += word.chars().count() + 1;
-                (*used < LETTERS).then_some(word)
+                (*used < MAX_LABEL_CHARS).then_some(word)
             });
             words.collect::<Vec<_>>().join(" ") + "…"
         }
@@ -123,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_has_a_short_name() {
+    fn shortens_message_descriptions() {
         for (message, name) in [
             ("Propose(epoch 1, 1.2=w2 after 1.1)", "Propose 1.2=w2"),
             ("Ack(epoch 1, up to 1.2)", "Ack up to 1.2"),
@@ -141,17 +146,17 @@ mod tests {
     }
 
     #[test]
-    fn of_the_messages_that_never_arrive_those_matter_that_others_have_or_that_were_overtaken() {
+    fn draws_lost_messages_that_others_received_or_that_were_overtaken() {
         let mut messages = Messages::default();
-        let mut send = |key, row, to, words: &str| {
-            messages.is_under_way(key, row, 0, to, || words.to_owned());
+        let mut send = |key, row, to, text: &str| {
+            messages.record_in_flight(key, row, 0, to, || text.to_owned());
         };
         send(1, 1, 1, "Propose 1.1");
         send(2, 1, 2, "Propose 1.1");
         send(3, 2, 1, "Propose 1.2");
         send(4, 2, 2, "Hello");
         for (key, row) in [(2, 3), (3, 4)] {
-            let arrow = messages.arrive(&key, row).expect("it was sent");
+            let arrow = messages.arrive(&key, row).expect("the message was sent");
             assert_eq!((arrow.from, arrow.since), (0, Some(key - 1)));
         }
         let lost: Vec<_> = messages

@@ -1,120 +1,143 @@
-//! Sequence diagrams, in SVG: time downwards, what happens at the left, a lane for each server and client.
+//! Draws sequence diagrams as SVG.
 //!
-//! What it must never do: draw one thing over the words of another.
+//! Time runs downwards. Each step is described at the left, and each server and client has a
+//! vertical lane. The layout reserves space for every label, so labels never overlap. All
+//! coordinates are in pixels.
 
 use std::fmt::Write as _;
 
-/// A diagram of a path through the states of a model.
+/// A sequence diagram of a path through the states of a model.
 pub struct Diagram {
+    /// The heading.
     pub title: String,
-    /// The lanes, by name.
+    /// The name of each lane.
     pub lanes: Vec<String>,
-    /// The state at the beginning, if that is shown, and each step.
+    /// The initial state, if it is shown, followed by the steps.
     pub rows: Vec<Row>,
-    /// Messages that were sent and have not arrived.
+    /// The messages that were sent but never delivered.
     pub undelivered: Vec<Undelivered>,
-    /// What is broken after the last step, and why.
-    pub broken: Option<String>,
+    /// The description of the violation in the last state, if there is one.
+    pub violation: Option<String>,
 }
 
-/// What happens, and how the lanes stand after it.
+/// One step, and the state of each lane after it.
 pub struct Row {
-    /// As it is numbered on paper: 0 is the beginning. Where numbers are missing, the diagram has a gap.
+    /// The step number, with 0 for the initial state. The diagram shows a gap for skipped numbers.
     pub number: u64,
-    /// When it happened, if there is a clock.
+    /// The time of the step, if known.
     pub clock: Option<String>,
+    /// The description of the step.
     pub text: String,
-    pub stands: Vec<Stand>,
-    /// What stands out, and on which lane.
+    /// The state of each lane after the step.
+    pub states: Vec<LaneState>,
+    /// The symbols to draw, each with the index of its lane.
     pub marks: Vec<(usize, Mark)>,
+    /// The message that this step delivers, if any.
     pub arrow: Option<Arrow>,
 }
 
-/// How a lane is drawn until something changes, and the words at the change.
+/// The state of a lane, which lasts until a later row changes it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Stand {
-    pub kind: Kind,
-    pub words: String,
+pub struct LaneState {
+    /// Determines the line style.
+    pub kind: LaneRole,
+    /// The text beside the lane. It is drawn only in the row where it changes.
+    pub label: String,
 }
 
-/// What a lane looks like.
+/// The role of a server or client, which determines the line style of its lane.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum LaneRole {
+    /// Not running.
     Down,
+    /// Running, but neither a leader nor a follower.
     Idle,
+    /// A follower.
     Follows,
+    /// A leader.
     Leads,
 }
 
-/// A sign on a lane.
+/// A symbol on a lane.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// Something happens here.
+    /// A local step.
     Step,
-    /// Something fails here.
+    /// A fault, such as a crash.
     Fault,
-    /// Somebody has waited too long.
+    /// A timeout.
     Timeout,
 }
 
-/// A message that arrives in its row.
+/// A delivered message.
 pub struct Arrow {
+    /// The sender's lane.
     pub from: usize,
-    /// The row in which it was sent; `None` if that is not shown.
+    /// The row in which the message was sent, or `None` if that row is not shown.
     pub since: Option<usize>,
+    /// The receiver's lane.
     pub to: usize,
+    /// A short description of the message.
     pub label: String,
 }
 
-/// A message that never arrives.
+/// A message that is never delivered.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Undelivered {
+    /// The sender's lane.
     pub from: usize,
-    /// The row in which it was sent.
+    /// The row in which the message was sent.
     pub since: usize,
+    /// The destination's lane.
     pub to: usize,
+    /// A short description of the message.
     pub label: String,
 }
 
-/// From one lane to the next, without what runs beside them.
-const LANE: usize = 176;
-const LETTER: usize = 7;
-const LINE: usize = 16;
-const GAP: usize = 12;
-const TOP: usize = 74;
-const MARGIN: usize = 20;
-/// Room above the line of a message, for its name.
-const ABOVE: usize = 13;
-/// How far what is under way runs beside its lane, and how far from the next.
-const BESIDE: usize = 6;
-/// Room for a mark where steps are left out.
-const LEFT_OUT: usize = 30;
-/// The most letters of a line of the words at the left.
-const WIDEST: usize = 80;
-/// How far the second line of the words stands to the right of the first, in letters.
-const INDENT: usize = 3;
+/// The minimum distance between lanes, excluding rails.
+const LANE_WIDTH_PX: usize = 176;
+const CHAR_WIDTH_PX: usize = 7;
+const LINE_HEIGHT_PX: usize = 16;
+const GAP_PX: usize = 12;
+const TOP_PX: usize = 74;
+const MARGIN_PX: usize = 20;
+/// The height reserved for the label above an arrow.
+const LABEL_HEIGHT_PX: usize = 13;
+/// The distance between a lane and its first rail, and between two rails.
+const RAIL_SPACING_PX: usize = 6;
+/// The height of the gap that marks omitted steps.
+const OMITTED_HEIGHT_PX: usize = 30;
+/// The maximum line length of a step's description.
+const MAX_TEXT_CHARS: usize = 80;
+/// The indentation of the continuation lines of a step's description.
+const INDENT_CHARS: usize = 3;
 
 impl Diagram {
+    /// Returns the diagram as an SVG document.
     pub fn draw(&self) -> String {
         let numbered = self.rows.iter().map(|row| {
             let clock = row.clock.as_ref().map(|clock| format!("{clock} "));
             format!("{}{}. {}", clock.unwrap_or_default(), row.number, row.text)
         });
-        let texts: Vec<_> = numbered.map(|text| lines_of(&text, WIDEST)).collect();
-        let letters = texts.iter().flatten().map(|line| line.chars().count());
+        let texts: Vec<_> = numbered
+            .map(|text| lines_of(&text, MAX_TEXT_CHARS))
+            .collect();
+        let chars = texts.iter().flatten().map(|line| line.chars().count());
         let rails = Rails::of(self);
-        let left = MARGIN + (letters.max().unwrap_or(0) + INDENT) * LETTER + 2 * GAP;
-        let words = self.rows.iter().flat_map(|row| &row.stands);
-        let words = words.map(|stand| stand.words.chars().count() * LETTER);
-        let lane = LANE.max(words.max().unwrap_or(0) + 2 * GAP) + rails.widest() * BESIDE;
-        let width = left + lane * self.lanes.len() + MARGIN;
-        let (rows, end) = self.places(&texts);
-        let broken = self.broken.as_deref().map(|broken| {
-            let letters = (width - 2 * MARGIN - 2 * GAP) / LETTER;
-            lines_of(&format!("BROKEN: {broken}"), letters)
+        let left =
+            MARGIN_PX + (chars.max().unwrap_or(0) + INDENT_CHARS) * CHAR_WIDTH_PX + 2 * GAP_PX;
+        let labels = self.rows.iter().flat_map(|row| &row.states);
+        let labels = labels.map(|state| state.label.chars().count() * CHAR_WIDTH_PX);
+        let lane = LANE_WIDTH_PX.max(labels.max().unwrap_or(0) + 2 * GAP_PX)
+            + rails.widest() * RAIL_SPACING_PX;
+        let width = left + lane * self.lanes.len() + MARGIN_PX;
+        let (rows, end) = self.layout(&texts);
+        let violation = self.violation.as_deref().map(|violation| {
+            let chars = (width - 2 * MARGIN_PX - 2 * GAP_PX) / CHAR_WIDTH_PX;
+            lines_of(&format!("BROKEN: {violation}"), chars)
         });
-        let box_height = |lines: &Vec<String>| lines.len() * LINE + 3 * GAP;
-        let height = end + broken.as_ref().map_or(GAP, box_height);
+        let box_height = |lines: &Vec<String>| lines.len() * LINE_HEIGHT_PX + 3 * GAP_PX;
+        let height = end + violation.as_ref().map_or(GAP_PX, box_height);
         let mut pen = Pen {
             svg: String::new(),
             left,
@@ -135,63 +158,68 @@ impl Diagram {
             pen.row(&self.rows[row], row, lines);
         }
         pen.changes(self);
-        if let Some(lines) = broken {
-            pen.broken(&lines, width);
+        if let Some(lines) = violation {
+            pen.violation(&lines, width);
         }
         pen.svg.push_str("</svg>\n");
         pen.svg
     }
 
-    /// Where the rows are, and where the last one ends. Each has a line for its message, one for the words at the lanes, and one
-    /// for each message that it loses, so that none of them crosses another.
-    fn places(&self, texts: &[Vec<String>]) -> (Vec<Place>, usize) {
-        let mut places = Vec::new();
-        let mut y = TOP;
+    /// Returns the layout of each row and the y coordinate at which the last row ends.
+    ///
+    /// A row has separate lines for its arrow, its lane labels and each lost message, so that they
+    /// do not overlap.
+    fn layout(&self, texts: &[Vec<String>]) -> (Vec<RowLayout>, usize) {
+        let mut rows = Vec::new();
+        let mut y = TOP_PX;
         for (row, text) in texts.iter().enumerate() {
-            if self.left_out(row) > 0 {
-                y += LEFT_OUT;
+            if self.omitted(row) > 0 {
+                y += OMITTED_HEIGHT_PX;
             }
             if self.rows[row].arrow.is_some() {
-                y += ABOVE;
+                y += LABEL_HEIGHT_PX;
             }
             let changes = (0..self.lanes.len()).any(|lane| self.changed(row, lane).is_some());
-            let words = y + if changes { LINE } else { 0 };
+            let label = y + if changes { LINE_HEIGHT_PX } else { 0 };
             let lost = self.undelivered.iter().filter(|lost| lost.since == row);
-            let mut lines = words;
+            let mut lines = label;
             let lost = lost.map(|lost| {
-                lines += ABOVE + GAP / 2;
+                lines += LABEL_HEIGHT_PX + GAP_PX / 2;
                 (lost.from, lost.to, lines)
             });
             let lost = lost.collect();
-            places.push(Place { y, lost });
-            y = lines.max(y + (text.len() - 1) * LINE) + LINE + GAP / 2;
+            rows.push(RowLayout { y, lost });
+            y = lines.max(y + (text.len() - 1) * LINE_HEIGHT_PX) + LINE_HEIGHT_PX + GAP_PX / 2;
         }
-        (places, y)
+        (rows, y)
     }
 
-    /// How many steps are missing before a row.
-    fn left_out(&self, row: usize) -> u64 {
+    /// Returns the number of omitted steps before `row`.
+    fn omitted(&self, row: usize) -> u64 {
         let before = row.checked_sub(1).map(|before| self.rows[before].number);
         before.map_or(0, |before| self.rows[row].number.saturating_sub(before + 1))
     }
 
-    /// The words at a lane, if they are new in this row.
+    /// Returns the label of `lane` if it changes in `row`.
     fn changed(&self, row: usize, lane: usize) -> Option<&str> {
-        let words = |row: usize| self.rows[row].stands[lane].words.as_str();
-        let before = row.checked_sub(1).map_or("", words);
-        Some(words(row)).filter(|now| *now != before)
+        let label = |row: usize| self.rows[row].states[lane].label.as_str();
+        let before = row.checked_sub(1).map_or("", label);
+        Some(label(row)).filter(|now| *now != before)
     }
 }
 
-/// Where a row is.
-struct Place {
+/// The vertical layout of a row.
+struct RowLayout {
     y: usize,
-    /// The lines of the messages that are lost: from where, to where, and how high.
+    /// The sender's lane, the destination's lane and the y coordinate of each lost message.
     lost: Vec<(usize, usize, usize)>,
 }
 
-/// What runs beside a lane: the messages that the server has sent in a row, until the last of them arrives. They leave at the side
-/// on which their destination is. Two that are under way at the same time run beside each other.
+/// The rails of a diagram.
+///
+/// A rail is a vertical line beside the sender's lane, on the side of the destination. It carries
+/// the messages sent in one row until the last of them is delivered. Rails that overlap in time are
+/// drawn next to each other.
 struct Rails(Vec<Rail>);
 
 struct Rail {
@@ -199,8 +227,8 @@ struct Rail {
     to_right: bool,
     since: usize,
     until: usize,
-    /// Its place beside the lane, from 1.
-    place: usize,
+    /// The position beside the lane, starting at 1.
+    slot: usize,
 }
 
 impl Rails {
@@ -227,7 +255,7 @@ impl Rails {
                     to_right,
                     since,
                     until: row,
-                    place: 0,
+                    slot: 0,
                 }),
             }
         }
@@ -238,49 +266,45 @@ impl Rails {
             let beside = |rail: &&Rail| {
                 (rail.lane, rail.to_right) == (own.lane, own.to_right) && rail.until > own.since
             };
-            let taken: Vec<_> = before
-                .iter()
-                .filter(beside)
-                .map(|rail| rail.place)
-                .collect();
-            own.place = (1..).find(|place| !taken.contains(place)).unwrap_or(1);
+            let taken: Vec<_> = before.iter().filter(beside).map(|rail| rail.slot).collect();
+            own.slot = (1..).find(|slot| !taken.contains(slot)).unwrap_or(1);
         }
         Self(rails)
     }
 
-    /// How many run beside a lane at most, on both sides together.
+    /// Returns the maximum number of rails on the left plus the maximum number on the right.
     fn widest(&self) -> usize {
         let most = |to_right: bool| {
-            let places = self.0.iter().filter(|rail| rail.to_right == to_right);
-            places.map(|rail| rail.place).max().unwrap_or(0)
+            let slots = self.0.iter().filter(|rail| rail.to_right == to_right);
+            slots.map(|rail| rail.slot).max().unwrap_or(0)
         };
         most(true) + most(false)
     }
 
-    /// How many run at the right of a lane at most.
+    /// Returns the maximum number of rails on the right of `lane`.
     fn right_of(&self, lane: usize) -> usize {
         let right = self
             .0
             .iter()
             .filter(|rail| rail.lane == lane && rail.to_right);
-        right.map(|rail| rail.place).max().unwrap_or(0)
+        right.map(|rail| rail.slot).max().unwrap_or(0)
     }
 
-    fn place(&self, lane: usize, to_right: bool, since: usize) -> usize {
+    fn slot(&self, lane: usize, to_right: bool, since: usize) -> usize {
         let same = |rail: &&Rail| (rail.lane, rail.to_right, rail.since) == (lane, to_right, since);
-        self.0.iter().find(same).map_or(1, |rail| rail.place)
+        self.0.iter().find(same).map_or(1, |rail| rail.slot)
     }
 }
 
-/// What is drawn, and where.
+/// The SVG output and the layout that drawing needs.
 struct Pen {
     svg: String,
-    /// Where the lanes begin.
+    /// The x coordinate at which the lanes begin.
     left: usize,
-    /// From one lane to the next.
+    /// The distance between lanes.
     lane: usize,
-    rows: Vec<Place>,
-    /// Where the lanes end.
+    rows: Vec<RowLayout>,
+    /// The y coordinate at which the lanes end.
     end: usize,
     rails: Rails,
 }
@@ -288,7 +312,7 @@ struct Pen {
 impl Pen {
     fn begin(&mut self, width: usize, height: usize, title: &str) {
         let title = escape(title);
-        // Where there is less room it shrinks, as long as it can be read: beside the lists of the explorer too.
+        // In a narrow container the diagram shrinks, but only as far as it stays legible.
         let least = width / 4 * 3;
         let _ = write!(
             self.svg,
@@ -298,12 +322,12 @@ impl Pen {
              <defs><marker id='arrow' viewBox='0 0 10 10' refX='10' refY='5' markerWidth='7' \
              markerHeight='7' orient='auto'><path d='M0 0L10 5L0 10z' fill='#2c6cb0'/></marker></defs>\
              <rect width='{width}' height='{height}' fill='#ffffff'/>\
-             <text x='{MARGIN}' y='24' font-weight='bold' font-size='14' fill='#222'>{title}</text>"
+             <text x='{MARGIN_PX}' y='24' font-weight='bold' font-size='14' fill='#222'>{title}</text>"
         );
     }
 
     fn x(&self, lane: usize) -> usize {
-        self.left + lane * self.lane + GAP
+        self.left + lane * self.lane + GAP_PX
     }
 
     fn lanes(&mut self, diagram: &Diagram) {
@@ -313,16 +337,16 @@ impl Pen {
                 self.svg,
                 "<text x='{x}' y='{}' text-anchor='middle' font-weight='bold' fill='#222'>{name}\
                  </text>",
-                TOP - 22
+                TOP_PX - 22
             );
-            for (row, stands) in diagram.rows.iter().enumerate() {
+            for (row, state) in diagram.rows.iter().enumerate() {
                 let y1 = self.rows[row].y;
                 let y2 = self.rows.get(row + 1).map_or(self.end, |next| next.y);
-                let style = match stands.stands[lane].kind {
-                    Kind::Down => "stroke='#c0392b' stroke-dasharray='1 6'",
-                    Kind::Idle => "stroke='#999'",
-                    Kind::Follows => "stroke='#7fb2e5' stroke-width='3'",
-                    Kind::Leads => "stroke='#e08e0b' stroke-width='5'",
+                let style = match state.states[lane].kind {
+                    LaneRole::Down => "stroke='#c0392b' stroke-dasharray='1 6'",
+                    LaneRole::Idle => "stroke='#999'",
+                    LaneRole::Follows => "stroke='#7fb2e5' stroke-width='3'",
+                    LaneRole::Leads => "stroke='#e08e0b' stroke-width='5'",
                 };
                 let _ = write!(
                     self.svg,
@@ -331,24 +355,24 @@ impl Pen {
             }
         }
         for row in 0..diagram.rows.len() {
-            let left_out = diagram.left_out(row);
-            if left_out > 0 {
-                self.gap(row, left_out, diagram);
+            let omitted = diagram.omitted(row);
+            if omitted > 0 {
+                self.gap(row, omitted, diagram);
             }
         }
     }
 
-    /// The lanes are cut where steps are left out.
-    fn gap(&mut self, row: usize, left_out: u64, diagram: &Diagram) {
+    /// Draws a break in every lane where steps are omitted.
+    fn gap(&mut self, row: usize, omitted: u64, diagram: &Diagram) {
         let above = if diagram.rows[row].arrow.is_some() {
-            ABOVE
+            LABEL_HEIGHT_PX
         } else {
             0
         };
-        let y = self.rows[row].y - above - LEFT_OUT / 2 - 6;
-        let steps = if left_out == 1 { "step" } else { "steps" };
-        let text = format!("⋮ {left_out} {steps} without a visible effect");
-        self.words(MARGIN, y + 4, "#888", &text);
+        let y = self.rows[row].y - above - OMITTED_HEIGHT_PX / 2 - 6;
+        let steps = if omitted == 1 { "step" } else { "steps" };
+        let text = format!("⋮ {omitted} {steps} without a visible effect");
+        self.text(MARGIN_PX, y + 4, "#888", &text);
         for lane in 0..diagram.lanes.len() {
             let x = self.x(lane) - 6;
             let _ = write!(
@@ -361,7 +385,7 @@ impl Pen {
         }
     }
 
-    /// A message runs beside its sender's lane until it arrives, and then straight to its destination, over the lanes between.
+    /// Draws a message: down its rail to the row of delivery, then across to the receiver.
     fn arrow(&mut self, arrow: &Arrow, row: usize) {
         let Arrow {
             from,
@@ -374,7 +398,7 @@ impl Pen {
         let side = if to_right { 1 } else { -1 };
         let start = match since {
             Some(since) if *since < row => {
-                let beside = (self.rails.place(*from, to_right, *since) * BESIDE) as i64;
+                let beside = (self.rails.slot(*from, to_right, *since) * RAIL_SPACING_PX) as i64;
                 let (x, top) = (x as i64, self.rows[*since].y);
                 let down = y - top - 8;
                 format!("M{x} {top}l{} 4v{down}q0 4 {} 4", side * beside, side * 4)
@@ -382,7 +406,7 @@ impl Pen {
             _ => format!("M{x} {y}"),
         };
         if since.is_none() {
-            // It was sent before what is shown.
+            // The message was sent before the first row.
             let _ = write!(
                 self.svg,
                 "<circle cx='{x}' cy='{y}' r='3' fill='#fff' stroke='#2c6cb0'/>"
@@ -396,7 +420,7 @@ impl Pen {
         self.label(*from, to_right, y, "#2c6cb0", label);
     }
 
-    /// A message that never arrives: broken, and it ends before its destination.
+    /// Draws a lost message as a dashed line that ends before its destination.
     fn undelivered(&mut self, lost: &Undelivered) {
         let Undelivered {
             from,
@@ -424,19 +448,21 @@ impl Pen {
         self.label(*from, to > from, y, "#c0392b", label);
     }
 
-    /// The horizontal part of a line, which ends so far from its destination. It hops over the lanes between, which have no part
-    /// in it.
+    /// Returns the horizontal part of an arrow's path, which ends `distance` before the destination.
+    /// The path arcs over the lanes in between.
     fn across(&self, from: usize, to: usize, distance: usize) -> String {
         let mut line = String::new();
-        let between: Vec<_> = match to > from {
-            true => (from + 1..to).collect(),
-            false => (to + 1..from).rev().collect(),
+        let between: Vec<_> = if to > from {
+            (from + 1..to).collect()
+        } else {
+            (to + 1..from).rev().collect()
         };
         for lane in between {
             let x = self.x(lane);
-            let _ = match to > from {
-                true => write!(line, "H{}a7 7 0 0 1 14 0", x - 7),
-                false => write!(line, "H{}a7 7 0 0 0 -14 0", x + 7),
+            let _ = if to > from {
+                write!(line, "H{}a7 7 0 0 1 14 0", x - 7)
+            } else {
+                write!(line, "H{}a7 7 0 0 0 -14 0", x + 7)
             };
         }
         let x = self.x(to);
@@ -449,11 +475,12 @@ impl Pen {
         line
     }
 
-    /// The name of a message, above its line and between the first two lanes.
+    /// Draws the label of a message above its line, next to the sender.
     fn label(&mut self, from: usize, to_right: bool, y: usize, colour: &str, label: &str) {
-        let x = match to_right {
-            true => self.x(from) + self.lane / 2,
-            false => self.x(from) - self.lane / 2,
+        let x = if to_right {
+            self.x(from) + self.lane / 2
+        } else {
+            self.x(from) - self.lane / 2
         };
         let label = escape(label);
         let _ = write!(
@@ -468,8 +495,13 @@ impl Pen {
         let fault = row.marks.iter().any(|(_, mark)| *mark == Mark::Fault);
         let colour = if fault { "#c0392b" } else { "#222" };
         for (line, text) in lines.iter().enumerate() {
-            let x = MARGIN + if line == 0 { 0 } else { INDENT * LETTER };
-            self.words(x, y + 4 + line * LINE, colour, text);
+            let x = MARGIN_PX
+                + if line == 0 {
+                    0
+                } else {
+                    INDENT_CHARS * CHAR_WIDTH_PX
+                };
+            self.text(x, y + 4 + line * LINE_HEIGHT_PX, colour, text);
         }
         for (lane, mark) in &row.marks {
             let x = self.x(*lane);
@@ -491,30 +523,30 @@ impl Pen {
         }
     }
 
-    /// The words beside a lane where it changes, below the line of the row's message.
+    /// Draws each lane's label in the rows where it changes, below the row's arrow.
     fn changes(&mut self, diagram: &Diagram) {
         for lane in 0..diagram.lanes.len() {
-            let x = self.x(lane) + self.rails.right_of(lane) * BESIDE + 8;
+            let x = self.x(lane) + self.rails.right_of(lane) * RAIL_SPACING_PX + 8;
             for row in 0..diagram.rows.len() {
-                if let Some(words) = diagram.changed(row, lane) {
-                    let y = self.rows[row].y + LINE;
-                    self.words(x, y, "#7a5200", words);
+                if let Some(label) = diagram.changed(row, lane) {
+                    let y = self.rows[row].y + LINE_HEIGHT_PX;
+                    self.text(x, y, "#7a5200", label);
                 }
             }
         }
     }
 
-    fn broken(&mut self, lines: &[String], width: usize) {
-        let (y, height) = (self.end, lines.len() * LINE + GAP);
+    fn violation(&mut self, lines: &[String], width: usize) {
+        let (y, height) = (self.end, lines.len() * LINE_HEIGHT_PX + GAP_PX);
         let _ = write!(
             self.svg,
-            "<rect x='{MARGIN}' y='{y}' width='{}' height='{height}' rx='4' fill='#fdecea' \
+            "<rect x='{MARGIN_PX}' y='{y}' width='{}' height='{height}' rx='4' fill='#fdecea' \
              stroke='#c0392b'/>",
-            width - 2 * MARGIN
+            width - 2 * MARGIN_PX
         );
         for (line, text) in lines.iter().enumerate() {
-            let y = y + GAP / 2 + 12 + line * LINE;
-            let (x, text) = (MARGIN + GAP, escape(text));
+            let y = y + GAP_PX / 2 + 12 + line * LINE_HEIGHT_PX;
+            let (x, text) = (MARGIN_PX + GAP_PX, escape(text));
             let _ = write!(
                 self.svg,
                 "<text x='{x}' y='{y}' fill='#a02a1c'>{text}</text>"
@@ -522,7 +554,7 @@ impl Pen {
         }
     }
 
-    fn words(&mut self, x: usize, y: usize, colour: &str, text: &str) {
+    fn text(&mut self, x: usize, y: usize, colour: &str, text: &str) {
         let text = escape(text);
         let _ = write!(
             self.svg,
@@ -531,8 +563,8 @@ impl Pen {
     }
 }
 
-/// A text in lines of so many letters, broken between words; a word that is longer is broken too.
-fn lines_of(text: &str, letters: usize) -> Vec<String> {
+/// Wraps `text` at spaces into lines of at most `chars` characters. Splits longer label.
+fn lines_of(text: &str, chars: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
         let mut rest: Vec<char> = word.chars().collect();
@@ -540,20 +572,20 @@ fn lines_of(text: &str, letters: usize) -> Vec<String> {
             let line = lines.last_mut().expect("the first line is there");
             let used = line.chars().count();
             let space = usize::from(used > 0);
-            if used + space + rest.len() <= letters {
+            if used + space + rest.len() <= chars {
                 line.extend(std::iter::repeat_n(' ', space));
                 line.extend(rest.drain(..));
             } else if used > 0 {
                 lines.push(String::new());
             } else {
-                line.extend(rest.drain(..letters.min(rest.len())));
+                line.extend(rest.drain(..chars.min(rest.len())));
             }
         }
     }
     lines
 }
 
-/// The text as XML and HTML want it.
+/// Escapes text for XML and HTML.
 pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
@@ -565,18 +597,21 @@ pub fn escape(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn stand(kind: Kind, words: &str) -> Stand {
-        let words = words.to_owned();
-        Stand { kind, words }
+    fn state(kind: LaneRole, label: &str) -> LaneState {
+        let label = label.to_owned();
+        LaneState { kind, label }
     }
 
     #[test]
-    fn a_diagram_is_well_formed_and_shows_every_step_and_what_is_broken() {
+    fn diagram_is_well_formed_and_shows_steps_and_violation() {
         let row = |number, text: &str, mark| Row {
             number,
             clock: None,
             text: text.to_owned(),
-            stands: vec![stand(Kind::Leads, "LEADING 1"), stand(Kind::Down, "down")],
+            states: vec![
+                state(LaneRole::Leads, "LEADING 1"),
+                state(LaneRole::Down, "down"),
+            ],
             marks: vec![(1, mark)],
             arrow: Some(Arrow {
                 from: 0,
@@ -589,11 +624,11 @@ mod tests {
             title: "a < b".to_owned(),
             lanes: vec!["server 1".to_owned(), "server 2".to_owned()],
             rows: vec![
-                row(0, "at first", Mark::Step),
+                row(0, "initial state", Mark::Step),
                 row(1, "it's & crashes", Mark::Fault),
             ],
             undelivered: Vec::new(),
-            broken: Some("agreement: ".to_owned() + &"word ".repeat(100)),
+            violation: Some("agreement: ".to_owned() + &"word ".repeat(100)),
         };
         let svg = diagram.draw();
         for expected in [
@@ -604,17 +639,21 @@ mod tests {
         ] {
             assert!(svg.contains(expected), "{expected}");
         }
-        assert_eq!(svg.matches("LEADING 1").count(), 1, "said where it changes");
+        assert_eq!(
+            svg.matches("LEADING 1").count(),
+            1,
+            "a label is drawn only where it changes"
+        );
         assert_eq!(svg.matches("<text").count(), svg.matches("</text>").count());
     }
 
-    /// Three lanes; a message from the first to the last, sent in row 0.
+    /// Draws three lanes and a message from the first to the last, sent in row 0.
     fn three(number: u64, undelivered: Vec<Undelivered>) -> String {
         let row = |number, arrow| Row {
             number,
             clock: Some(format!("12:00:0{}", number % 10)),
             text: String::new(),
-            stands: vec![stand(Kind::Idle, ""); 3],
+            states: vec![state(LaneRole::Idle, ""); 3],
             marks: Vec::new(),
             arrow,
         };
@@ -629,13 +668,13 @@ mod tests {
             lanes: ["a", "b", "c"].map(str::to_owned).into(),
             rows: vec![row(0, None), row(number, Some(arrow))],
             undelivered,
-            broken: None,
+            violation: None,
         };
         diagram.draw()
     }
 
     #[test]
-    fn a_message_hops_over_the_lane_that_it_passes_and_bears_its_name() {
+    fn arrow_has_a_label_and_arcs_over_other_lanes() {
         let svg = three(1, Vec::new());
         assert_eq!(svg.matches("a7 7 0 0 1 14 0").count(), 1, "{svg}");
         assert!(
@@ -646,7 +685,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_that_are_left_out_and_messages_that_never_arrive_are_drawn() {
+    fn draws_omitted_steps_and_lost_messages() {
         assert!(three(5, Vec::new()).contains("4 steps without a visible effect"));
         let lost = |to| Undelivered {
             from: 0,
@@ -661,7 +700,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_broken_into_lines_that_fit() {
+    fn wraps_text_and_splits_long_words() {
         let lines = lines_of("one two three fourteen-letters", 9);
         assert_eq!(lines, ["one two", "three", "fourteen-", "letters"]);
     }

@@ -1,9 +1,10 @@
-//! Tables and numbers as `check` prints them.
+//! Formats tables and numbers.
 
 use super::style::{columns, lines_of};
 use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, Table, presets};
 use std::time::Duration;
 
+/// Creates a borderless table that fits the terminal.
 pub fn table_of(header: &[&str]) -> Table {
     let mut table = Table::new();
     table
@@ -17,7 +18,7 @@ pub fn table_of(header: &[&str]) -> Table {
     table
 }
 
-/// Columns of numbers, which are never broken into lines.
+/// Right-aligns the given columns and prevents them from wrapping.
 pub fn align_right(table: &mut Table, columns: std::ops::Range<usize>) {
     for column in columns {
         if let Some(column) = table.column_mut(column) {
@@ -27,19 +28,19 @@ pub fn align_right(table: &mut Table, columns: std::ops::Range<usize>) {
     }
 }
 
-/// A table that is printed row by row, so that each result appears when it is known. The widths are given beforehand;
-/// what is wider goes on in the next line.
-pub struct Rows(Vec<Column>);
+/// A table with fixed column widths, so that each row can be printed as soon as it is known. A cell
+/// that is too wide wraps to the next line.
+pub struct StreamingTable(Vec<Column>);
 
-/// A column of such a table.
+/// A column of a [`StreamingTable`].
 pub struct Column {
     title: &'static str,
     width: usize,
     is_number: bool,
 }
 
-/// A column for texts of so many letters.
-pub fn words(title: &'static str, width: usize) -> Column {
+/// Creates a left-aligned column that is `width` characters wide.
+pub fn text_column(title: &'static str, width: usize) -> Column {
     let width = width.max(title.len());
     Column {
         title,
@@ -48,33 +49,33 @@ pub fn words(title: &'static str, width: usize) -> Column {
     }
 }
 
-/// A column for numbers of so many digits.
-pub fn number(title: &'static str, width: usize) -> Column {
+/// Creates a right-aligned column that is `width` characters wide.
+pub fn number_column(title: &'static str, width: usize) -> Column {
     Column {
         is_number: true,
-        ..words(title, width)
+        ..text_column(title, width)
     }
 }
 
-/// What stands between two columns.
-const BETWEEN: usize = 2;
+/// The number of spaces between two columns.
+const COLUMN_GAP: usize = 2;
 
-impl Rows {
-    /// A table with these columns. The one at `flexible` becomes narrower if a line would be too long.
-    pub fn new(mut columns_of: Vec<Column>, flexible: usize) -> Self {
-        let all: usize = columns_of.iter().map(|column| column.width + BETWEEN).sum();
-        let excess = (all - BETWEEN).saturating_sub(columns());
-        let column = &mut columns_of[flexible];
+impl StreamingTable {
+    /// Creates a table. The column at index `flexible` shrinks if the table is too wide.
+    pub fn new(mut layout: Vec<Column>, flexible: usize) -> Self {
+        let all: usize = layout.iter().map(|column| column.width + COLUMN_GAP).sum();
+        let excess = (all - COLUMN_GAP).saturating_sub(columns());
+        let column = &mut layout[flexible];
         column.width = column.width.saturating_sub(excess).max(column.title.len());
-        Self(columns_of)
+        Self(layout)
     }
 
-    /// The line above the rows.
+    /// Formats the header row.
     pub fn header(&self) -> String {
         self.row(self.0.iter().map(|column| column.title))
     }
 
-    /// One row.
+    /// Formats one row, which can span several lines.
     pub fn row<S: AsRef<str>>(&self, cells: impl IntoIterator<Item = S>) -> String {
         let cells = self.0.iter().zip(cells);
         let cells: Vec<_> = cells
@@ -88,19 +89,20 @@ impl Rows {
         let line = |number: usize| {
             let cells = cells.iter().map(|(column, lines)| {
                 let (text, width) = (lines.get(number).map_or("", String::as_str), column.width);
-                match column.is_number {
-                    true => format!("{text:>width$}"),
-                    false => format!("{text:<width$}"),
+                if column.is_number {
+                    format!("{text:>width$}")
+                } else {
+                    format!("{text:<width$}")
                 }
             });
-            let line = cells.collect::<Vec<_>>().join(&" ".repeat(BETWEEN));
+            let line = cells.collect::<Vec<_>>().join(&" ".repeat(COLUMN_GAP));
             line.trim_end().to_owned()
         };
         (0..height).map(line).collect::<Vec<_>>().join("\n")
     }
 }
 
-/// 1234567 as 1,234,567.
+/// Formats a number with thousands separators, such as `1,234,567`.
 pub fn grouped(number: usize) -> String {
     let digits = number.to_string();
     let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().collect();
@@ -111,15 +113,17 @@ pub fn grouped(number: usize) -> String {
         .join(",")
 }
 
+/// Returns the number of states per second.
 pub fn per_second(states: usize, elapsed: Duration) -> usize {
     (states as f64 / elapsed.as_secs_f64().max(1e-3)) as usize
 }
 
-/// So many a second.
+/// Formats the number of states per second.
 pub fn rate(states: usize, elapsed: Duration) -> String {
     grouped(per_second(states, elapsed))
 }
 
+/// Formats a duration in seconds, such as `1.5 s`.
 pub fn seconds(elapsed: Duration) -> String {
     format!("{:.1} s", elapsed.as_secs_f64())
 }
@@ -129,9 +133,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_that_are_printed_one_by_one_stand_below_each_other_and_fit() {
-        let columns_of = vec![words("model", 8), words("bounds", 200), number("states", 7)];
-        let table = Rows::new(columns_of, 1);
+    fn streamed_rows_are_aligned_and_fit_the_terminal() {
+        let layout = vec![
+            text_column("model", 8),
+            text_column("bounds", 200),
+            number_column("states", 7),
+        ];
+        let table = StreamingTable::new(layout, 1);
         let long = "bounds ".repeat(40);
         let text = [
             table.header(),

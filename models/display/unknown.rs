@@ -1,23 +1,26 @@
-//! Errors about names that nobody has.
+//! The error message for an unknown name.
 
 use std::collections::BTreeSet;
 use types::spelling;
 
-/// `what` with this name does not exist: the name that may be meant, or all that there are.
-pub fn unknown<'a>(what: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
-    // In their order, each once.
+/// Formats the message that no `kind` (such as "model") is called `name`. The message suggests the
+/// most similar known name, or lists all of them if none is similar.
+pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    // Remove duplicates and keep the order.
     let mut seen = BTreeSet::new();
     let known: Vec<_> = known
         .into_iter()
         .filter(|name| seen.insert(*name))
         .collect();
-    let there_are = match spelling::nearest(name, known.iter().copied()) {
-        Some(meant) => {
-            return format!("no {what} is called {name}; is {meant} meant? All names: check list");
+    match spelling::nearest(name, known.iter().copied()) {
+        Some(similar) => {
+            format!("unknown {kind} {name}; did you mean {similar}? To see all names: check list")
         }
-        None => known.join(", "),
-    };
-    format!("no {what} is called {name}; there are {there_are}")
+        None => format!(
+            "unknown {kind} {name}; expected one of: {}",
+            known.join(", ")
+        ),
+    }
 }
 
 #[cfg(test)]
@@ -25,10 +28,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_name_is_told_what_is_meant_and_another_one_what_there_is() {
+    fn suggests_a_similar_name_or_lists_all_names() {
         let known = ["no_trunc", "no_trunc", "zxid_only"];
-        assert!(unknown("mutant", "no_trunk", known).contains("is no_trunc meant?"));
-        let all = "no mutant is called paxos; there are no_trunc, zxid_only";
+        assert!(unknown("mutant", "no_trunk", known).contains("did you mean no_trunc?"));
+        let all = "unknown mutant paxos; expected one of: no_trunc, zxid_only";
         assert_eq!(unknown("mutant", "paxos", known), all);
     }
 }

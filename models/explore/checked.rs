@@ -1,50 +1,113 @@
-//! What `check` needs of a model, beside what stateright does, to explore it, explain it and show it.
+//! The [`Checked`] trait: everything the checker needs from a model beyond stateright's `Model`.
 //!
-//! The models of the protocol and the model of the service have different states; from here on they are
-//! the same to `check`.
+//! Each model has its own state and action types. The rest of this crate works with any model
+//! through this trait.
 
-use super::coverage::Tally;
-use super::exact::{self, Compared};
-use super::explorer;
-use super::retrace;
-use super::run::{self, Run};
-use super::trace::{Line, Told, Trace};
+use super::coverage::Coverage;
 use display::svg::Diagram;
-use search::engine::{self, Expand, Keep, Limits, Outcome};
+use search::engine::Expand;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use stateright::Model;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// An invariant and its witness, by id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Named {
-    pub id: &'static str,
-    pub witness_id: &'static str,
+/// A bounded model that the checker can search, explain and draw.
+pub trait Checked:
+    Expand
+    + Model<
+        State: Clone + Debug + PartialEq + Hash + Send + Sync + 'static,
+        Action: Clone + Debug + PartialEq + Send + Sync + 'static,
+    > + Sync
+{
+    /// Returns the name, bounds and invariants of the model.
+    fn info(&self) -> ModelInfo;
+
+    /// Describes each server, client or log of `state` in one line. A line is marked as changed if
+    /// the step from `before` changed that component.
+    fn lines(&self, before: Option<&Self::State>, state: &Self::State) -> Vec<StateLine>;
+
+    /// Explains why an action has no effect or makes a server step down, if the model knows why.
+    fn reason(&self, _before: &Self::State, _action: &Self::Action) -> Option<String> {
+        None
+    }
+
+    /// Describes the messages that a step sends for the first time.
+    fn sent(&self, before: &Self::State, after: &Self::State) -> Vec<String>;
+
+    /// Serializes an action for a trace file. The actions of one state must have distinct values.
+    fn action_to_json(&self, action: &Self::Action) -> Value;
+
+    /// Returns the ids of the checked invariants that `state` violates.
+    fn violated(&self, state: &Self::State) -> Vec<&'static str>;
+
+    /// Explains which servers and values violate `property`, or returns `None` if it holds.
+    ///
+    /// `step` is the step that led to `state`. Some properties are violated by a step rather than
+    /// by a state.
+    fn explain(
+        &self,
+        property: &str,
+        step: Option<(&Self::State, &Self::Action)>,
+        state: &Self::State,
+    ) -> Option<String>;
+
+    /// Builds the sequence diagram of a path. Each element is a state and the action taken in it.
+    fn diagram(&self, path: &[(Self::State, Option<Self::Action>)]) -> Diagram;
+
+    /// Returns whether the search may treat two states as one. Compares full states, not hashes.
+    fn is_same(&self, one: &Self::State, other: &Self::State) -> bool {
+        one == other
+    }
+
+    /// Stops trusting caches that are keyed by a hash. After this call, the model compares each
+    /// cached result with a freshly computed one.
+    fn disable_caches(&mut self) {}
+
+    /// Returns the kinds of input exercised so far, if the model counts them.
+    fn coverage(&self) -> Option<&Coverage> {
+        None
+    }
+
+    /// Returns a note that the report prints below the state counts of a run.
+    fn remark(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the claim that a complete search without violations proves for executions of any
+    /// length, including its assumptions. Only the unbounded model makes such a claim.
+    fn unbounded_claim(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns text that is printed after the last state of a counterexample to `property`.
+    fn epilogue(&self, _last: &Self::State, _property: &str) -> String {
+        String::new()
+    }
 }
 
-/// A model within bounds, as it is named, called and reported.
+/// The name, bounds, mutant and invariants of a model, as reports and commands show them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct About {
-    /// The name in the catalogue.
+pub struct ModelInfo {
+    /// The model's name on the command line.
     pub name: &'static str,
-    /// The bounds, to be read.
+    /// The bounds in the short form that tables use.
     pub bounds: String,
-    /// The bounds as options of the command line.
+    /// The bounds as command-line flags.
     pub bounds_as_flags: String,
-    /// The options of the command line that lead here: the bounds, and the mutant.
+    /// The command-line flags that select this model: the mutant, if any, and the bounds.
     pub flags: String,
-    /// What the command line calls its variant, if that is a broken one.
+    /// The mutant's name on the command line, or `None` for the unmodified protocol.
     pub mutant: Option<String>,
-    /// The same as a saved trace has it.
+    /// The mutant's name in a trace file, or `None` for the unmodified protocol.
     pub variant: Option<String>,
-    /// What it checks.
-    pub invariants: Vec<Named>,
+    /// The invariants that the model checks.
+    pub invariants: Vec<InvariantIds>,
 }
 
-impl About {
-    /// A model of which nothing is broken.
-    pub fn faithful(name: &'static str, bounds: String, bounds_as_flags: String) -> Self {
+impl ModelInfo {
+    /// Describes a model of the unmodified protocol that checks no invariants.
+    pub fn unmodified(name: &'static str, bounds: String, bounds_as_flags: String) -> Self {
         Self {
             name,
             bounds,
@@ -56,16 +119,16 @@ impl About {
         }
     }
 
-    /// The same, which checks these.
-    pub fn checking(self, invariants: impl Iterator<Item = Named>) -> Self {
+    /// Sets the invariants that the model checks.
+    pub fn with_invariants(self, invariants: impl Iterator<Item = InvariantIds>) -> Self {
         Self {
             invariants: invariants.collect(),
             ..self
         }
     }
 
-    /// The same of a broken variant, by the names that the command line and a saved trace have for it.
-    pub fn broken(self, mutant: &str, variant: String) -> Self {
+    /// Sets the mutant. `mutant` is its name on the command line, and `variant` in a trace file.
+    pub fn with_mutant(self, mutant: &str, variant: String) -> Self {
         Self {
             flags: format!("--mutant {mutant} {}", self.flags),
             mutant: Some(mutant.to_owned()),
@@ -73,133 +136,56 @@ impl About {
             ..self
         }
     }
-}
 
-/// A model within bounds.
-pub trait Checked:
-    Expand
-    + Model<
-        State: Clone + Debug + PartialEq + Hash + Send + Sync + 'static,
-        Action: Clone + Debug + PartialEq + Send + Sync + 'static,
-    > + Sync
-{
-    /// What it is, within which bounds.
-    fn about(&self) -> About;
-    /// Each server, client or log of a state in a line; marked if the step from `before` has changed it.
-    fn lines(&self, before: Option<&Self::State>, state: &Self::State) -> Vec<Line>;
-    /// Why an action has no effect, or makes a server give up its role, if the model knows.
-    fn reason(&self, _before: &Self::State, _action: &Self::Action) -> Option<String> {
-        None
+    /// Returns the name and bounds, followed by the mutant if there is one.
+    pub fn heading(&self) -> String {
+        let Self { name, bounds, .. } = self;
+        match &self.mutant {
+            None => format!("{name} {bounds}"),
+            Some(mutant) => format!("{name} {bounds}, mutant {mutant}"),
+        }
     }
-    /// What a step has sent for the first time, in words.
-    fn sent(&self, before: &Self::State, after: &Self::State) -> Vec<String>;
-    /// An action in a form that survives the process. No two actions of one state have the same.
-    fn saved(&self, action: &Self::Action) -> Value;
-    /// The invariants that do not hold in a state, of those that are checked.
-    fn fallen(&self, state: &Self::State) -> Vec<&'static str>;
-    /// Which servers break a property, and by which values; `None` if it holds. `step` is what led there: it
-    /// may be what breaks the property.
-    fn explain(
-        &self,
-        property: &str,
-        step: Option<(&Self::State, &Self::Action)>,
-        state: &Self::State,
-    ) -> Option<String>;
-    /// The sequence diagram of a path: each state with the action that was taken there.
-    fn diagram(&self, path: &[(Self::State, Option<Self::Action>)]) -> Diagram;
-    /// Whether the search may take two states for one, all that they consist of compared.
-    fn is_same(&self, one: &Self::State, other: &Self::State) -> bool {
-        one == other
-    }
-    /// From now on no result is looked up by a hash without a comparison with one that is computed anew.
-    fn look_up_nothing(&mut self) {}
-    /// Which kinds of input were exercised so far, if the model counts that.
-    fn tally(&self) -> Option<&Tally> {
-        None
-    }
-    /// What there is to say of a run beside its numbers.
-    fn remark(&self) -> Option<String> {
-        None
-    }
-    /// What is known beyond any budget if a search of it has ended and found nothing.
-    fn beyond_budgets(&self) -> Option<String> {
-        None
-    }
-    /// What there is to tell after the last state of a counterexample.
-    fn aftermath(&self, _last: &Self::State, _property: &str) -> String {
-        String::new()
+
+    /// Returns the shell command that opens this model in the explorer.
+    ///
+    /// The command starts with the path by which this process was started, so it works both for an
+    /// installed program and for one in Cargo's target directory.
+    pub fn explore_command(&self) -> String {
+        let program = std::env::args_os().next();
+        let program = program.unwrap_or_else(|| "check".into());
+        let Self { name, flags, .. } = self;
+        format!("{} explore {name} {flags}", program.to_string_lossy())
     }
 }
 
-/// A model that is ready to be explored, whatever its states are.
-pub trait Exploration {
-    /// The model with its bounds, as the command line says it.
-    fn command(&self) -> String;
-    /// Explores it, with a live line on the terminal.
-    fn run(&self, limits: Limits) -> Run;
-    /// The same by stateright's own checker.
-    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run;
-    /// The same for a broken variant, with its counterexample if one is found and `told` is set.
-    fn try_out(&self, title: &str, limits: Limits, told: bool) -> (Outcome, Option<Told>);
-    /// Takes the steps of a trace again. The error says which step does not fit, and how.
-    fn replay(&self, trace: &Trace) -> Result<Told, String>;
-    /// Serves the explorer on localhost until the program is ended.
-    fn serve(self: Box<Self>, port: u16) -> Result<(), String>;
-    /// Counts its states by their hashes, and whole.
-    fn compare(self: Box<Self>, limits: Limits) -> Compared;
+/// The ids of an invariant and of its witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvariantIds {
+    /// The id of the invariant.
+    pub id: &'static str,
+    /// The id of the witness: a condition that some state must meet for the invariant to be tested.
+    pub witness_id: &'static str,
 }
 
-impl<M: Checked + Send + 'static> Exploration for M {
-    fn command(&self) -> String {
-        let About { name, flags, .. } = self.about();
-        format!("{name} {flags}").trim_end().to_owned()
-    }
-
-    fn run(&self, limits: Limits) -> Run {
-        let keep = limits.keep.map(|keep| Keep {
-            what: self.command().leak(),
-            ..keep
-        });
-        let limits = Limits { keep, ..limits };
-        let About { name, bounds, .. } = self.about();
-        let title = format!("{name} {bounds}");
-        let outcome = run::explore(&title, self, limits, &|_, _| {});
-        Run::of(self, outcome)
-    }
-
-    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run {
-        engine::search_by_stateright(*self, limits, Run::of)
-    }
-
-    fn try_out(&self, title: &str, limits: Limits, told: bool) -> (Outcome, Option<Told>) {
-        let outcome = run::explore(title, self, limits, &|_, _| {});
-        let found = outcome.discoveries.first().filter(|_| told);
-        let told = found.map(|discovery| run::tell(self, &outcome, discovery));
-        (outcome, told)
-    }
-
-    fn replay(&self, trace: &Trace) -> Result<Told, String> {
-        let path = retrace::retrace(self, trace)?;
-        Ok(Told::of(self, &path, trace.invariant.as_deref()))
-    }
-
-    fn serve(self: Box<Self>, port: u16) -> Result<(), String> {
-        explorer::serve(*self, port)
-    }
-
-    fn compare(self: Box<Self>, limits: Limits) -> Compared {
-        exact::compare(*self, limits)
-    }
+/// A one-line description of a server, client or log in a state.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StateLine {
+    /// The description.
+    pub text: String,
+    /// Whether the last step changed this component.
+    pub changed: bool,
 }
 
-/// A broken variant within bounds that suffice to show the one invariant that must fall.
-pub trait Tried {
-    /// The model and the bounds, to be read.
-    fn place(&self) -> String;
-    /// The invariant that must fall.
-    fn invariant(&self) -> &'static str;
-    /// The model of this variant, which checks that invariant alone.
-    fn exploration(&self) -> Box<dyn Exploration>;
-    /// The same within the next smaller bounds: there nothing must be found.
-    fn in_smaller_bounds(&self) -> Vec<Box<dyn Tried>>;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explore_command_starts_with_the_program_path() {
+        let program = std::env::args().next().unwrap();
+        let info = ModelInfo::unmodified("zab", String::new(), "--writes 1".to_owned());
+        let expected = format!("{program} explore zab --writes 1");
+        assert_eq!(info.explore_command(), expected);
+    }
 }

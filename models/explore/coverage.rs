@@ -1,137 +1,133 @@
-//! Which kinds of input a run has exercised: in which standing of a server, and whether anything came of it.
+//! Counts which kinds of input a search has exercised, in which server state, and with what effect.
 //!
-//! What the kinds and the standings are is up to the model.
+//! Each model defines its own kinds of input and server states in [`CoverageAxes`].
 
 use display::table::{align_right, table_of};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What a model distinguishes.
+/// The rows and columns of a coverage table.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Axes {
-    /// What a server may be told, and what may become of it.
+pub struct CoverageAxes {
+    /// The kinds of input that a server can receive: messages, timers and faults.
     pub inputs: &'static [&'static str],
-    /// How far a server has come, each with the group in which the table shows it; those of a group stand together.
-    pub standings: &'static [Standing],
+    /// The states that a server can be in. States of the same group must be adjacent.
+    pub states: &'static [StateLabel],
 }
 
-/// A group of standings and the name of one in it.
-pub type Standing = (&'static str, &'static str);
+/// The name of a group of server states, such as a role, and the name of one state in it.
+pub type StateLabel = (&'static str, &'static str);
 
-/// For each input in each standing, the steps of which something came, and the others.
-pub struct Tally {
-    axes: &'static Axes,
-    /// A row for each input.
-    places: Vec<Place>,
+/// The number of steps with and without an effect, for each kind of input in each server state.
+pub struct Coverage {
+    axes: &'static CoverageAxes,
+    /// The cells in row-major order, with one row per input.
+    cells: Vec<Cell>,
 }
 
-/// Steps of which something came, and the others.
-type Place = [AtomicU64; 2];
+/// The number of steps with an effect, followed by the number of steps without one.
+type Cell = [AtomicU64; 2];
 
-impl Tally {
-    /// Nothing has been exercised yet.
-    pub fn new(axes: &'static Axes) -> Self {
-        let places = axes.inputs.len() * axes.standings.len();
-        Self {
-            axes,
-            places: std::iter::repeat_with(Place::default)
-                .take(places)
-                .collect(),
-        }
+impl Coverage {
+    /// Creates a table in which all counters are zero.
+    pub fn new(axes: &'static CoverageAxes) -> Self {
+        let count = axes.inputs.len() * axes.states.len();
+        let cells = std::iter::repeat_with(Cell::default).take(count).collect();
+        Self { axes, cells }
     }
 
-    /// A server took steps on the input with this index, in the standing with that one.
-    pub fn add(&self, input: usize, standing: usize, has_effect: bool, steps: u64) {
-        self.place(input, standing)[usize::from(!has_effect)].fetch_add(steps, Relaxed);
+    /// Counts `steps` steps. `input` and `state` are indices into the axes.
+    pub fn add(&self, input: usize, state: usize, has_effect: bool, steps: u64) {
+        self.counter(input, state, has_effect)
+            .fetch_add(steps, Relaxed);
     }
 
-    /// Adds what another run of a model with the same axes has exercised.
+    /// Adds the counters of `other`, which must have the same axes.
     pub fn merge(&self, other: &Self) {
-        assert_eq!(self.axes, other.axes, "tallies of one kind of model");
-        for (ours, theirs) in self.places.iter().zip(&other.places) {
-            for (ours, theirs) in ours.iter().zip(theirs) {
-                ours.fetch_add(theirs.load(Relaxed), Relaxed);
-            }
+        assert_eq!(
+            self.axes, other.axes,
+            "coverage tables must have the same axes"
+        );
+        for (ours, theirs) in self.counters().into_iter().zip(other.counters()) {
+            ours.fetch_add(theirs.load(Relaxed), Relaxed);
         }
     }
 
-    /// What has been exercised so far.
-    pub fn so_far(&self) -> Self {
-        let tally = Self::new(self.axes);
-        tally.merge(self);
-        tally
+    /// Returns a copy of the current counters.
+    pub fn snapshot(&self) -> Self {
+        let copy = Self::new(self.axes);
+        copy.merge(self);
+        copy
     }
 
-    /// All its numbers, for processes that add them up.
+    /// Returns all counters, so that the workers of a distributed search can sum them.
     pub fn counters(&self) -> Vec<&AtomicU64> {
-        self.places.iter().flatten().collect()
+        self.cells.iter().flatten().collect()
     }
 
-    fn place(&self, input: usize, standing: usize) -> &Place {
-        &self.places[input * self.axes.standings.len() + standing]
+    /// Returns the number of steps on `input` in `state` that had an effect, or that had none.
+    pub fn steps(&self, input: usize, state: usize, has_effect: bool) -> u64 {
+        self.counter(input, state, has_effect).load(Relaxed)
     }
 
-    /// The steps on an input in a standing, with an effect or without.
-    pub fn steps(&self, input: usize, standing: usize, has_effect: bool) -> u64 {
-        self.place(input, standing)[usize::from(!has_effect)].load(Relaxed)
-    }
-
-    /// The inputs that never had an effect.
+    /// Returns the inputs that never had an effect in any state.
     pub fn missing(&self) -> Vec<&'static str> {
-        let idle = |input| {
-            let mut standings = 0..self.axes.standings.len();
-            standings.all(|standing| self.steps(input, standing, true) == 0)
-        };
+        let had_no_effect =
+            |input| (0..self.axes.states.len()).all(|state| self.steps(input, state, true) == 0);
         let inputs = self.axes.inputs.iter().enumerate();
         inputs
-            .filter(|(input, _)| idle(*input))
+            .filter(|(input, _)| had_no_effect(*input))
             .map(|(_, name)| *name)
             .collect()
     }
 
-    /// A row for each input, a column for each standing of the server before.
+    /// Formats a table with one row per input and one column per server state before the step.
     pub fn table(&self) -> String {
-        let standings = self.axes.standings;
-        let names = standings.iter().map(|(_, name)| *name);
+        let states = self.axes.states;
+        let names = states.iter().map(|(_, name)| *name);
         let mut table = table_of(&std::iter::once("").chain(names).collect::<Vec<_>>());
         for column in table.column_iter_mut() {
             column.set_padding((0, 1));
         }
         for (input, name) in self.axes.inputs.iter().enumerate() {
-            let cells = (0..standings.len()).map(|standing| {
-                let steps = |has_effect| self.steps(input, standing, has_effect);
+            let cells = (0..states.len()).map(|state| {
+                let steps = |has_effect| self.steps(input, state, has_effect);
                 match (steps(true), steps(false)) {
                     (0, 0) => ".".to_owned(),
-                    (some, none) => format!("{}/{}", short(some), short(none)),
+                    (with, without) => format!("{}/{}", abbreviate(with), abbreviate(without)),
                 }
             });
             table.add_row(std::iter::once((*name).to_owned()).chain(cells));
         }
-        align_right(&mut table, 1..1 + standings.len());
+        align_right(&mut table, 1..1 + states.len());
         let table = table.trim_fmt();
-        let groups = self.groups(table.lines().next().unwrap_or_default());
+        let groups = self.group_header(table.lines().next().unwrap_or_default());
         format!(
-            "\n{groups}\n{table}\n\nDistinct steps of a server, by what it was told and how far it had come: with an effect / \
-             without.\nA dot: never happened. k: thousands, M: millions.\n"
+            "\n{groups}\n{table}\n\nDistinct server steps by input (rows) and server state (columns): \
+             with an effect / without.\nA dot means that the step never occurred. k: thousands, M: millions.\n"
         )
     }
 
-    /// The line above the header: each group's name above the first of its standings.
-    fn groups(&self, header: &str) -> String {
-        let (mut line, mut group_before, mut at) = (String::new(), "", 0);
-        for (group, name) in self.axes.standings {
-            at += header[at..].find(name).unwrap_or_default();
-            if *group != group_before {
-                line = format!("{line:<at$}{group}");
-                group_before = group;
+    fn counter(&self, input: usize, state: usize, has_effect: bool) -> &AtomicU64 {
+        &self.cells[input * self.axes.states.len() + state][usize::from(!has_effect)]
+    }
+
+    /// Returns the line above `header`, with the name of each group above its first state.
+    fn group_header(&self, header: &str) -> String {
+        let (mut line, mut previous_group, mut offset) = (String::new(), "", 0);
+        for (group, name) in self.axes.states {
+            offset += header[offset..].find(name).unwrap_or_default();
+            if *group != previous_group {
+                line = format!("{line:<offset$}{group}");
+                previous_group = group;
             }
-            at += name.len();
+            offset += name.len();
         }
         line
     }
 }
 
-/// 12345 as 12k: at most four characters.
-fn short(number: u64) -> String {
+/// Shortens a number, for example 12345 to `12k`.
+fn abbreviate(number: u64) -> String {
     match number {
         0..1_000 => number.to_string(),
         1_000..1_000_000 => format!("{}k", number / 1_000),
@@ -143,18 +139,18 @@ fn short(number: u64) -> String {
 mod tests {
     use super::*;
 
-    const AXES: Axes = Axes {
+    const AXES: CoverageAxes = CoverageAxes {
         inputs: &["start", "crash"],
-        standings: &[("", "down"), ("leads", "discov."), ("leads", "established")],
+        states: &[("", "down"), ("leads", "discov."), ("leads", "established")],
     };
 
     #[test]
-    fn an_input_without_effect_is_missing_and_groups_stand_above_their_first_standing() {
-        let tally = Tally::new(&AXES);
-        tally.add(0, 1, true, 987_654);
-        tally.add(1, 1, false, 1);
-        assert_eq!(tally.so_far().missing(), ["crash"]);
-        let table = tally.table();
+    fn reports_inputs_without_effect_and_aligns_group_names() {
+        let coverage = Coverage::new(&AXES);
+        coverage.add(0, 1, true, 987_654);
+        coverage.add(1, 1, false, 1);
+        assert_eq!(coverage.snapshot().missing(), ["crash"]);
+        let table = coverage.table();
         let mut lines = table.lines().skip(1);
         let (groups, header) = (lines.next().unwrap(), lines.next().unwrap());
         assert_eq!(groups.find("leads"), header.find("discov."), "{table}");

@@ -1,13 +1,13 @@
-//! A model of any kind behind one type: what would otherwise be compiled for each of them is compiled once.
+//! Type erasure for models, so that generic code is compiled once instead of once per model.
 //!
-//! The explorer takes every model so, and the search those that are small. A state is then looked at through a pointer. What it must
-//! never do: change what a model says, but for one thing. A step that changes nothing is no step in a search; the explorer has
-//! nothing to show of it then, so here it may lead to the same state.
+//! The explorer uses it for every model, and the search for small models. An erased model behaves
+//! exactly like the original, with one optional exception: see [`AnyModel::keep_idle_steps`].
 
-use super::checked::{About, Checked};
-use super::coverage::Tally;
-use super::properties::{self, Numbered};
-use super::trace::{self, Line};
+use super::checked::StateLine;
+use super::checked::{Checked, ModelInfo};
+use super::coverage::Coverage;
+use super::properties::{self, IndexedProperties};
+use super::trace;
 use display::svg::Diagram;
 use search::engine::{Expand, Successor, fingerprint};
 use serde_json::Value;
@@ -17,32 +17,33 @@ use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// A model of any kind.
+/// A type-erased model.
 #[derive(Clone)]
 pub struct AnyModel {
     model: Arc<dyn Erased>,
-    /// Whether a step that changes nothing leads to the same state, instead of not being one.
+    /// Whether an action without an effect is a self-loop instead of being omitted.
     keeps_idle_steps: bool,
 }
 
-/// A state of some model.
+/// A state of an [`AnyModel`].
 #[derive(Clone)]
 pub struct AnyState {
     state: Arc<dyn Erasable>,
     hash: u64,
 }
 
-/// An action of some model.
+/// An action of an [`AnyModel`].
 #[derive(Clone)]
 pub struct AnyAction(Arc<dyn Erasable>);
 
 impl AnyModel {
+    /// Erases the type of `model`.
     pub fn of(model: impl Checked + Send + 'static) -> Self {
         let properties = model.properties();
         let (invariants, witnesses) = properties
             .into_iter()
             .partition(|property| property.expectation == Expectation::Always);
-        let model = Arc::new(Asked {
+        let model = Arc::new(WithProperties {
             model,
             invariants,
             witnesses,
@@ -53,7 +54,8 @@ impl AnyModel {
         }
     }
 
-    /// The same model, in which a step that changes nothing leads to the same state.
+    /// Turns actions without an effect into self-loops. A search omits such actions, but the
+    /// explorer should show them.
     pub fn keep_idle_steps(self) -> Self {
         Self {
             keeps_idle_steps: true,
@@ -62,7 +64,7 @@ impl AnyModel {
     }
 }
 
-/// What can be behind an [`AnyState`] or an [`AnyAction`].
+/// A value that an [`AnyState`] or an [`AnyAction`] can hold.
 trait Erasable: Any + Debug + Send + Sync {
     fn equals(&self, other: &dyn Any) -> bool;
 }
@@ -73,11 +75,11 @@ impl<T: Any + Debug + PartialEq + Send + Sync> Erasable for T {
     }
 }
 
-/// What is behind the pointer, which is of this model's type.
+/// Downcasts a state or an action to the type of its model.
 fn inner<T: Any>(erased: &Arc<dyn Erasable>) -> &T {
     let any: &dyn Any = &**erased;
     any.downcast_ref()
-        .expect("a state or an action of this model")
+        .expect("the state or action belongs to this model")
 }
 
 impl AnyState {
@@ -119,30 +121,30 @@ impl PartialEq for AnyAction {
     }
 }
 
-/// A model with what it is asked.
-struct Asked<M: Checked> {
+/// A model and its properties.
+struct WithProperties<M: Checked> {
     model: M,
     invariants: Vec<Property<M>>,
     witnesses: Vec<Property<M>>,
 }
 
-/// [`Checked`] and what it builds on, without the types of a model.
+/// The object-safe counterpart of [`Checked`] and its supertraits.
 trait Erased: Send + Sync {
     fn init_states(&self) -> Vec<AnyState>;
     fn actions(&self, state: &AnyState) -> Vec<AnyAction>;
     fn next_state(&self, state: &AnyState, action: &AnyAction) -> Option<AnyState>;
     fn successors(&self, state: &AnyState) -> Vec<AnyState>;
-    /// The ids of the invariants and of the witnesses, in the order of their numbers.
-    fn asked(&self) -> [Vec<&'static str>; 2];
-    fn holds(&self, number: usize, state: &AnyState) -> bool;
-    fn is_witness(&self, number: usize, state: &AnyState) -> bool;
+    /// Returns the ids of the invariants and the ids of the witnesses, in index order.
+    fn property_ids(&self) -> [Vec<&'static str>; 2];
+    fn holds(&self, index: usize, state: &AnyState) -> bool;
+    fn is_witness(&self, index: usize, state: &AnyState) -> bool;
     fn sentence(&self, action: &AnyAction) -> String;
-    fn about(&self) -> About;
-    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<Line>;
+    fn info(&self) -> ModelInfo;
+    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<StateLine>;
     fn reason(&self, before: &AnyState, action: &AnyAction) -> Option<String>;
     fn sent(&self, before: &AnyState, after: &AnyState) -> Vec<String>;
-    fn saved(&self, action: &AnyAction) -> Value;
-    fn fallen(&self, state: &AnyState) -> Vec<&'static str>;
+    fn action_to_json(&self, action: &AnyAction) -> Value;
+    fn violated(&self, state: &AnyState) -> Vec<&'static str>;
     fn explain(
         &self,
         property: &str,
@@ -151,12 +153,12 @@ trait Erased: Send + Sync {
     ) -> Option<String>;
     fn diagram(&self, path: &[(AnyState, Option<AnyAction>)]) -> Diagram;
     fn is_same(&self, one: &AnyState, other: &AnyState) -> bool;
-    fn look_up_nothing(&mut self);
-    fn tally(&self) -> Option<&Tally>;
-    fn aftermath(&self, last: &AnyState, property: &str) -> String;
+    fn disable_caches(&mut self);
+    fn coverage(&self) -> Option<&Coverage>;
+    fn epilogue(&self, last: &AnyState, property: &str) -> String;
 }
 
-impl<M: Checked + Send> Erased for Asked<M> {
+impl<M: Checked + Send> Erased for WithProperties<M> {
     fn init_states(&self) -> Vec<AnyState> {
         let states = self.model.init_states();
         states.into_iter().map(AnyState::of).collect()
@@ -183,28 +185,28 @@ impl<M: Checked + Send> Erased for Asked<M> {
         next.map(AnyState::of).collect()
     }
 
-    fn asked(&self) -> [Vec<&'static str>; 2] {
+    fn property_ids(&self) -> [Vec<&'static str>; 2] {
         let all = [&self.invariants, &self.witnesses];
         all.map(|properties| properties.iter().map(|property| property.name).collect())
     }
 
-    fn holds(&self, number: usize, state: &AnyState) -> bool {
-        (self.invariants[number].condition)(&self.model, inner(&state.state))
+    fn holds(&self, index: usize, state: &AnyState) -> bool {
+        (self.invariants[index].condition)(&self.model, inner(&state.state))
     }
 
-    fn is_witness(&self, number: usize, state: &AnyState) -> bool {
-        (self.witnesses[number].condition)(&self.model, inner(&state.state))
+    fn is_witness(&self, index: usize, state: &AnyState) -> bool {
+        (self.witnesses[index].condition)(&self.model, inner(&state.state))
     }
 
     fn sentence(&self, action: &AnyAction) -> String {
         self.model.format_action(inner(&action.0))
     }
 
-    fn about(&self) -> About {
-        self.model.about()
+    fn info(&self) -> ModelInfo {
+        self.model.info()
     }
 
-    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<Line> {
+    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<StateLine> {
         let before = before.map(|before| inner(&before.state));
         self.model.lines(before, inner(&state.state))
     }
@@ -217,12 +219,12 @@ impl<M: Checked + Send> Erased for Asked<M> {
         self.model.sent(inner(&before.state), inner(&after.state))
     }
 
-    fn saved(&self, action: &AnyAction) -> Value {
-        self.model.saved(inner(&action.0))
+    fn action_to_json(&self, action: &AnyAction) -> Value {
+        self.model.action_to_json(inner(&action.0))
     }
 
-    fn fallen(&self, state: &AnyState) -> Vec<&'static str> {
-        self.model.fallen(inner(&state.state))
+    fn violated(&self, state: &AnyState) -> Vec<&'static str> {
+        self.model.violated(inner(&state.state))
     }
 
     fn explain(
@@ -247,26 +249,26 @@ impl<M: Checked + Send> Erased for Asked<M> {
         self.model.is_same(inner(&one.state), inner(&other.state))
     }
 
-    fn look_up_nothing(&mut self) {
-        self.model.look_up_nothing();
+    fn disable_caches(&mut self) {
+        self.model.disable_caches();
     }
 
-    fn tally(&self) -> Option<&Tally> {
-        self.model.tally()
+    fn coverage(&self) -> Option<&Coverage> {
+        self.model.coverage()
     }
 
-    fn aftermath(&self, last: &AnyState, property: &str) -> String {
-        self.model.aftermath(inner(&last.state), property)
+    fn epilogue(&self, last: &AnyState, property: &str) -> String {
+        self.model.epilogue(inner(&last.state), property)
     }
 }
 
-impl Numbered for AnyModel {
-    fn holds(&self, number: usize, state: &AnyState) -> bool {
-        self.model.holds(number, state)
+impl IndexedProperties for AnyModel {
+    fn holds(&self, index: usize, state: &AnyState) -> bool {
+        self.model.holds(index, state)
     }
 
-    fn is_witness(&self, number: usize, state: &AnyState) -> bool {
-        self.model.is_witness(number, state)
+    fn is_witness(&self, index: usize, state: &AnyState) -> bool {
+        self.model.is_witness(index, state)
     }
 }
 
@@ -288,11 +290,11 @@ impl Model for AnyModel {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let [invariants, witnesses] = self.model.asked();
+        let [invariants, witnesses] = self.model.property_ids();
         let invariants = (0..).zip(invariants);
-        let invariants = invariants.map(|(number, id)| properties::invariant(id, number));
+        let invariants = invariants.map(|(index, id)| properties::invariant(id, index));
         let witnesses = (0..).zip(witnesses);
-        let witnesses = witnesses.map(|(number, id)| properties::witness(id, number));
+        let witnesses = witnesses.map(|(index, id)| properties::witness(id, index));
         invariants.chain(witnesses).collect()
     }
 
@@ -302,7 +304,7 @@ impl Model for AnyModel {
 
     fn format_step(&self, before: &AnyState, action: AnyAction) -> Option<String> {
         let after = self.next_state(before, action.clone())?;
-        Some(trace::outcome(self, before, &action, &after))
+        Some(trace::step_diff(self, before, &action, &after))
     }
 
     fn as_svg(&self, path: Path<AnyState, AnyAction>) -> Option<String> {
@@ -326,11 +328,11 @@ impl Expand for AnyModel {
 }
 
 impl Checked for AnyModel {
-    fn about(&self) -> About {
-        self.model.about()
+    fn info(&self) -> ModelInfo {
+        self.model.info()
     }
 
-    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<Line> {
+    fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<StateLine> {
         self.model.lines(before, state)
     }
 
@@ -342,12 +344,12 @@ impl Checked for AnyModel {
         self.model.sent(before, after)
     }
 
-    fn saved(&self, action: &AnyAction) -> Value {
-        self.model.saved(action)
+    fn action_to_json(&self, action: &AnyAction) -> Value {
+        self.model.action_to_json(action)
     }
 
-    fn fallen(&self, state: &AnyState) -> Vec<&'static str> {
-        self.model.fallen(state)
+    fn violated(&self, state: &AnyState) -> Vec<&'static str> {
+        self.model.violated(state)
     }
 
     fn explain(
@@ -367,16 +369,16 @@ impl Checked for AnyModel {
         self.model.is_same(one, other)
     }
 
-    fn look_up_nothing(&mut self) {
+    fn disable_caches(&mut self) {
         let model = Arc::get_mut(&mut self.model);
-        model.expect("nobody else has this model").look_up_nothing();
+        model.expect("the model is not shared").disable_caches();
     }
 
-    fn tally(&self) -> Option<&Tally> {
-        self.model.tally()
+    fn coverage(&self) -> Option<&Coverage> {
+        self.model.coverage()
     }
 
-    fn aftermath(&self, last: &AnyState, property: &str) -> String {
-        self.model.aftermath(last, property)
+    fn epilogue(&self, last: &AnyState, property: &str) -> String {
+        self.model.epilogue(last, property)
     }
 }

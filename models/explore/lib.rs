@@ -1,17 +1,23 @@
-//! What `check` does with any model, whatever its states are: explores it, and tells its counterexamples.
+//! Model-independent parts of the model checker: running a search, reporting its result, and
+//! printing, saving and browsing counterexamples.
 //!
-//! Models, searches and reports meet in the traits of `checked.rs`. May use: `search`, `display`.
+//! A model implements [`checked::Checked`]. The command line handles models of different types
+//! through [`exploration::Exploration`]. The search engine itself is in the `search` crate.
 
 pub mod checked;
 pub mod coverage;
 pub mod erased;
+mod error;
 pub mod exact;
+pub mod exploration;
 pub mod explorer;
 pub mod output;
 pub mod progress;
 pub mod properties;
-mod retrace;
+mod replay;
 pub mod run;
 pub mod summary;
 pub mod trace;
 pub mod trace_file;
+
+pub use error::{Error, FormatError};

@@ -1,53 +1,59 @@
-//! Where the findings of `check` go: tables or JSON, and files with a counterexample.
+//! Command-line options that select the report format and the counterexample files.
 
-use super::trace::Told;
+use super::error::Error;
+use super::trace::TraceReport;
 use super::trace_file;
 use clap::Args;
 use console::errln;
 use std::path::PathBuf;
 
-/// What is printed, and what is written to files.
+/// The report format and the files to write.
 #[derive(Args, Clone, Debug, Default)]
-pub struct Output {
-    /// Print one JSON document instead of tables (its fields: spec/8-reports.md)
+pub struct OutputOptions {
+    /// Print the report as JSON (described in spec/8-reports.md)
     #[arg(long)]
     pub json: bool,
+    /// The files to write.
     #[command(flatten)]
-    pub files: Files,
+    pub files: OutputFiles,
 }
 
-/// The files with a counterexample.
+/// The files to which a counterexample is written.
 #[derive(Args, Clone, Debug, Default)]
-pub struct Files {
-    /// Write the first counterexample to this file, for check replay
+pub struct OutputFiles {
+    /// Save the first counterexample to this file, for use with check replay
     #[arg(long, value_name = "FILE")]
     pub save: Option<PathBuf>,
-    /// Draw it as a sequence diagram, in SVG
+    /// Draw the first counterexample as a sequence diagram in this SVG file
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
 }
 
-impl Files {
-    /// Whether any file is asked for.
+impl OutputFiles {
+    /// Returns whether the user asked for any file.
     pub fn are_wanted(&self) -> bool {
         self.save.is_some() || self.svg.is_some()
     }
 
-    /// Writes the files that are asked for.
-    pub fn write(&self, told: Option<&Told>) -> Result<(), String> {
-        let Some(told) = told else {
+    /// Writes the requested files. Prints a notice instead if there is no counterexample.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a file cannot be written.
+    pub fn write(&self, counterexample: Option<&TraceReport>) -> Result<(), Error> {
+        let Some(counterexample) = counterexample else {
             if self.are_wanted() {
                 errln!("check: there is no counterexample, so no file was written");
             }
             return Ok(());
         };
         if let Some(file) = &self.save {
-            trace_file::save(file, &told.trace)?;
+            trace_file::save(file, &counterexample.trace)?;
             let file = file.display();
-            errln!("The counterexample is in {file}: check replay {file} repeats its steps");
+            errln!("Saved the counterexample to {file}. To replay it: check replay {file}");
         }
         if let Some(file) = &self.svg {
-            trace_file::write(file, &told.diagram)?;
+            trace_file::write(file, &counterexample.diagram)?;
             errln!("The sequence diagram is in {}", file.display());
         }
         Ok(())

@@ -1,132 +1,215 @@
-//! How a search gets on, and an honest word about what is left.
+//! Reports the progress of a search and estimates the remaining work.
 //!
-//! The levels of a breadth-first search grow, and then shrink: each is to the one before as that was to the one
-//! before it, or a little less. So once they shrink, the rest is a sum; before that nobody knows. What it must never do:
-//! invent a number.
+//! If `spec/checked.txt` records the size of the search, progress is measured against that size.
+//! Otherwise the estimate uses the shape of a breadth-first search: its levels grow and then
+//! shrink, and the ratio between consecutive levels falls slowly. Once the levels shrink, the rest
+//! is the sum of a series. Before that, no estimate is shown.
 
 use display::table::{grouped, seconds};
 use search::engine::Progress;
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The time over which the rate is taken.
-const RECENT: Duration = Duration::from_secs(5);
+/// The window over which the rate of new states is measured.
+const RATE_WINDOW: Duration = Duration::from_secs(5);
 
-/// Follows one search.
-pub struct Gauge {
-    title: String,
-    /// How many states it had when it was explored whole and recorded.
-    recorded: Option<usize>,
-    /// The time and the distinct states then, newest last.
-    samples: VecDeque<(Duration, usize)>,
-    levels: Levels,
+/// The total number of states in a series of searches, or zero outside of a series.
+static PLANNED_STATES: AtomicUsize = AtomicUsize::new(0);
+
+/// The number of states in the finished searches of the series.
+static FINISHED_STATES: AtomicUsize = AtomicUsize::new(0);
+
+/// Makes the progress bar span the following searches, which have `states` distinct states in
+/// total. With zero, each search has its own bar again.
+pub fn set_planned_states(states: usize) {
+    PLANNED_STATES.store(states, Relaxed);
+    FINISHED_STATES.store(0, Relaxed);
 }
 
-impl Gauge {
-    pub fn new(title: &str) -> Self {
+pub(crate) fn add_finished_states(states: usize) {
+    FINISHED_STATES.fetch_add(states, Relaxed);
+}
+
+/// Returns the number of distinct states that `spec/checked.txt` records for a search. `heading`
+/// is the model's name followed by its bounds.
+pub fn recorded_states(heading: &str) -> Option<usize> {
+    let rows = include_str!("checked.txt").lines();
+    rows.filter(|row| !row.starts_with('#')).find_map(|row| {
+        let parts: Vec<&str> = row.split(" | ").collect();
+        let [model, bounds, distinct, _depth] = parts[..] else {
+            return None;
+        };
+        (heading == format!("{model} {bounds}")).then(|| distinct.parse().ok())?
+    })
+}
+
+/// A status line, and the position and length of the progress bar if the total is known.
+type Status = (String, Option<(usize, usize)>);
+
+/// Runs `work` and shows its status on standard error: as a progress bar on a terminal, otherwise
+/// as a line every ten seconds.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) fn report_while<R>(
+    work: impl FnOnce() -> R,
+    mut status: impl FnMut() -> Status + Send,
+) -> R {
+    use indicatif::{ProgressBar, ProgressStyle};
+    use std::io::IsTerminal as _;
+    use std::time::Instant;
+
+    let style = |template| ProgressStyle::with_template(template).expect("the template is valid");
+    let bar = ProgressBar::new_spinner();
+    let mut last_line = Instant::now();
+    let result = search::engine::with_reports(work, || {
+        if std::io::stderr().is_terminal() {
+            let (line, extent) = status();
+            if let Some((position, length)) = extent {
+                bar.set_style(style("[{bar:20}] {percent:>3}% {wide_msg}").progress_chars("=> "));
+                bar.set_length(length as u64);
+                bar.set_position(position.min(length) as u64);
+            } else {
+                bar.set_style(style("{spinner} {msg}"));
+            }
+            bar.set_message(line);
+            bar.tick();
+        } else if last_line.elapsed() >= Duration::from_secs(10) {
+            last_line = Instant::now();
+            console::errln!("{}", status().0);
+        }
+    });
+    bar.finish_and_clear();
+    result
+}
+
+/// Runs `work` without reports, because WebAssembly has no second thread to print them.
+#[cfg(target_family = "wasm")]
+pub(crate) fn report_while<R>(work: impl FnOnce() -> R, _: impl FnMut() -> Status + Send) -> R {
+    work()
+}
+
+/// Computes the status line of one search.
+pub(crate) struct ProgressTracker {
+    title: String,
+    /// The number of states that `spec/checked.txt` records for this search.
+    recorded: Option<usize>,
+    /// Samples of the elapsed time and the number of distinct states, oldest first.
+    samples: VecDeque<(Duration, usize)>,
+    levels: LevelSizes,
+}
+
+impl ProgressTracker {
+    pub(crate) fn new(title: &str) -> Self {
         Self {
             title: title.to_owned(),
-            recorded: recorded(title),
+            recorded: recorded_states(title),
             samples: VecDeque::new(),
-            levels: Levels::default(),
+            levels: LevelSizes::default(),
         }
     }
 
-    /// The line to show now.
-    pub fn line(&mut self, progress: &Progress, elapsed: Duration) -> String {
-        let (distinct, depth) = (
-            progress.distinct.load(Relaxed),
-            progress.depth.load(Relaxed),
-        );
+    /// Takes a sample and returns the current status.
+    pub(crate) fn status(&mut self, progress: &Progress, elapsed: Duration) -> Status {
+        let distinct = progress.distinct.load(Relaxed);
+        let depth = progress.depth.load(Relaxed);
         if distinct < self.levels.distinct {
-            // It searches again, for the way to what it has found.
+            // The engine has restarted the search to reconstruct the path to a violation.
             (self.samples, self.levels) = Default::default();
         }
-        self.levels.note(depth, distinct);
+        self.levels.record(depth, distinct);
         let rate = self.rate(elapsed, distinct);
-        format!(
+        let line = format!(
             "{}: {} distinct, {}/s, depth {depth}, queue {}, {}; {}",
             self.title,
             grouped(distinct),
             grouped(rate as usize),
             grouped(progress.queue.load(Relaxed)),
             seconds(elapsed),
-            self.outlook(distinct, elapsed),
-        )
+            self.estimate(distinct, elapsed),
+        );
+        let extent = match PLANNED_STATES.load(Relaxed) {
+            0 => self.recorded.map(|total| (distinct, total)),
+            total => Some((FINISHED_STATES.load(Relaxed) + distinct, total)),
+        };
+        (line, extent)
     }
 
-    /// Distinct states a second, of late.
+    /// Returns the number of new distinct states per second within the last [`RATE_WINDOW`].
     fn rate(&mut self, elapsed: Duration, distinct: usize) -> f64 {
         self.samples.push_back((elapsed, distinct));
-        // One sample older than that stays, to compare with.
+        // Keep one sample from before the window as the baseline.
         while self
             .samples
             .get(1)
-            .is_some_and(|(then, _)| *then + RECENT <= elapsed)
+            .is_some_and(|(time, _)| *time + RATE_WINDOW <= elapsed)
         {
             self.samples.pop_front();
         }
-        let (then, before) = self.samples.front().copied().unwrap_or_default();
-        let (then, before) = match then == elapsed {
-            true => (Duration::ZERO, 0), // The first sample.
-            false => (then, before),
-        };
-        (distinct - before) as f64 / (elapsed - then).as_secs_f64().max(1e-3)
+        // The first sample is compared with the start of the search.
+        let baseline = self.samples.front().filter(|(time, _)| *time != elapsed);
+        let (time, before) = baseline.copied().unwrap_or_default();
+        (distinct - before) as f64 / (elapsed - time).as_secs_f64().max(1e-3)
     }
 
-    /// What is left, as far as anybody knows.
-    fn outlook(&self, distinct: usize, elapsed: Duration) -> String {
-        let percent = |all: usize| (100.0 * distinct as f64 / all as f64).floor();
-        match (self.recorded, self.levels.left()) {
-            (Some(all), _) if distinct <= all => {
-                format!("{} % of {} in the record", percent(all), grouped(all))
+    /// Describes the remaining work, as far as it is known.
+    fn estimate(&self, distinct: usize, elapsed: Duration) -> String {
+        match (self.recorded, self.levels.remaining()) {
+            (Some(total), _) if distinct <= total => {
+                format!(
+                    "{} % of {} recorded states",
+                    100 * distinct / total,
+                    grouped(total)
+                )
             }
-            (Some(all), _) => format!("more than the {} in the record", grouped(all)),
+            (Some(total), _) => format!("more than the {} recorded states", grouped(total)),
             (None, None) => "growing".to_owned(),
-            (None, Some(left)) => {
-                // The rate of late goes up and down by a factor of ten where the tables grow.
-                let time = left / distinct.max(1) as f64 * elapsed.as_secs_f64();
-                format!("shrinking: about {} left, {time:.0} s", rounded(left))
+            (None, Some(remaining)) => {
+                // Use the average rate: the recent rate varies tenfold while hash tables grow.
+                let time = remaining / distinct.max(1) as f64 * elapsed.as_secs_f64();
+                format!(
+                    "shrinking: about {} left, {time:.0} s",
+                    two_digits(remaining)
+                )
             }
         }
     }
 }
 
-/// The sizes of the levels, as far as they were seen.
+/// The observed sizes of the most recent levels of a breadth-first search.
 #[derive(Default)]
-pub struct Levels {
+pub struct LevelSizes {
     depth: usize,
-    /// Distinct states at the last look.
+    /// The number of distinct states in the latest sample.
     distinct: usize,
-    /// Distinct states at the last look before each level began: all of that level, and of those before.
-    ends: VecDeque<usize>,
+    /// For each level, the number of distinct states in the last sample before its expansion began.
+    /// That number includes the level itself and all earlier levels.
+    totals: VecDeque<usize>,
 }
 
-/// The growth is averaged over so many levels, twice: lately, and before. It is not smooth.
-const BACK: usize = 5;
+/// The growth ratio is noisy, so it is averaged over two consecutive windows of this many levels.
+const WINDOW_LEVELS: usize = 5;
 
-impl Levels {
-    /// So many distinct states were found when the level at this depth was being explored.
-    pub fn note(&mut self, depth: usize, distinct: usize) {
+impl LevelSizes {
+    /// Records that the search had found `distinct` states while expanding the level at `depth`.
+    pub fn record(&mut self, depth: usize, distinct: usize) {
         if depth > self.depth + 1 {
-            self.ends.clear(); // Levels went by unseen: too short to tell anything.
+            self.totals.clear(); // Whole levels passed between samples, so their sizes are unknown.
         } else if depth > self.depth {
-            self.ends.push_back(self.distinct);
+            self.totals.push_back(self.distinct);
         }
-        if self.ends.len() > 2 * BACK + 2 {
-            self.ends.pop_front();
+        if self.totals.len() > 2 * WINDOW_LEVELS + 2 {
+            self.totals.pop_front();
         }
         (self.depth, self.distinct) = (depth, distinct);
     }
 
-    /// How many states are still to be found, once the levels shrink.
-    pub fn left(&self) -> Option<f64> {
-        let ends = || self.ends.iter().map(|end| *end as f64);
-        let sizes: Vec<f64> = ends().skip(1).zip(ends()).map(|(b, a)| b - a).collect();
+    /// Estimates how many states remain to be found. Returns `None` until the levels shrink.
+    pub fn remaining(&self) -> Option<f64> {
+        let totals = || self.totals.iter().map(|total| *total as f64);
+        let sizes: Vec<f64> = totals().skip(1).zip(totals()).map(|(b, a)| b - a).collect();
         let ratios: Vec<f64> = sizes.windows(2).map(|pair| pair[1] / pair[0]).collect();
-        let (before, lately) = ratios.split_at_checked(BACK)?;
-        if lately.len() < BACK || *lately.last()? >= 1.0 {
+        let (older, recent) = ratios.split_at_checked(WINDOW_LEVELS)?;
+        if recent.len() < WINDOW_LEVELS || *recent.last()? >= 1.0 {
             return None;
         }
         let mean = |ratios: &[f64]| {
@@ -135,38 +218,27 @@ impl Levels {
                 .product::<f64>()
                 .powf(1.0 / ratios.len() as f64)
         };
-        // How the ratio itself changes from level to level; it did since the middle of `lately`.
-        let change = (mean(lately) / mean(before))
-            .powf(1.0 / BACK as f64)
+        // The factor by which the ratio changes per level. The mean of `recent` describes the
+        // middle of that window, so it is extrapolated by half a window.
+        let change = (mean(recent) / mean(older))
+            .powf(1.0 / WINDOW_LEVELS as f64)
             .min(1.0);
-        let mut ratio = mean(lately) * change.powi(BACK as i32 / 2);
+        let mut ratio = mean(recent) * change.powi(WINDOW_LEVELS as i32 / 2);
         if ratio >= 1.0 {
             return None;
         }
-        let (mut size, mut all) = (*sizes.last()?, *self.ends.back()? as f64);
+        let (mut size, mut total) = (*sizes.last()?, *self.totals.back()? as f64);
         while size >= 1.0 {
             ratio *= change;
             size *= ratio;
-            all += size;
+            total += size;
         }
-        Some((all - self.distinct as f64).max(0.0))
+        Some((total - self.distinct as f64).max(0.0))
     }
 }
 
-/// The distinct states in the record of what was explored whole, for `name bounds`.
-fn recorded(title: &str) -> Option<usize> {
-    let rows = include_str!("checked.txt").lines();
-    rows.filter(|row| !row.starts_with('#')).find_map(|row| {
-        let parts: Vec<&str> = row.split(" | ").collect();
-        let [model, bounds, distinct, _depth] = parts[..] else {
-            return None;
-        };
-        (title == format!("{model} {bounds}")).then(|| distinct.parse().ok())?
-    })
-}
-
-/// Two digits are all that an estimate has.
-fn rounded(number: f64) -> String {
+/// Formats an estimate with two significant digits.
+fn two_digits(number: f64) -> String {
     let digits = number.max(1.0).log10().floor() as i32;
     let unit = 10f64.powi((digits - 1).max(0));
     grouped(((number / unit).round() * unit) as usize)
@@ -177,15 +249,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_of_late() {
-        let mut gauge = Gauge::new("a model");
+    fn rate_covers_only_the_recent_window() {
+        let mut tracker = ProgressTracker::new("a model");
         for second in 1..=20 {
             let distinct = if second <= 10 {
                 1000 * second
             } else {
                 10_000 + 10 * (second - 10)
             };
-            let rate = gauge.rate(Duration::from_secs(second as u64), distinct);
+            let rate = tracker.rate(Duration::from_secs(second as u64), distinct);
             let expected = match second {
                 ..=10 => 1000.0,
                 15.. => 10.0,
@@ -196,15 +268,17 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_the_record_is_measured_by_the_record() {
+    fn recorded_search_has_a_progress_bar_and_an_unrecorded_one_does_not() {
         let progress = Progress::default();
-        progress.distinct.store(559_591, Relaxed);
-        let line = Gauge::new("zab (3,2,1,1)").line(&progress, Duration::from_secs(1));
-        assert!(
-            line.ends_with("50 % of 1,119,182 in the record") || line.contains("in the record"),
-            "{line}"
+        progress.distinct.store(1_000, Relaxed);
+        let status = |title| ProgressTracker::new(title).status(&progress, Duration::from_secs(1));
+        let (line, extent) = status("zab (3,2,1,1)");
+        assert!(line.ends_with("recorded states"), "{line}");
+        assert_eq!(
+            extent,
+            Some((1_000, recorded_states("zab (3,2,1,1)").unwrap()))
         );
-        let line = Gauge::new("zab (3,9,9,9)").line(&progress, Duration::from_secs(1));
-        assert!(line.ends_with("; growing"), "{line}");
+        let (line, extent) = status("zab (3,9,9,9)");
+        assert!(line.ends_with("; growing") && extent.is_none(), "{line}");
     }
 }

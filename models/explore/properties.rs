@@ -1,44 +1,45 @@
-//! Invariants and witnesses as properties of a stateright model.
+//! Converts invariants and witnesses to stateright properties.
 //!
-//! A property's condition is a plain function, which can remember no number: so the number of the invariant is part of its type.
+//! Stateright takes a condition as a function pointer, which cannot capture the index of an
+//! invariant. This module instantiates one function per index with a const generic.
 
 use stateright::{Model, Property};
 
-/// The most invariants that one model can have.
-pub const MOST: usize = 31;
+/// The maximum index of invariants in one model.
+pub const MAX_INVARIANTS: usize = 31;
 
-/// A model whose invariants and witnesses have numbers, below [`MOST`].
-pub trait Numbered: Model {
-    /// Whether an invariant holds in a state.
-    fn holds(&self, number: usize, state: &Self::State) -> bool;
-    /// Whether a state is a witness of an invariant.
-    fn is_witness(&self, number: usize, state: &Self::State) -> bool;
+/// A model whose invariants and witnesses have indices below [`MAX_INVARIANTS`].
+pub trait IndexedProperties: Model {
+    /// Returns whether the invariant at `index` holds in `state`.
+    fn holds(&self, index: usize, state: &Self::State) -> bool;
+    /// Returns whether `state` is a witness of the invariant at `index`.
+    fn is_witness(&self, index: usize, state: &Self::State) -> bool;
 }
 
 type Condition<M> = fn(&M, &<M as Model>::State) -> bool;
 
-/// A function for each number.
-macro_rules! numbered {
+/// Expands to an array with one instance of `$f` per index.
+macro_rules! indexed {
     ($f:ident) => {
-        numbered!($f: 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30)
+        indexed!($f: 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30)
     };
-    ($f:ident: $($number:literal)*) => { [$($f::<M, $number>),*] };
+    ($f:ident: $($index:literal)*) => { [$($f::<M, $index>),*] };
 }
 
-/// The property that an invariant holds.
-pub fn invariant<M: Numbered>(id: &'static str, number: usize) -> Property<M> {
-    fn holds<M: Numbered, const NUMBER: usize>(model: &M, state: &M::State) -> bool {
-        model.holds(NUMBER, state)
+/// Returns the property that the invariant at `index` holds in every state.
+pub fn invariant<M: IndexedProperties>(id: &'static str, index: usize) -> Property<M> {
+    fn holds<M: IndexedProperties, const INDEX: usize>(model: &M, state: &M::State) -> bool {
+        model.holds(INDEX, state)
     }
-    let all: [Condition<M>; MOST] = numbered!(holds);
-    Property::always(id, all[number])
+    let all: [Condition<M>; MAX_INVARIANTS] = indexed!(holds);
+    Property::always(id, all[index])
 }
 
-/// The property that there is a witness of an invariant.
-pub fn witness<M: Numbered>(id: &'static str, number: usize) -> Property<M> {
-    fn is_witness<M: Numbered, const NUMBER: usize>(model: &M, state: &M::State) -> bool {
-        model.is_witness(NUMBER, state)
+/// Returns the property that some state is a witness of the invariant at `index`.
+pub fn witness<M: IndexedProperties>(id: &'static str, index: usize) -> Property<M> {
+    fn is_witness<M: IndexedProperties, const INDEX: usize>(model: &M, state: &M::State) -> bool {
+        model.is_witness(INDEX, state)
     }
-    let all: [Condition<M>; MOST] = numbered!(is_witness);
-    Property::sometimes(id, all[number])
+    let all: [Condition<M>; MAX_INVARIANTS] = indexed!(is_witness);
+    Property::sometimes(id, all[index])
 }

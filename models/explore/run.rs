@@ -1,188 +1,158 @@
-//! Runs models and shows how they get on.
+//! Runs a search with progress reports, and stops it on SIGINT or SIGTERM.
 
-use super::checked::{About, Checked, Named};
-use super::coverage::Tally;
-use super::progress::Gauge;
-use super::trace::Told;
+use super::checked::{Checked, InvariantIds};
+use super::coverage::Coverage;
+use super::progress::{self, ProgressTracker};
+use super::trace::TraceReport;
 use search::engine::{self, Discovery, Limits, Outcome, Progress};
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-/// One model within one set of bounds, explored.
+/// The result of searching one model within one set of bounds.
 pub struct Run {
-    /// The model, by name.
+    /// The name of the model.
     pub name: &'static str,
+    /// The bounds in the short form that tables use.
     pub bounds: String,
-    pub invariants: Vec<Named>,
+    /// The invariants that were checked.
+    pub invariants: Vec<InvariantIds>,
+    /// The state counts and discoveries of the search.
     pub outcome: Outcome,
-    /// Step by step, if there is one.
-    pub counterexample: Option<Told>,
-    /// Which kinds of input it exercised, if the model counts that.
-    pub tally: Option<Tally>,
-    /// What there is to say of it beside.
+    /// The trace to the violation, if there is one.
+    pub counterexample: Option<TraceReport>,
+    /// The kinds of input that the search exercised, if the model counts them.
+    pub coverage: Option<Coverage>,
+    /// See [`Checked::remark`].
     pub remark: Option<String>,
-    /// See [`Checked::beyond_budgets`].
-    pub beyond_budgets: Option<String>,
+    /// See [`Checked::unbounded_claim`].
+    pub unbounded_claim: Option<String>,
 }
 
 impl Run {
-    /// What has come of the exploration of a model.
+    /// Combines the outcome of a search with the description of its model.
     pub fn of<M: Checked>(model: &M, outcome: Outcome) -> Self {
-        let About {
-            name,
-            bounds,
-            invariants,
-            ..
-        } = model.about();
+        let info = model.info();
         let mut run = Self {
-            name,
-            bounds,
-            invariants,
+            name: info.name,
+            bounds: info.bounds,
+            invariants: info.invariants,
             outcome,
             counterexample: None,
-            tally: model.tally().map(Tally::so_far),
+            coverage: model.coverage().map(Coverage::snapshot),
             remark: model.remark(),
-            beyond_budgets: model.beyond_budgets(),
+            unbounded_claim: model.unbounded_claim(),
         };
         run.counterexample = run
             .violation()
             .filter(|violation| run.outcome.knows_way(violation))
-            .map(|violation| tell(model, &run.outcome, violation));
+            .map(|violation| counterexample(model, &run.outcome, violation));
         run
     }
 
-    /// The violation that was found, if any.
+    /// Returns the first violation of an invariant, if the search found one.
     pub fn violation(&self) -> Option<&Discovery> {
-        self.discoveries().find(|d| self.is_invariant(d.property))
+        let mut discoveries = self.outcome.discoveries.iter();
+        discoveries.find(|found| self.invariants.iter().any(|ids| ids.id == found.property))
     }
 
-    /// Whether a property was discovered: an invariant violated, a witness found.
+    /// Returns whether the search violated the invariant, or found the witness, named `property`.
     pub fn found(&self, property: &str) -> bool {
-        self.discoveries().any(|d| d.property == property)
-    }
-
-    fn discoveries(&self) -> impl Iterator<Item = &Discovery> {
-        self.outcome.discoveries.iter()
-    }
-
-    fn is_invariant(&self, property: &str) -> bool {
-        self.invariants
-            .iter()
-            .any(|invariant| invariant.id == property)
+        let mut discoveries = self.outcome.discoveries.iter();
+        discoveries.any(|found| found.property == property)
     }
 }
 
-/// Explores one model with a live line on the terminal, and lets `look` see each state with its
-/// depth. Control-C ends it early.
+/// Searches a model and reports progress under `title`. Calls `visit` with each state and its
+/// depth. SIGINT and SIGTERM stop the search early.
 pub fn explore<M: Checked>(
     title: &str,
     model: &M,
     limits: Limits,
-    look: &(dyn Fn(&M::State, usize) + Sync),
+    visit: &(dyn Fn(&M::State, usize) + Sync),
 ) -> Outcome {
     let progress = Arc::new(Progress::default());
     stop_on_interrupt(&progress);
     let started = Instant::now();
-    let mut gauge = Gauge::new(title);
-    with_live_line(
-        || engine::search_and_look(model, limits, &progress, look),
-        || gauge.line(&progress, started.elapsed()),
-    )
-}
-
-/// Runs `work` with a live line on the terminal, or a line now and then where there is none.
-#[cfg(not(target_family = "wasm"))]
-pub fn with_live_line<R>(work: impl FnOnce() -> R, mut line: impl FnMut() -> String + Send) -> R {
-    use console::errln;
-    use indicatif::{ProgressBar, ProgressStyle};
-    use std::io::IsTerminal as _;
-    use std::time::Duration;
-
-    let bar = ProgressBar::new_spinner();
-    bar.set_style(
-        ProgressStyle::with_template("{spinner} {msg}").expect("the template is a constant"),
+    let mut tracker = ProgressTracker::new(title);
+    let outcome = progress::report_while(
+        || engine::search_and_look(model, limits, &progress, visit),
+        || tracker.status(&progress, started.elapsed()),
     );
-    let mut last_line = Instant::now();
-    let result = engine::with_reports(work, || {
-        if std::io::stderr().is_terminal() {
-            bar.set_message(line());
-            bar.tick();
-        } else if last_line.elapsed() >= Duration::from_secs(10) {
-            last_line = Instant::now();
-            errln!("{}", line());
-        }
-    });
-    bar.finish_and_clear();
-    result
+    progress::add_finished_states(outcome.distinct);
+    outcome
 }
 
-/// The same where there is no other thread to write it.
-#[cfg(target_family = "wasm")]
-pub fn with_live_line<R>(work: impl FnOnce() -> R, _: impl FnMut() -> String + Send) -> R {
-    work()
+/// Runs `work` while showing the text from `line`: continuously on a terminal, otherwise every ten
+/// seconds.
+pub fn with_progress_line<R>(
+    work: impl FnOnce() -> R,
+    mut line: impl FnMut() -> String + Send,
+) -> R {
+    progress::report_while(work, || (line(), None))
 }
 
-/// The search that Control-C is to stop, and SIGTERM, by which batch systems and containers end what takes too long.
-fn current() -> &'static Mutex<Option<Arc<Progress>>> {
-    static CURRENT: OnceLock<Mutex<Option<Arc<Progress>>>> = OnceLock::new();
-    CURRENT.get_or_init(|| {
-        listen();
-        Mutex::new(None)
-    })
-}
-
-/// Without this a signal ends the program at once, as it always does.
-#[cfg(unix)]
-fn listen() {
-    use console::errln;
-    use signal_hook::consts::{SIGINT, SIGTERM};
-    match signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
-        Ok(mut signals) => drop(std::thread::spawn(move || {
-            signals.forever().for_each(|_| stop_current());
-        })),
-        Err(error) => {
-            errln!("check: Control-C will not print what is known so far: {error}");
-        }
-    }
-}
-
-/// Where there are no signals.
-#[cfg(not(unix))]
-fn listen() {}
-
-fn stop_on_interrupt(progress: &Arc<Progress>) {
-    *current().lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(progress));
-}
-
-/// From now on Control-C is noted: see [`interrupted`].
-pub fn listen_for_interrupt() {
-    stop_on_interrupt(&Arc::default());
-}
-
-#[cfg(unix)]
-fn stop_current() {
-    static PRESSED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-    if PRESSED.swap(true, Relaxed) {
-        std::process::exit(130); // Asked twice: at once.
-    }
-    INTERRUPTED.store(true, Relaxed);
-    if let Some(progress) = &*current().lock().unwrap_or_else(PoisonError::into_inner) {
-        progress.stop.store(true, Relaxed);
-    }
-}
-
-static INTERRUPTED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
-
-pub fn interrupted() -> bool {
-    INTERRUPTED.load(Relaxed)
-}
-
-/// The trace of a counterexample.
-pub fn tell<M: Checked>(model: &M, outcome: &Outcome, discovery: &Discovery) -> Told {
-    Told::of(
+/// Builds the trace that leads to `discovery`.
+pub fn counterexample<M: Checked>(
+    model: &M,
+    outcome: &Outcome,
+    discovery: &Discovery,
+) -> TraceReport {
+    TraceReport::of(
         model,
         &outcome.path(model, discovery),
         Some(discovery.property),
     )
 }
+
+/// The search that a signal stops. `None` until the signal handler is installed.
+static CURRENT_SEARCH: Mutex<Option<Arc<Progress>>> = Mutex::new(None);
+
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Catches SIGINT and SIGTERM from now on. [`interrupted`] reports whether one has arrived.
+pub fn listen_for_interrupt() {
+    stop_on_interrupt(&Arc::default());
+}
+
+/// Returns whether the process has received SIGINT or SIGTERM.
+pub fn interrupted() -> bool {
+    INTERRUPTED.load(Relaxed)
+}
+
+fn stop_on_interrupt(progress: &Arc<Progress>) {
+    let mut current = CURRENT_SEARCH
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    if current.replace(Arc::clone(progress)).is_none() {
+        install_signal_handler();
+    }
+}
+
+/// Makes the first signal stop the current search, so that its partial result is printed. A second
+/// signal exits immediately. Batch systems and container runtimes send SIGTERM at a time limit.
+#[cfg(unix)]
+fn install_signal_handler() {
+    use signal_hook::consts::{SIGINT, SIGTERM};
+
+    let on_signal = |_| {
+        if INTERRUPTED.swap(true, Relaxed) {
+            std::process::exit(130);
+        }
+        if let Some(progress) = &*CURRENT_SEARCH
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+        {
+            progress.stop.store(true, Relaxed);
+        }
+    };
+    match signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
+        Ok(mut signals) => drop(std::thread::spawn(move || {
+            signals.forever().for_each(on_signal)
+        })),
+        Err(error) => console::errln!("check: Ctrl-C will exit without a partial report: {error}"),
+    }
+}
+
+#[cfg(not(unix))]
+fn install_signal_handler() {}

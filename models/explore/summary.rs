@@ -1,72 +1,69 @@
-//! What a person reads of runs: a line or a row for each, what was found of each invariant, and what it comes to.
+//! Formats the results of searches: a row per search, the status of each invariant, and the verdict.
 
 use super::run::Run;
-use display::conclusion::{self, Conclusion};
+use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
-use display::table::{Rows, grouped, number, rate, seconds, table_of, words};
+use display::table::{
+    StreamingTable, grouped, number_column, rate, seconds, table_of, text_column,
+};
 use search::engine::End;
 use search::team::Failure;
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::time::Duration;
 
-/// One finished run in a line.
+/// The legend above the table of searches.
+pub const BOUNDS_LEGEND: &str = "\
+Any message can be lost, duplicated, delayed or reordered. The bounds limit all other events:
+  Zab models: (servers, writes, timeouts, crashes with restart)
+  service:    scenario (servers, elections, crashes, reconnects, expirations)
+  unbounded:  the number of transactions in flight at one time
+\"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help
+";
+
+/// The legend above the table of invariants.
+pub const STATUS_LEGEND: &str = "\
+holds: no state violates the invariant, and at least one state (its witness) tests it
+vacuous: no state violates the invariant, but no state tests it either
+";
+
+/// Above this probability of a hash collision, the report recommends a second run.
+const COLLISION_WARNING_THRESHOLD: f64 = 1e-4;
+
+/// Describes a finished search in one line.
 pub fn line(run: &Run) -> String {
     let outcome = &run.outcome;
-    let verdict = match outcome.end {
+    let result = match outcome.end {
         End::Complete => "complete".to_owned(),
-        End::Violation => {
-            format!(
-                "{} is VIOLATED",
-                run.violation().map_or("an invariant", |d| d.property)
-            )
-        }
+        End::Violation => format!("{} is VIOLATED", violated_invariant(run)),
         End::Stopped => "stopped early".to_owned(),
-        End::OutOfMemory => "stopped, since the memory is nearly used up (--max-memory)".to_owned(),
-        End::Failed => "stopped, since something has failed".to_owned(),
+        End::OutOfMemory => "stopped at the memory limit (--max-memory)".to_owned(),
+        End::Failed => "stopped by an error".to_owned(),
     };
+    let (distinct, time) = (grouped(outcome.distinct), seconds(outcome.elapsed));
     format!(
-        "{} {}: {verdict}, {} distinct states in {}",
-        run.name,
-        run.bounds,
-        grouped(outcome.distinct),
-        seconds(outcome.elapsed)
+        "{} {}: {result}, {distinct} distinct states in {time}",
+        run.name, run.bounds
     )
 }
 
-/// What the bounds in the first table mean.
-pub const BOUNDS: &str = "\
-Every message may be lost, repeated, delayed and reordered. Bounds limit the rest:
-  (servers, writes, timeouts, crashes with restart); for service: clients' scenario
-  (servers, elections, crashes, reconnects, expirations); for unbounded: what is alive at a time.
-  pending: saves become durable later, and a crash may lose them. Others: check run --help
-";
-
-/// The table of the runs, which is printed row by row.
-pub fn runs() -> Rows {
+/// Returns the layout of the table of searches. [`row`] supplies its cells.
+pub fn runs() -> StreamingTable {
     let columns = vec![
-        words("model", 14),
-        words("bounds", 48),
-        number("distinct", 10),
-        number("generated", 11),
-        number("depth", 5),
-        number("time", 7),
-        number("states/s", 8),
-        words("end", 11),
+        text_column("model", 14),
+        text_column("bounds", 48),
+        number_column("distinct", 10),
+        number_column("generated", 11),
+        number_column("depth", 5),
+        number_column("time", 7),
+        number_column("states/s", 8),
+        text_column("result", 11),
     ];
-    Rows::new(columns, 1)
+    StreamingTable::new(columns, 1)
 }
 
-/// How much a run has explored.
+/// Returns the cells of one search in the table of searches.
 pub fn row(run: &Run) -> [String; 8] {
     let outcome = &run.outcome;
-    let end = match outcome.end {
-        End::Complete => "complete",
-        End::Violation => "VIOLATION",
-        End::Stopped => "stopped",
-        End::OutOfMemory => "memory full",
-        End::Failed => "FAILED",
-    };
     [
         run.name.to_owned(),
         run.bounds.clone(),
@@ -75,73 +72,90 @@ pub fn row(run: &Run) -> [String; 8] {
         outcome.depth.to_string(),
         seconds(outcome.elapsed),
         rate(outcome.distinct, outcome.elapsed),
-        end.to_owned(),
+        end_label(outcome.end).to_owned(),
     ]
 }
 
-/// Above this a collision is too likely to rely on one run.
-const LIKELY: f64 = 1e-4;
-
-/// What there is to say below that table.
-pub fn remarks(runs: &[Run]) -> String {
-    let mut text = String::new();
-    for run in runs {
-        let outcome = &run.outcome;
-        if let Some(Failure(what)) = &outcome.failure {
-            let _ = writeln!(text, "{}", wrapped("", 4, what));
-        }
-        if matches!(outcome.end, End::Stopped | End::OutOfMemory) {
-            let (name, bounds, waiting) = (run.name, &run.bounds, grouped(outcome.queue));
-            let left = format!("{name} {bounds}: {waiting} states were still to be explored");
-            let _ = writeln!(text, "{}", wrapped("", 4, &left));
-        }
-        if let Some(remark) = &run.remark {
-            let _ = writeln!(text, "{}", wrapped("", 4, remark));
-        }
+/// Returns the table cell that shows how a search ended.
+pub fn end_label(end: End) -> &'static str {
+    match end {
+        End::Complete => "complete",
+        End::Violation => "VIOLATION",
+        End::Stopped => "stopped",
+        End::OutOfMemory => "memory full",
+        End::Failed => "FAILED",
     }
-    let collision = collision(runs);
-    let _ = writeln!(
-        text,
-        "Probability that a hash collision has hidden a state: {collision:.1e}"
-    );
-    if collision > LIKELY {
-        let _ = writeln!(
-            text,
-            "That is much: run it again with --hash-seed 1. Both together miss a state with a probability of {:.1e}.",
-            collision * collision
-        );
-    }
-    text
 }
 
-/// The chance that two different states had the same hash in any of the runs.
-pub fn collision(runs: &[Run]) -> f64 {
+/// Returns the notes below the table of searches: errors, unfinished searches, the models' remarks,
+/// and the probability of a hash collision.
+pub fn remarks(runs: &[Run]) -> String {
+    let mut notes = Vec::new();
+    for run in runs {
+        let outcome = &run.outcome;
+        if let Some(Failure(message)) = &outcome.failure {
+            notes.push(message.clone());
+        }
+        if matches!(outcome.end, End::Stopped | End::OutOfMemory) {
+            let (name, bounds, frontier) = (run.name, &run.bounds, grouped(outcome.queue));
+            notes.push(format!(
+                "{name} {bounds}: {frontier} states were still to be explored"
+            ));
+        }
+        notes.extend(run.remark.clone());
+    }
+    let probability = collision_probability(runs);
+    notes.push(format!(
+        "Probability that a hash collision has hidden a state: {probability:.1e}"
+    ));
+    if probability > COLLISION_WARNING_THRESHOLD {
+        notes.push(format!(
+            "To reduce it, repeat the search with --hash-seed 1. The probability that both searches \
+             miss a state is {:.1e}.",
+            probability * probability
+        ));
+    }
+    notes
+        .iter()
+        .map(|note| wrapped("", 4, note) + "\n")
+        .collect()
+}
+
+/// Returns the probability that two different states had the same hash in any of the searches.
+pub fn collision_probability(runs: &[Run]) -> f64 {
     runs.iter().map(|run| run.outcome.collision).sum()
 }
 
-/// What was found of an invariant, over all runs of each model.
-pub struct Judged {
+/// The result for one invariant across several searches.
+pub struct InvariantResult {
+    /// The id of the invariant.
     pub id: &'static str,
-    pub verdict: Verdict,
+    /// Whether the invariant holds, and whether any state tested it.
+    pub status: InvariantStatus,
+    /// The id of its witness.
     pub witness: &'static str,
-    /// The models in which the witness was found.
-    pub found_in: Vec<String>,
+    /// The names of the models in which the witness was found.
+    pub found_in: Vec<&'static str>,
 }
 
-/// `Holds` and `HoldsSoFar` mean that some state has put it to the test: its witness was found.
+/// Whether an invariant holds, and whether any state tested it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum InvariantStatus {
+    /// A state violates the invariant.
     Violated,
+    /// No state violates the invariant, and its witness was found.
     Holds,
-    /// No state put it to the test.
+    /// No state violates the invariant, but its witness was not found.
     Vacuous,
-    /// Not everything was explored.
+    /// Like `Holds`, but a search was incomplete.
     HoldsSoFar,
+    /// Like `Vacuous`, but a search was incomplete.
     VacuousSoFar,
 }
 
-impl Verdict {
-    pub fn words(self) -> &'static str {
+impl InvariantStatus {
+    /// Returns the text that reports use for this status.
+    pub fn label(self) -> &'static str {
         match self {
             Self::Violated => "VIOLATED",
             Self::Holds => "holds",
@@ -152,155 +166,130 @@ impl Verdict {
     }
 }
 
-/// What was found of each invariant.
-pub fn judged(runs: &[Run]) -> Vec<Judged> {
-    let judge = |id| {
-        let (witness, found_in) = witnesses(runs, id);
-        let broken = runs.iter().any(|run| run.found(id));
-        let complete = runs
-            .iter()
-            .filter(|run| run.invariants.iter().any(|i| i.id == id))
-            .all(|run| run.outcome.end == End::Complete);
-        let verdict = match (broken, complete, found_in.is_empty()) {
-            (true, ..) => Verdict::Violated,
-            (false, true, false) => Verdict::Holds,
-            (false, true, true) => Verdict::Vacuous,
-            (false, false, false) => Verdict::HoldsSoFar,
-            (false, false, true) => Verdict::VacuousSoFar,
+/// Returns the result for each invariant, in order of first appearance.
+pub fn invariant_results(runs: &[Run]) -> Vec<InvariantResult> {
+    let result_of = |id| {
+        let (mut witness, mut found_in, mut complete) = ("", BTreeSet::new(), true);
+        for run in runs {
+            for invariant in run.invariants.iter().filter(|invariant| invariant.id == id) {
+                witness = invariant.witness_id;
+                complete &= run.outcome.end == End::Complete;
+                found_in.extend(run.found(witness).then_some(run.name));
+            }
+        }
+        let violated = runs.iter().any(|run| run.found(id));
+        let status = match (violated, complete, found_in.is_empty()) {
+            (true, ..) => InvariantStatus::Violated,
+            (false, true, false) => InvariantStatus::Holds,
+            (false, true, true) => InvariantStatus::Vacuous,
+            (false, false, false) => InvariantStatus::HoldsSoFar,
+            (false, false, true) => InvariantStatus::VacuousSoFar,
         };
-        Judged {
+        InvariantResult {
             id,
-            verdict,
+            status,
             witness,
-            found_in,
+            found_in: found_in.into_iter().collect(),
         }
     };
-    invariants_of(runs).into_iter().map(judge).collect()
+    let mut seen = BTreeSet::new();
+    let ids = runs
+        .iter()
+        .flat_map(|run| &run.invariants)
+        .map(|invariant| invariant.id);
+    ids.filter(|id| seen.insert(*id)).map(result_of).collect()
 }
 
-/// What the verdicts mean.
-pub const VERDICTS: &str = "\
-holds: no state violates it, and some state tests it (its witness was found); vacuous: no state tests it
-";
-
-/// A row for each property.
-pub fn verdicts(runs: &[Run]) -> String {
+/// Formats a table with one row per invariant.
+pub fn invariant_table(runs: &[Run]) -> String {
     let mut table = table_of(&["invariant", "verdict", "witness", "found in"]);
-    for judged in judged(runs) {
-        let verdict = judged.verdict.words();
-        let found_in = match judged.found_in.is_empty() {
-            true => "not found".to_owned(),
-            false => judged.found_in.join(", "),
+    for result in invariant_results(runs) {
+        let found_in = if result.found_in.is_empty() {
+            "not found".to_owned()
+        } else {
+            result.found_in.join(", ")
         };
-        table.add_row([judged.id, verdict, judged.witness, &found_in]);
+        table.add_row([result.id, result.status.label(), result.witness, &found_in]);
     }
     table.trim_fmt()
 }
 
-fn invariants_of(runs: &[Run]) -> Vec<&'static str> {
-    let mut ids = Vec::new();
-    for invariant in runs.iter().flat_map(|run| &run.invariants) {
-        if !ids.contains(&invariant.id) {
-            ids.push(invariant.id);
-        }
-    }
-    ids
-}
-
-/// The id of the witness of an invariant, and the models in which it was found.
-fn witnesses(runs: &[Run], id: &str) -> (&'static str, Vec<String>) {
-    let mut witness = "";
-    let mut found = BTreeSet::new();
-    for run in runs {
-        for invariant in run.invariants.iter().filter(|i| i.id == id) {
-            witness = invariant.witness_id;
-            if run.found(witness) {
-                found.insert(run.name.to_owned());
-            }
-        }
-    }
-    (witness, found.into_iter().collect())
-}
-
-/// What becomes of a run that does not put every invariant to the test.
+/// Whether a check fails if no state tests some invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Witnesses {
-    /// It fails: default bounds are chosen so that they do.
-    Demanded,
-    /// It says so: somebody has chosen the bounds.
-    AsFound,
+    /// The check fails. The recorded bounds are chosen so that they test every invariant.
+    Required,
+    /// The check passes and reports the untested invariants. This applies to the user's own bounds.
+    Optional,
 }
 
-/// The witnesses that a model found within none of its bounds.
-fn missing(runs: &[Run]) -> Vec<String> {
+/// Returns the witnesses that a model did not find in any of its searches.
+fn missing_witnesses(runs: &[Run]) -> Vec<String> {
     let mut missing = BTreeSet::new();
     for run in runs {
-        for invariant in &run.invariants {
-            let name = run.name;
-            let of_model = runs.iter().filter(|other| other.name == name);
-            if !of_model
-                .into_iter()
-                .any(|other| other.found(invariant.witness_id))
+        for witness in run.invariants.iter().map(|invariant| invariant.witness_id) {
+            if !runs
+                .iter()
+                .any(|other| other.name == run.name && other.found(witness))
             {
-                missing.insert(format!("{} in {name}", invariant.witness_id));
+                missing.insert(format!("{witness} in {}", run.name));
             }
         }
     }
     missing.into_iter().collect()
 }
 
-/// What the runs come to.
+fn violated_invariant(run: &Run) -> &'static str {
+    run.violation()
+        .map_or("an invariant", |found| found.property)
+}
+
+/// Returns the verdict over `runs`. `planned` is the number of searches that should have run.
 pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclusion {
-    use conclusion::Verdict::{Failed, Incomplete, Passed};
-    let distinct: usize = runs.iter().map(|run| run.outcome.distinct).sum();
-    let elapsed: Duration = runs.iter().map(|run| run.outcome.elapsed).sum();
-    let missing = missing(runs);
+    let missing = missing_witnesses(runs);
+    let complete = runs
+        .iter()
+        .filter(|run| run.outcome.end == End::Complete)
+        .count();
     let violated = runs.iter().find(|run| run.outcome.end == End::Violation);
     let (verdict, reason) = if let Some(run) = violated {
-        let invariant = run
-            .violation()
-            .map_or("an invariant", |found| found.property);
+        let invariant = violated_invariant(run);
         (
-            Failed,
+            Verdict::Failed,
             format!("{invariant} is violated in {} {}", run.name, run.bounds),
         )
-    } else if runs.len() < planned || runs.iter().any(|run| run.outcome.end != End::Complete) {
-        let complete = runs.iter().filter(|run| run.outcome.end == End::Complete);
-        let complete = complete.count();
-        (
-            Incomplete,
-            format!("nothing is violated so far, {complete} of {planned} searches were finished"),
-        )
+    } else if complete < planned {
+        let reason =
+            format!("nothing is violated so far, {complete} of {planned} searches were finished");
+        (Verdict::Incomplete, reason)
     } else if missing.is_empty() {
-        (Passed, "every invariant holds".to_owned())
+        // The claim is only made here, where every invariant was tested, so it is never vacuous.
+        let claim = runs.iter().find_map(|run| run.unbounded_claim.as_ref());
+        let claim = claim.map(|claim| format!("; {claim}")).unwrap_or_default();
+        (
+            Verdict::Passed,
+            format!("every invariant holds within the bounds{claim}"),
+        )
+    } else if witnesses == Witnesses::Required {
+        (
+            Verdict::Failed,
+            format!("vacuous, no state is a witness for {}", missing.join(", ")),
+        )
     } else {
-        match witnesses {
-            Witnesses::Demanded => {
-                let missing = missing.join(", ");
-                (
-                    Failed,
-                    format!("vacuous, since nothing witnesses {missing}"),
-                )
-            }
-            Witnesses::AsFound => {
-                let judged = judged(runs);
-                let vacuous = judged.iter().filter(|judged| judged.found_in.is_empty());
-                let (vacuous, all) = (vacuous.count(), judged.len());
-                let reason = format!(
-                    "nothing is violated, but these bounds do not test {vacuous} of {all} invariants (vacuous)"
-                );
-                (Passed, reason)
-            }
-        }
+        let results = invariant_results(runs);
+        let vacuous = results.iter().filter(|result| result.found_in.is_empty());
+        let (vacuous, all) = (vacuous.count(), results.len());
+        let reason = format!(
+            "nothing is violated, but these bounds do not test {vacuous} of {all} invariants (vacuous)"
+        );
+        (Verdict::Passed, reason)
     };
-    let reason = match runs.iter().find_map(|run| run.beyond_budgets.as_ref()) {
-        Some(beyond) if verdict == Passed => format!("{reason}; {beyond}"),
-        Some(_) | None => reason,
-    };
-    let figures = format!(
+    let distinct: usize = runs.iter().map(|run| run.outcome.distinct).sum();
+    let elapsed: Duration = runs.iter().map(|run| run.outcome.elapsed).sum();
+    let totals = format!(
         "{} distinct states in {}",
         grouped(distinct),
         seconds(elapsed)
     );
-    Conclusion::new(verdict, reason).with_figures(figures)
+    Conclusion::new(verdict, reason).with_totals(totals)
 }

@@ -1,81 +1,75 @@
-//! A way through the states of a model as it is told: steps in words, servers in lines, and what is broken
-//! in the end, and why.
+//! Traces: readable descriptions of a path through a model.
 //!
-//! What it must never do: leave out a step.
+//! A trace lists every step, the state after it, and the invariant that the last state violates.
 
-use super::checked::Checked;
-use super::explorer;
-use display::style::{self, Paint, wrapped};
+use super::checked::{Checked, StateLine};
+
+use display::style::{self, Palette, wrapped};
 use search::engine::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt::Write as _;
 
-/// A way through the states of a model, in words and in a form that `check replay` takes again.
+/// A path through a model, in a form that people can read and `check replay` can replay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trace {
-    /// The model, by name.
+    /// The name of the model.
     pub model: String,
-    /// Its bounds, as options of the command line.
+    /// The bounds as command-line flags.
     pub bounds: String,
-    /// The variant of the protocol or of the service: `Unmodified`, or what is broken in it.
+    /// The name of the mutant, or [`UNMODIFIED`].
     pub variant: String,
-    /// The invariant that the last state breaks, if it breaks one.
+    /// The invariant that the last state violates, if any.
     pub invariant: Option<String>,
-    /// Which servers break it, and by which values.
+    /// The servers and values that violate the invariant.
     pub explanation: Option<String>,
+    /// The initial state.
     pub start: Start,
+    /// The steps in order.
     pub steps: Vec<Step>,
 }
 
-/// Where it begins.
+/// The initial state of a trace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
-    /// The place among the initial states of the model.
+    /// The index among the initial states of the model.
     pub number: usize,
-    pub lines: Vec<Line>,
+    /// The description of the state.
+    pub lines: Vec<StateLine>,
 }
 
-/// One step.
+/// One step of a trace.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// What happens, with all that tells it from what else could happen there.
+    /// The serialized action. It is unique among the actions enabled in the previous state.
     pub action: Value,
-    /// What happens, in words.
+    /// The description of the action.
     pub sentence: String,
-    /// What was sent in it for the first time.
+    /// The messages that this step sends for the first time.
     pub sent: Vec<String>,
-    /// The state after it.
-    pub lines: Vec<Line>,
+    /// The state after the step.
+    pub lines: Vec<StateLine>,
 }
 
-/// One server, client or log in a line.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Line {
-    pub text: String,
-    /// Whether the last step has changed it.
-    pub changed: bool,
-}
-
-/// A trace, and what goes with it while its model is at hand.
-pub struct Told {
+/// A trace and the additional output that can only be computed from its model.
+pub struct TraceReport {
+    /// The trace.
     pub trace: Trace,
-    /// The path of the last state in the explorer.
+    /// The address of the last state in the explorer, such as `0/3/1`.
     pub address: String,
     /// The command that opens the explorer on the model.
     pub command: String,
-    /// What there is to tell after the last state.
-    pub aftermath: String,
+    /// The text to print after the last state.
+    pub epilogue: String,
     /// The sequence diagram, as SVG.
     pub diagram: String,
 }
 
 impl Trace {
-    /// The trace of a path, which ends where `invariant` is broken, if one is.
+    /// Describes `path`. `invariant` is the invariant that its last state violates, if any.
     pub fn of<M: Checked>(model: &M, path: &Path<M>, invariant: Option<&str>) -> Self {
         let mut last = &path.init;
         let mut steps = Vec::new();
@@ -83,11 +77,11 @@ impl Trace {
             steps.push(Step::of(model, last, &step.action, &step.state));
             last = &step.state;
         }
-        let about = model.about();
+        let info = model.info();
         Self {
-            model: about.name.to_owned(),
-            bounds: about.bounds_as_flags,
-            variant: about.variant.unwrap_or_else(|| FAITHFUL.to_owned()),
+            model: info.name.to_owned(),
+            bounds: info.bounds_as_flags,
+            variant: info.variant.unwrap_or_else(|| UNMODIFIED.to_owned()),
             invariant: invariant.map(str::to_owned),
             explanation: invariant.and_then(|invariant| explain(model, path, invariant)),
             start: Start {
@@ -98,7 +92,7 @@ impl Trace {
         }
     }
 
-    /// What it is about, in a line.
+    /// Returns a one-line summary.
     pub fn title(&self) -> String {
         let steps = self.steps.len();
         match &self.invariant {
@@ -107,10 +101,17 @@ impl Trace {
         }
     }
 
-    /// The steps as a numbered list under a title, and at the end what is broken, and why.
-    pub fn text(&self, title: &str, paint: Paint) -> String {
-        let mut text = format!("\n{}\n\n", paint.strong(&format!("{title}:")));
-        push_step(&mut text, paint, "0.", "at first", &self.start.lines, &[]);
+    /// Formats the steps as a numbered list below `title`, followed by the violation.
+    pub fn text(&self, title: &str, palette: Palette) -> String {
+        let mut text = format!("\n{}\n\n", palette.strong(&format!("{title}:")));
+        push_step(
+            &mut text,
+            palette,
+            "0.",
+            "initial state",
+            &self.start.lines,
+            &[],
+        );
         for (number, step) in (1..).zip(&self.steps) {
             let Step {
                 sentence,
@@ -119,22 +120,22 @@ impl Trace {
                 ..
             } = step;
             let number = format!("{number}.");
-            push_step(&mut text, paint, &number, sentence, lines, sent);
+            push_step(&mut text, palette, &number, sentence, lines, sent);
         }
         if let Some(invariant) = &self.invariant {
             let why = self.explanation.as_deref().unwrap_or("it does not hold");
             let broken = wrapped("BROKEN: ", 4, &format!("{invariant}: {why}"));
-            let _ = writeln!(text, "\n{}", paint.broken(&broken));
+            let _ = writeln!(text, "\n{}", palette.broken(&broken));
         }
         text
     }
 }
 
-/// The name of the variant that changes nothing.
-pub const FAITHFUL: &str = "Unmodified";
+/// The name of the unmodified protocol in a trace file.
+pub const UNMODIFIED: &str = "Unmodified";
 
 impl Step {
-    /// One step of a model.
+    /// Describes the step from `before` to `after`.
     pub fn of<M: Checked>(
         model: &M,
         before: &M::State,
@@ -143,7 +144,7 @@ impl Step {
     ) -> Self {
         let sentence = model.format_action(action);
         Self {
-            action: model.saved(action),
+            action: model.action_to_json(action),
             sentence: match model.reason(before, action) {
                 Some(reason) => format!("{sentence}; {reason}"),
                 None => sentence,
@@ -154,38 +155,38 @@ impl Step {
     }
 }
 
-impl Told {
-    /// The trace of a path, with its diagram and the way to it in the explorer.
+impl TraceReport {
+    /// Builds the trace, the diagram and the explorer link for `path`.
     pub fn of<M: Checked>(model: &M, path: &Path<M>, invariant: Option<&str>) -> Self {
         let last = path.steps.last().map_or(&path.init, |step| &step.state);
         let trace = Trace::of(model, path, invariant);
         Self {
             address: path.address(),
-            command: explorer::explore_command(model),
-            aftermath: invariant.map_or_else(String::new, |id| model.aftermath(last, id)),
+            command: model.info().explore_command(),
+            epilogue: invariant.map_or_else(String::new, |id| model.epilogue(last, id)),
             diagram: model.diagram(&path_of(path)).draw(),
             trace,
         }
     }
 
-    /// Prints the whole.
+    /// Prints the report to standard output.
     pub fn print(&self) {
-        console::write_stdout(format_args!("{}", self.text(Paint::of_stdout())));
+        console::write_stdout(format_args!("{}", self.text(Palette::of_stdout())));
     }
 
-    /// The whole, as it is printed.
-    pub fn text(&self, paint: Paint) -> String {
+    /// Formats the report.
+    pub fn text(&self, palette: Palette) -> String {
         let (command, address) = (&self.command, &self.address);
         format!(
-            "{}{}\nTo walk through it:\n{}\nthen open\n  http://localhost:3000/#/steps/{address}\n\n",
-            self.trace.text(&self.trace.title(), paint),
-            self.aftermath,
+            "{}{}\nTo step through it in a browser, run\n{}\nthen open\n  http://localhost:3000/#/steps/{address}\n\n",
+            self.trace.text(&self.trace.title(), palette),
+            self.epilogue,
             style::command(command),
         )
     }
 }
 
-/// Why an invariant does not hold at the end of a path; `None` if it does.
+/// Explains why the last state of `path` violates `invariant`, or returns `None` if it holds.
 pub fn explain<M: Checked>(model: &M, path: &Path<M>, invariant: &str) -> Option<String> {
     let Some((last, before)) = path.steps.split_last() else {
         return model.explain(invariant, None, &path.init);
@@ -194,7 +195,7 @@ pub fn explain<M: Checked>(model: &M, path: &Path<M>, invariant: &str) -> Option
     model.explain(invariant, Some((before, &last.action)), &last.state)
 }
 
-/// A path as stateright has it: each state with the action that was taken there.
+/// Converts a path to stateright's form: each state with the action taken in it.
 fn path_of<M: Checked>(path: &Path<M>) -> Vec<(M::State, Option<M::Action>)> {
     let states = [&path.init].into_iter();
     let states = states.chain(path.steps.iter().map(|step| &step.state));
@@ -202,18 +203,18 @@ fn path_of<M: Checked>(path: &Path<M>) -> Vec<(M::State, Option<M::Action>)> {
     states.cloned().zip(actions.chain([None])).collect()
 }
 
-/// What the last state of a path breaks, and why.
-pub fn broken<M: Checked>(model: &M, path: &[(M::State, Option<M::Action>)]) -> Option<String> {
+/// Describes the first invariant that the last state of `path` violates, if any.
+pub fn violation<M: Checked>(model: &M, path: &[(M::State, Option<M::Action>)]) -> Option<String> {
     let (last, before) = path.split_last()?;
     let step = before.last();
     let step = step.and_then(|(before, action)| Some((before, action.as_ref()?)));
-    let invariant = *model.fallen(&last.0).first()?;
+    let invariant = *model.violated(&last.0).first()?;
     let why = model.explain(invariant, step, &last.0)?;
     Some(format!("{invariant}: {why}"))
 }
 
-/// The state after a step, as the explorer shows it: what the step has changed stands there before and after.
-pub fn outcome<M: Checked>(
+/// Formats the effect of a step as a diff of the two states, for stateright's explorer.
+pub fn step_diff<M: Checked>(
     model: &M,
     before: &M::State,
     action: &M::Action,
@@ -222,11 +223,13 @@ pub fn outcome<M: Checked>(
     let mut text = String::new();
     let lines = model.lines(Some(before), after);
     for (old, line) in model.lines(None, before).iter().zip(lines) {
-        let Line { text: new, changed } = line;
-        let _ = match changed {
-            false => writeln!(text, "  {new}"),
-            true if old.text == new => writeln!(text, "* {new}; changed in what is not shown"),
-            true => writeln!(text, "- {}\n+ {new}", old.text),
+        let StateLine { text: new, changed } = line;
+        let _ = if !changed {
+            writeln!(text, "  {new}")
+        } else if old.text == new {
+            writeln!(text, "* {new}; changed in fields that are not shown")
+        } else {
+            writeln!(text, "- {}\n+ {new}", old.text)
         };
     }
     for sent in model.sent(before, after) {
@@ -235,7 +238,7 @@ pub fn outcome<M: Checked>(
     if before == after {
         text.push_str("  Nothing changes.\n");
     }
-    for invariant in model.fallen(after) {
+    for invariant in model.violated(after) {
         let why = model.explain(invariant, Some((before, action)), after);
         let why = why.map_or(String::new(), |why| format!(": {why}"));
         let _ = writeln!(text, "  BROKEN: {invariant}{why}");
@@ -245,26 +248,27 @@ pub fn outcome<M: Checked>(
 
 fn push_step(
     text: &mut String,
-    paint: Paint,
+    palette: Palette,
     number: &str,
     sentence: &str,
-    lines: &[Line],
+    lines: &[StateLine],
     sent: &[String],
 ) {
     let sentence = wrapped(&format!("{number:>3} "), 4, sentence);
-    let _ = writeln!(text, "{}", paint.strong(&sentence));
-    for Line {
+    let _ = writeln!(text, "{}", palette.strong(&sentence));
+    for StateLine {
         text: line,
         changed,
     } in lines
     {
-        let marked = match changed {
-            true => paint.changed(&wrapped("  > ", 7, line)),
-            false => wrapped("    ", 7, line),
+        let marked = if *changed {
+            palette.changed(&wrapped("  > ", 7, line))
+        } else {
+            wrapped("    ", 7, line)
         };
         let _ = writeln!(text, "{marked}");
     }
     for sent in sent {
-        let _ = writeln!(text, "{}", paint.quiet(&wrapped("    sent ", 9, sent)));
+        let _ = writeln!(text, "{}", palette.quiet(&wrapped("    sent ", 9, sent)));
     }
 }

@@ -1,80 +1,77 @@
-//! Counterexamples as files.
+//! Reads and writes trace files.
 //!
-//! Spec: `spec/8-reports.md`, "Files". A file is JSON: a format, a version of it, and a [`Trace`]. What this must never do: take a damaged file, or
-//! one of another version, for a trace.
+//! A trace file is a JSON object with a format name, a format version and the fields of a
+//! [`Trace`]. Corrupt files and files of other versions are rejected.
+//!
+//! Spec: `spec/8-reports.md`.
 
+use super::error::{Error, FormatError};
 use super::trace::Trace;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::fs;
 use std::path::Path;
 
 const FORMAT: &str = "keepright trace";
 
-/// Changes whenever a file of before could be misunderstood, or its words are not those of today.
+/// The format version. Increase it when an older file could be misread, or when the text that a
+/// replay compares has changed.
 const VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
-struct File {
+struct TraceFile<T> {
     format: String,
     version: u32,
     #[serde(flatten)]
-    rest: serde_json::Map<String, serde_json::Value>,
+    trace: T,
 }
 
-/// Writes a trace to a file, for `check replay`.
-pub fn save(file: &Path, trace: &Trace) -> Result<(), String> {
-    let text = text(trace)?;
-    write(file, &text)
-}
-
-/// Writes a file that the command line has asked for.
-pub fn write(file: &Path, text: &str) -> Result<(), String> {
-    fs::write(file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
-}
-
-/// A trace as the text of a file.
-fn text(trace: &Trace) -> Result<String, String> {
-    #[derive(Serialize)]
-    struct Whole<'a> {
-        format: &'a str,
-        version: u32,
-        #[serde(flatten)]
-        trace: &'a Trace,
-    }
-    let whole = Whole {
-        format: FORMAT,
+/// Saves a trace for `check replay`.
+///
+/// # Errors
+///
+/// Fails if the file cannot be written.
+pub fn save(file: &Path, trace: &Trace) -> Result<(), Error> {
+    let contents = TraceFile {
+        format: FORMAT.to_owned(),
         version: VERSION,
         trace,
     };
-    let text = serde_json::to_string_pretty(&whole);
-    text.map(|text| text + "\n")
-        .map_err(|error| format!("cannot write the counterexample as JSON: {error}"))
+    let text = serde_json::to_string_pretty(&contents).expect("a trace has only string keys");
+    write(file, &(text + "\n"))
 }
 
-/// Reads a trace from a file.
-pub fn load(file: &Path) -> Result<Trace, String> {
-    let text = fs::read_to_string(file)
-        .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    parse(&text).map_err(|error| format!("{}: {error}", file.display()))
+/// Writes `text` to an output file.
+///
+/// # Errors
+///
+/// Fails if the file cannot be written. The error names the file.
+pub fn write(file: &Path, text: &str) -> Result<(), Error> {
+    fs::write(file, text).map_err(|error| Error::Write(file.to_owned(), error))
 }
 
-fn parse(text: &str) -> Result<Trace, String> {
-    let File {
-        format,
-        version,
-        rest,
-    } = serde_json::from_str(text).map_err(|error| {
-        format!("this is no counterexample that check --save has written: {error}")
-    })?;
-    if format != FORMAT {
-        return Err(format!("the format is {format:?}, not {FORMAT:?}"));
+/// Loads a trace.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read, is corrupt, or has another format or version.
+pub fn load(file: &Path) -> Result<Trace, Error> {
+    let text = fs::read_to_string(file).map_err(|error| Error::Read(file.to_owned(), error))?;
+    parse(&text).map_err(|error| Error::Format(file.to_owned(), error))
+}
+
+fn parse(text: &str) -> Result<Trace, FormatError> {
+    // Check the header first: the other fields may differ in another version.
+    let file: TraceFile<Map<String, Value>> =
+        serde_json::from_str(text).map_err(FormatError::NotATrace)?;
+    if file.format != FORMAT {
+        return Err(FormatError::UnknownFormat(file.format));
     }
-    if version != VERSION {
-        return Err(format!(
-            "the format has version {version}; this check reads version {VERSION}: \
-             take the check that has written the file, or find the counterexample anew"
-        ));
+    if file.version != VERSION {
+        return Err(FormatError::Version {
+            found: file.version,
+            supported: VERSION,
+        });
     }
-    serde_json::from_value(rest.into())
-        .map_err(|error| format!("the counterexample is damaged: {error}"))
+    serde_json::from_value(file.trace.into()).map_err(FormatError::Corrupt)
 }

@@ -14,9 +14,11 @@ use crate::zab::model::{Environment, Setting};
 use crate::zab::state::World;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
-use display::style::Paint;
-use display::table::{Rows, align_right, grouped, number, seconds, table_of, words};
-use explore::coverage::Tally;
+use display::style::Palette;
+use display::table::{
+    StreamingTable, align_right, grouped, number_column, seconds, table_of, text_column,
+};
+use explore::coverage::Coverage;
 use explore::run;
 use explore::trace::Trace;
 use search::engine::{End, Limits, Outcome};
@@ -112,7 +114,7 @@ pub fn run_all(
     runs: &[(&'static Spec, Bounds)],
     worst: bool,
     limits: Limits,
-    tally: &Tally,
+    tally: &Coverage,
 ) -> Conclusion {
     let mut done = Vec::new();
     let table = lengths();
@@ -177,7 +179,7 @@ impl Explored {
     }
 
     /// A row for each schedule.
-    fn print_lengths(&self, table: &Rows) {
+    fn print_lengths(&self, table: &StreamingTable) {
         let found = self.found.iter();
         for (i, found) in found
             .filter(|found| !found.histogram.is_empty())
@@ -202,8 +204,11 @@ impl Explored {
         let Some(discovery) = self.outcome.discoveries.first() else {
             return;
         };
-        let counterexample = run::tell(&self.checked.model, &self.outcome, discovery);
-        console::write_stdout(format_args!("{}", counterexample.text(Paint::of_stdout())));
+        let counterexample = run::counterexample(&self.checked.model, &self.outcome, discovery);
+        console::write_stdout(format_args!(
+            "{}",
+            counterexample.text(Palette::of_stdout())
+        ));
     }
 
     fn print_worst(&self) {
@@ -213,7 +218,7 @@ impl Explored {
         let path = self.outcome.path_to(&self.checked.model, found.fingerprint);
         let title = format!("the worst state of {}", self.name());
         let trace = Trace::of(&self.checked.model, &path, None);
-        console::write_stdout(format_args!("{}", trace.text(&title, Paint::of_stdout())));
+        console::write_stdout(format_args!("{}", trace.text(&title, Palette::of_stdout())));
         let last = path.steps.last().map_or(&path.init, |step| &step.state);
         let rounds = usize::from(found.worst.rounds);
         console::write_stdout(format_args!(
@@ -240,18 +245,18 @@ messages of the last round arrive, and due timers fire. The schedules:
 ";
 
 /// The table with a row for each run and schedule: how long it takes at most.
-fn lengths() -> Rows {
+fn lengths() -> StreamingTable {
     let columns = vec![
-        words("model", 8),
-        words("bounds", 40),
-        number("states", 9),
-        words("schedule", 9),
-        number("rounds", 6),
-        number("steps", 5),
-        number("from depth", 10),
-        number("time", 7),
+        text_column("model", 8),
+        text_column("bounds", 40),
+        number_column("states", 9),
+        text_column("schedule", 9),
+        number_column("rounds", 6),
+        number_column("steps", 5),
+        number_column("from depth", 10),
+        number_column("time", 7),
     ];
-    Rows::new(columns, 1)
+    StreamingTable::new(columns, 1)
 }
 
 /// The upper ends of the classes of the distribution, in rounds.

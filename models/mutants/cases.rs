@@ -5,7 +5,7 @@ use crate::liveness::{converge, convergence};
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::{Environment, Setting};
-use explore::checked::{Exploration, Tried};
+use explore::exploration::{Exploration, MutantCase};
 use zab::Mutant;
 
 /// Every mutant and every bug that a variant brings back, each with where it is caught.
@@ -32,7 +32,7 @@ pub fn environment(
 
 impl Case {
     /// The model and the bounds, to be read.
-    pub fn place(&self) -> String {
+    pub fn configuration(&self) -> String {
         format!("{} {}", self.model, self.bounds)
     }
 
@@ -65,9 +65,9 @@ impl Case {
     }
 }
 
-impl Tried for Case {
-    fn place(&self) -> String {
-        Self::place(self)
+impl MutantCase for Case {
+    fn configuration(&self) -> String {
+        Self::configuration(self)
     }
 
     fn invariant(&self) -> &'static str {
@@ -78,10 +78,10 @@ impl Tried for Case {
         Box::new(self.environment())
     }
 
-    fn in_smaller_bounds(&self) -> Vec<Box<dyn Tried>> {
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
         let smaller = self.smaller();
         smaller
-            .map(|case| Box::new(case) as Box<dyn Tried>)
+            .map(|case| Box::new(case) as Box<dyn MutantCase>)
             .collect()
     }
 }

@@ -3,9 +3,9 @@
 use crate::bugs::case::Case;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
-use explore::checked::Tried;
+use explore::exploration::MutantCase;
 use explore::run::{explore, interrupted};
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
 
 /// How the unmodified protocol does where bugs were found.
@@ -20,7 +20,10 @@ pub struct Faithful {
 pub fn explore_faithful<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Faithful {
     let mut places: Vec<&Case> = Vec::new();
     for case in cases {
-        if places.iter().all(|known| known.place() != case.place()) {
+        if places
+            .iter()
+            .all(|known| known.configuration() != case.configuration())
+        {
             places.push(case);
         }
     }
@@ -30,12 +33,12 @@ pub fn explore_faithful<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limit
         failed: Vec::new(),
     };
     for place in places {
-        let title = format!("faithful in {}", place.place());
+        let title = format!("faithful in {}", place.configuration());
         let outcome = explore(&title, &place.faithful(), limits, &|_, _| {});
         match outcome.end {
             End::Complete => faithful.passed += 1,
             End::Violation | End::Stopped | End::OutOfMemory | End::Failed => {
-                faithful.failed.push(place.place())
+                faithful.failed.push(place.configuration())
             }
         }
         if interrupted() {
@@ -75,7 +78,7 @@ pub struct Smaller {
 
 /// Explores the next smaller bounds of each case: nothing should be found there.
 pub fn explore_smaller<'a>(
-    cases: impl Iterator<Item = (&'a str, &'a dyn Tried)>,
+    cases: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
     limits: Limits,
 ) -> Smaller {
     let mut smaller = Smaller {
@@ -83,11 +86,11 @@ pub fn explore_smaller<'a>(
         found_in: Vec::new(),
     };
     for (name, case) in cases {
-        for place in case.in_smaller_bounds() {
-            let (outcome, _) = try_out(name, &*place, limits, false);
+        for place in case.smaller_cases() {
+            let (outcome, _) = find_violation(name, &*place, limits, false);
             smaller.explored += 1;
             if outcome.end != End::Complete {
-                let (invariant, place) = (case.invariant(), place.place());
+                let (invariant, place) = (case.invariant(), place.configuration());
                 let found = format!("{name}: {invariant} is violated in {place} as well");
                 smaller.found_in.push(found);
             }
@@ -125,12 +128,12 @@ impl Smaller {
 }
 
 /// Explores a broken variant, with its counterexample if that is wanted.
-pub fn try_out(
+pub fn find_violation(
     name: &str,
-    case: &dyn Tried,
+    case: &dyn MutantCase,
     limits: Limits,
     told: bool,
-) -> (Outcome, Option<Told>) {
-    let title = format!("{name} in {}", case.place());
-    case.exploration().try_out(&title, limits, told)
+) -> (Outcome, Option<TraceReport>) {
+    let title = format!("{name} in {}", case.configuration());
+    case.exploration().find_violation(&title, limits, told)
 }

@@ -10,7 +10,7 @@ pub mod unbounded;
 use crate::bugs::{self, case::Case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
-use explore::checked::Tried;
+use explore::exploration::MutantCase;
 use zab::Mutant;
 
 /// A variant, and where it is caught.
@@ -42,25 +42,25 @@ const TWO_MOVE_ON: Bounds = Bounds {
 };
 
 /// Every mutant with its case.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
-    let boxed = |mutant: &NamedMutant| Box::new(mutant.case) as Box<dyn Tried>;
+pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    let boxed = |mutant: &NamedMutant| Box::new(mutant.case) as Box<dyn MutantCase>;
     ALL.iter().map(move |mutant| (mutant.name, boxed(mutant)))
 }
 
 /// Those of all models.
-pub fn everywhere() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
+pub fn everywhere() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
     all().chain(elsewhere())
 }
 
 /// Those of the service and of the other protocols.
-pub fn elsewhere() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
+pub fn elsewhere() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
     let others = protocols::ALL.iter().flat_map(|kind| kind.mutants());
     service::mutants::all().chain(others)
 }
 
 /// The mutant, or the bug of the past, with this name, in its first case.
-pub fn find(name: &str) -> Option<Box<dyn Tried>> {
-    let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn Tried>));
+pub fn find(name: &str) -> Option<Box<dyn MutantCase>> {
+    let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn MutantCase>));
     let mut all = everywhere().chain(bugs);
     all.find(|(known, _)| *known == name).map(|(_, case)| case)
 }

@@ -6,7 +6,7 @@ use super::cases;
 use crate::liveness::convergence;
 use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
-use explore::checked::{Exploration, Tried};
+use explore::exploration::{Exploration, MutantCase};
 use zab::Mutant;
 
 /// A mutant or a bug in the model without budgets.
@@ -47,8 +47,8 @@ pub fn cases() -> impl Iterator<Item = Case> {
 }
 
 /// The same, each with its name.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
-    cases().map(|case| (case.name, Box::new(case) as Box<dyn Tried>))
+pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    cases().map(|case| (case.name, Box::new(case) as Box<dyn MutantCase>))
 }
 
 impl Case {
@@ -60,8 +60,8 @@ impl Case {
     }
 }
 
-impl Tried for Case {
-    fn place(&self) -> String {
+impl MutantCase for Case {
+    fn configuration(&self) -> String {
         self.bounds.to_string()
     }
 
@@ -73,7 +73,7 @@ impl Tried for Case {
         Box::new(self.model(&[self.invariant]))
     }
 
-    fn in_smaller_bounds(&self) -> Vec<Box<dyn Tried>> {
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
         Vec::new() // There is no budget to make smaller.
     }
 }

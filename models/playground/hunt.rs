@@ -9,7 +9,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::model::{Action, Environment};
 use crate::zab::state::{Budget, HashSums, World};
 use crate::zab::successors::SuccessorCache;
-use explore::properties::{self, Numbered};
+use explore::properties::{self, IndexedProperties};
 use search::engine::{self, End, Expand, Limits, Progress, Successor};
 use stateright::{Model, Property};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -126,7 +126,7 @@ impl Model for Onward {
     }
 }
 
-impl Numbered for Onward {
+impl IndexedProperties for Onward {
     fn holds(&self, number: usize, world: &World) -> bool {
         let property = &self.environment.properties[number];
         (property.condition)(&self.environment, world)

@@ -148,7 +148,7 @@ impl Run {
             .local_step(server.get(), &stage.world.budget, action);
         if let Some(world) = self.model.next_state(&stage.world, action) {
             next.world = world;
-            next.broken = self.model.fallen(&next.world);
+            next.broken = self.model.violated(&next.world);
         }
         let sent = effect.map_or_else(Default::default, |effect| effect.sent);
         for envelope in self.model.intern_envelopes(sent) {
@@ -223,7 +223,7 @@ impl Stage {
         let mut envelopes: Vec<_> = world.network().collect();
         envelopes.sort_by_cached_key(|e| (e.src, e.dst, e.message.to_string()));
         let mut first = Self {
-            broken: model.fallen(&world),
+            broken: model.violated(&world),
             world,
             letters: Vec::new(),
             cut: Vec::new(),

@@ -8,7 +8,7 @@ use crate::zab::diagram;
 use crate::zab::explain;
 use crate::zab::model::Action;
 use crate::zab::state::{Process, Writes};
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use explore::checked::Checked as _;
 use serde_json::{Value, json};
 use stateright::Model as _;
@@ -54,12 +54,13 @@ pub fn of(run: &Run, at: usize, invariants: &toml::Table) -> Value {
 fn server(run: &Run, stage: &Stage, before: Option<&Stage>, id: ServerId) -> Value {
     let known = stage.world.server(id);
     let process = &known.get().process;
-    let Stand { kind, words } = diagram::role_label(process.state.as_ref().map(State::role));
+    let LaneState { kind, label: words } =
+        diagram::role_label(process.state.as_ref().map(State::role));
     let kind = match kind {
-        Kind::Down => "down",
-        Kind::Idle => "looking",
-        Kind::Follows => "following",
-        Kind::Leads => "leading",
+        LaneRole::Down => "down",
+        LaneRole::Idle => "looking",
+        LaneRole::Follows => "following",
+        LaneRole::Leads => "leading",
     };
     let acts = run.acts(stage).into_iter();
     let acts = acts.filter(|action| action.server() == id).map(|action| {

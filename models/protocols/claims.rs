@@ -7,9 +7,9 @@ use super::protocol::Term;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::table;
-use explore::checked::Tried;
+use explore::exploration::MutantCase;
 use explore::run::interrupted;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -24,22 +24,29 @@ pub struct Property {
 /// A known weakness, and where it is searched for.
 pub struct Claimed {
     pub property: Property,
-    pub case: Box<dyn Tried>,
+    pub case: Box<dyn MutantCase>,
 }
 
 /// What became of a claim.
 pub struct Found<'a> {
     pub claimed: &'a Claimed,
     pub outcome: Outcome,
-    pub told: Option<Told>,
+    pub told: Option<TraceReport>,
 }
 
 /// Looks for each counterexample.
 pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
     let mut all = Vec::new();
     for claimed in claims {
-        let title = format!("{} in {}", claimed.property.id, claimed.case.place());
-        let (outcome, told) = claimed.case.exploration().try_out(&title, limits, true);
+        let title = format!(
+            "{} in {}",
+            claimed.property.id,
+            claimed.case.configuration()
+        );
+        let (outcome, told) = claimed
+            .case
+            .exploration()
+            .find_violation(&title, limits, true);
         all.push(Found {
             claimed,
             outcome,
@@ -87,7 +94,7 @@ pub fn table(all: &[Found<'_>]) -> String {
         let steps = found.outcome.discoveries.first();
         table.add_row([
             id,
-            &found.claimed.case.place(),
+            &found.claimed.case.configuration(),
             &steps.map_or(String::new(), |found| (found.depth - 1).to_string()),
             &table::grouped(steps.map_or(found.outcome.distinct, |found| found.states)),
             found.verdict(),
@@ -122,7 +129,7 @@ pub fn json(all: &[Found<'_>]) -> Value {
             "id": id,
             "term": format!("{term:?}").to_lowercase(),
             "prose": prose,
-            "place": found.claimed.case.place(),
+            "place": found.claimed.case.configuration(),
             "verdict": found.verdict(),
             "steps": steps,
             "trace": found.told.as_ref().map(|told| &told.trace),

@@ -3,9 +3,10 @@
 use super::environment::{Action, Ensemble, Envelope, World, client};
 use super::protocol::Protocol;
 use display::messages::Messages;
-use display::svg::{Diagram, Kind, Mark, Row, Stand};
-use explore::explorer;
-use explore::trace::{self, Line};
+use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use explore::checked::Checked as _;
+use explore::checked::StateLine;
+use explore::trace;
 use serde_json::{Value, json};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
@@ -54,7 +55,11 @@ pub fn saved<P: Protocol>(action: &Action<P>) -> Value {
 }
 
 /// Each server of a state in a line.
-pub fn lines<P: Protocol>(protocol: &P, before: Option<&World<P>>, world: &World<P>) -> Vec<Line> {
+pub fn lines<P: Protocol>(
+    protocol: &P,
+    before: Option<&World<P>>,
+    world: &World<P>,
+) -> Vec<StateLine> {
     let line = |id: Id| {
         let node = world.node(id);
         let words = match (&node.state, &node.disk) {
@@ -64,7 +69,7 @@ pub fn lines<P: Protocol>(protocol: &P, before: Option<&World<P>>, world: &World
         };
         let cut_off = |world: &World<P>| world.isolated == Some(id);
         let cut = if cut_off(world) { "; cut off" } else { "" };
-        Line {
+        StateLine {
             text: format!("{}  {words}{cut}", protocol.name_of(id)),
             changed: before
                 .is_some_and(|before| before.node(id) != node || cut_off(before) != cut_off(world)),
@@ -107,23 +112,23 @@ pub fn diagram<P: Protocol>(
             .and_then(|before| path[before].1.as_ref());
         let stand = |id| match world.state(id) {
             Some(state) => protocol.stand(state),
-            None => Stand {
-                kind: Kind::Down,
-                words: "down".to_owned(),
+            None => LaneState {
+                kind: LaneRole::Down,
+                label: "down".to_owned(),
             },
         };
-        let of_client = Stand {
-            kind: Kind::Idle,
-            words: String::new(),
+        let of_client = LaneState {
+            kind: LaneRole::Idle,
+            label: String::new(),
         };
         rows.push(Row {
             number: row as u64,
             clock: None,
             text: taken.map_or_else(
-                || "at first".to_owned(),
+                || "initial state".to_owned(),
                 |action| sentence(protocol, action),
             ),
-            stands: world.ids().map(stand).chain([of_client]).collect(),
+            states: world.ids().map(stand).chain([of_client]).collect(),
             marks: taken.map(mark).into_iter().collect(),
             arrow: taken.and_then(|action| {
                 let Action::Deliver(envelope) = action else {
@@ -135,17 +140,17 @@ pub fn diagram<P: Protocol>(
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
             let words = || protocol.message(&envelope.message);
-            messages.is_under_way(envelope.clone(), row, from, to, words);
+            messages.record_in_flight(envelope.clone(), row, from, to, words);
         }
     }
     let ids = path.first().into_iter().flat_map(|(world, _)| world.ids());
     let names = ids.map(|id| protocol.name_of(id));
     Diagram {
-        title: explorer::heading(model),
+        title: model.info().heading(),
         lanes: names.chain(["client".to_owned()]).collect(),
         rows,
         undelivered: messages.undelivered(&[], ""),
-        broken: trace::broken(model, path),
+        violation: trace::violation(model, path),
     }
 }
 

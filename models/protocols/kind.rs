@@ -7,8 +7,8 @@ use super::environment::Ensemble;
 use super::protocol::{Card, Mutant, Protocol};
 use super::spawn::{self, Answer};
 use display::unknown::unknown;
-use explore::checked::{Exploration, Tried};
 use explore::erased::AnyModel;
+use explore::exploration::{Exploration, MutantCase};
 use std::marker::PhantomData;
 
 /// A protocol, whatever its types are.
@@ -33,7 +33,7 @@ pub trait Kind: Sync {
         mutant: Option<&str>,
         id: Option<&str>,
     ) -> Result<Box<dyn Exploration>, String>;
-    fn mutants(&self) -> Vec<(&'static str, Box<dyn Tried>)>;
+    fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)>;
     /// What the first command costs, and the next one.
     fn cost(&self) -> (Cost, Option<Cost>);
     /// What the notes claim; within these bounds, or where each is found.
@@ -145,14 +145,14 @@ impl<P: Protocol> Kind for Of<P> {
         Ok(boxed(Ensemble::<P>::new(bounds, broken, ids, false)))
     }
 
-    fn mutants(&self) -> Vec<(&'static str, Box<dyn Tried>)> {
+    fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)> {
         let row = |mutant: &Mutant<P::Rule>| {
             let case = Case::<P> {
                 bounds: mutant.bounds,
                 broken: Some(mutant.rule),
                 id: mutant.invariant,
             };
-            (mutant.name, Box::new(case) as Box<dyn Tried>)
+            (mutant.name, Box::new(case) as Box<dyn MutantCase>)
         };
         P::MUTANTS.iter().map(row).collect()
     }
@@ -182,8 +182,8 @@ impl<P: Protocol> Kind for Of<P> {
     }
 }
 
-impl<P: Protocol> Tried for Case<P> {
-    fn place(&self) -> String {
+impl<P: Protocol> MutantCase for Case<P> {
+    fn configuration(&self) -> String {
         format!("{} {}", P::CARD.name, self.bounds)
     }
 
@@ -196,13 +196,13 @@ impl<P: Protocol> Tried for Case<P> {
         boxed(Ensemble::<P>::new(bounds, broken, vec![id], false))
     }
 
-    fn in_smaller_bounds(&self) -> Vec<Box<dyn Tried>> {
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
         let smaller = |bounds| {
             Box::new(Self {
                 bounds,
                 broken: self.broken,
                 id: self.id,
-            }) as Box<dyn Tried>
+            }) as Box<dyn MutantCase>
         };
         self.bounds.smaller().into_iter().map(smaller).collect()
     }

@@ -6,9 +6,9 @@ use super::explain;
 use super::protocol::Protocol;
 use super::reachability::Ways;
 use display::svg::Diagram;
-use explore::checked::{About, Checked, Named};
-use explore::properties::{self, Numbered};
-use explore::trace::Line;
+use explore::checked::StateLine;
+use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use serde_json::Value;
 use stateright::{Model, Property};
@@ -59,7 +59,7 @@ impl<P: Protocol> Ensemble<P> {
 }
 
 /// The claims come after the invariants.
-impl<P: Protocol> Numbered for Ensemble<P> {
+impl<P: Protocol> IndexedProperties for Ensemble<P> {
     fn holds(&self, number: usize, world: &World<P>) -> bool {
         self.objection(number, world).is_none()
     }
@@ -106,18 +106,19 @@ impl<P: Protocol> Expand for Ensemble<P> {
 }
 
 impl<P: Protocol> Checked for Ensemble<P> {
-    fn about(&self) -> About {
+    fn info(&self) -> ModelInfo {
         let checked = P::INVARIANTS.iter();
         let checked = checked.filter(|invariant| self.ids.contains(&invariant.id));
-        let named = checked.map(|invariant| Named {
+        let named = checked.map(|invariant| InvariantIds {
             id: invariant.id,
             witness_id: invariant.witness_id,
         });
         let (name, bounds) = (P::CARD.name, self.bounds);
-        let mut about = About::faithful(name, bounds.to_string(), bounds.flags()).checking(named);
+        let mut about =
+            ModelInfo::unmodified(name, bounds.to_string(), bounds.flags()).with_invariants(named);
         let mut mutants = P::MUTANTS.iter();
         if let Some(mutant) = mutants.find(|mutant| Some(mutant.rule) == self.broken) {
-            about = about.broken(mutant.name, mutant.name.to_owned());
+            about = about.with_mutant(mutant.name, mutant.name.to_owned());
         }
         let claimed = P::CLAIMS.iter().find(|claim| self.ids.contains(&claim.id));
         if let Some(claim) = claimed {
@@ -126,7 +127,7 @@ impl<P: Protocol> Checked for Ensemble<P> {
         about
     }
 
-    fn lines(&self, before: Option<&World<P>>, world: &World<P>) -> Vec<Line> {
+    fn lines(&self, before: Option<&World<P>>, world: &World<P>) -> Vec<StateLine> {
         explain::lines(&self.protocol, before, world)
     }
 
@@ -134,11 +135,11 @@ impl<P: Protocol> Checked for Ensemble<P> {
         explain::sent(&self.protocol, before, after)
     }
 
-    fn saved(&self, action: &Action<P>) -> Value {
+    fn action_to_json(&self, action: &Action<P>) -> Value {
         explain::saved(action)
     }
 
-    fn fallen(&self, world: &World<P>) -> Vec<&'static str> {
+    fn violated(&self, world: &World<P>) -> Vec<&'static str> {
         let asked = self.asked();
         let fallen = asked.filter(|(number, _)| self.objection(*number, world).is_some());
         fallen.map(|(_, id)| id).collect()

@@ -2,7 +2,7 @@
 
 use super::bounds::Bounds;
 use super::environment::{Ensemble, Envelope, World};
-use display::svg::Stand;
+use display::svg::LaneState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stateright::actor::{Actor, Id};
@@ -21,7 +21,7 @@ pub trait Told: Actor {
     /// What a timer means when it fires: "proposer 1 ...".
     fn timeout(&self, timer: &Self::Timer) -> &'static str;
     /// How its lane is drawn.
-    fn stand(&self, state: &Self::State) -> Stand;
+    fn stand(&self, state: &Self::State) -> LaneState;
 }
 
 /// An actor with all that it takes to explore it and to tell of it. One value is the configuration of all servers.

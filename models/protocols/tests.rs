@@ -34,9 +34,9 @@ fn assert_hold(large: bool) {
     for kind in ALL.iter().filter(|kind| is_large(**kind) == large) {
         let name = kind.card().name;
         let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
-        let verdicts = summary::verdicts(&runs);
+        let verdicts = summary::invariant_table(&runs);
         assert!(
-            summary::conclusion(&runs, runs.len(), Witnesses::Demanded).is_passed(),
+            summary::conclusion(&runs, runs.len(), Witnesses::Required).is_passed(),
             "{name}:\n{verdicts}"
         );
         for Run {

@@ -2,7 +2,7 @@
 
 use super::environment::{Ensemble, Node, World};
 use super::protocol::Protocol;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
@@ -82,13 +82,13 @@ pub fn changed<P: Protocol>(
     })
 }
 
-pub fn stand(standing: Standing, words: String) -> Stand {
+pub fn stand(standing: Standing, words: String) -> LaneState {
     let kind = match standing {
-        Standing::Working => Kind::Idle,
-        Standing::Prepared | Standing::PreCommitted => Kind::Follows,
-        Standing::Ended(_) => Kind::Leads,
+        Standing::Working => LaneRole::Idle,
+        Standing::Prepared | Standing::PreCommitted => LaneRole::Follows,
+        Standing::Ended(_) => LaneRole::Leads,
     };
-    Stand { kind, words }
+    LaneState { kind, label: words }
 }
 
 impl fmt::Display for Outcome {

@@ -3,9 +3,9 @@
 //! How the steps are compared is in `models/explore/retrace.rs`.
 
 use console::outln;
-use explore::checked::Exploration;
-use explore::output::Files;
-use explore::trace::{Told, Trace};
+use explore::exploration::Exploration;
+use explore::output::OutputFiles;
+use explore::trace::{Trace, TraceReport};
 use explore::trace_file;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ pub fn run(
     paths: &[PathBuf],
     open: Open,
     port: Option<u16>,
-    output: &Files,
+    output: &OutputFiles,
 ) -> Result<bool, String> {
     let mut holds = true;
     let mut last = None;
@@ -39,11 +39,13 @@ pub fn run(
 }
 
 /// Takes the steps of a file again.
-pub fn file(path: &Path, open: Open) -> Result<(Box<dyn Exploration>, Told), String> {
+pub fn file(path: &Path, open: Open) -> Result<(Box<dyn Exploration>, TraceReport), String> {
     let trace = trace_file::load(path)?;
     let in_file = |error| format!("{}: {error}", path.display());
     let exploration = open(&trace).map_err(in_file)?;
-    let told = exploration.replay(&trace).map_err(in_file)?;
+    let told = exploration
+        .replay(&trace)
+        .map_err(|error| in_file(error.to_string()))?;
     Ok((exploration, told))
 }
 

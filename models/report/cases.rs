@@ -2,34 +2,39 @@
 
 use crate::bugs::{Bug, Fate};
 use display::style::wrapped;
-use display::table::{Rows, align_right, grouped, number, seconds, table_of, words};
-use explore::checked::Tried;
+use display::table::{
+    StreamingTable, align_right, grouped, number_column, seconds, table_of, text_column,
+};
+use explore::exploration::MutantCase;
 use search::engine::Outcome;
 use std::fmt::Write as _;
 
 /// The table of broken variants, which is printed row by row: `title` is what they are.
-pub fn table<'a>(title: &'static str, all: impl Iterator<Item = (&'a str, &'a dyn Tried)>) -> Rows {
+pub fn table<'a>(
+    title: &'static str,
+    all: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
+) -> StreamingTable {
     let (mut names, mut places, mut invariants) = (0, 0, 0);
     for (name, case) in all {
         names = names.max(name.len());
-        places = places.max(case.place().len());
+        places = places.max(case.configuration().len());
         invariants = invariants.max(case.invariant().len());
     }
     let columns = vec![
-        words(title, names),
-        words("model and bounds", places),
-        words("violates", invariants),
-        number("steps", 8),
-        number("states", 9),
-        number("time", 6),
+        text_column(title, names),
+        text_column("model and bounds", places),
+        text_column("violates", invariants),
+        number_column("steps", 8),
+        number_column("states", 9),
+        number_column("time", 6),
     ];
-    Rows::new(columns, 1)
+    StreamingTable::new(columns, 1)
 }
 
 /// What became of a broken variant.
-pub fn row(name: &str, case: &dyn Tried, outcome: &Outcome) -> [String; 6] {
+pub fn row(name: &str, case: &dyn MutantCase, outcome: &Outcome) -> [String; 6] {
     let [steps, states, time] = figures(outcome);
-    let (place, invariant) = (case.place(), case.invariant().to_owned());
+    let (place, invariant) = (case.configuration(), case.invariant().to_owned());
     [name.to_owned(), place, invariant, steps, states, time]
 }
 

@@ -3,8 +3,8 @@
 use super::cases::figures;
 use crate::bugs::elsewhere::Elsewhere;
 use display::style::wrapped;
-use display::table::{Rows, number, words};
-use explore::checked::Tried;
+use display::table::{StreamingTable, number_column, text_column};
+use explore::exploration::MutantCase;
 use search::engine::Outcome;
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 pub struct Row<'a> {
     pub bug: &'a Elsewhere,
     /// `None` if it cannot happen here, or was not tried.
-    pub tried: Option<(&'a dyn Tried, &'a Outcome)>,
+    pub tried: Option<(&'a dyn MutantCase, &'a Outcome)>,
 }
 
 /// What stands above the table.
@@ -22,17 +22,17 @@ In brackets: how the bug was found there. What happened, and a counterexample: c
 ";
 
 /// The table, which is printed row by row.
-pub fn table(bugs: &[&Elsewhere]) -> Rows {
+pub fn table(bugs: &[&Elsewhere]) -> StreamingTable {
     let name = bugs.iter().map(|bug| bug.name.len()).max();
     let columns = vec![
-        words("bug", name.unwrap_or(0)),
-        words("what was wrong", 80),
-        words("violates", 25),
-        number("steps", 8),
-        number("states", 7),
-        number("time", 6),
+        text_column("bug", name.unwrap_or(0)),
+        text_column("what was wrong", 80),
+        text_column("violates", 25),
+        number_column("steps", 8),
+        number_column("states", 7),
+        number_column("time", 6),
     ];
-    Rows::new(columns, 1)
+    StreamingTable::new(columns, 1)
 }
 
 impl Row<'_> {

@@ -13,10 +13,10 @@ use crate::unbounded;
 use crate::zab::catalogue;
 use display::conclusion::Conclusion;
 use display::table;
-use explore::checked::Tried;
+use explore::exploration::MutantCase;
 use explore::run::Run;
 use explore::summary;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 use search::engine::{End, Outcome};
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ fn counts(outcome: &Outcome) -> Value {
     })
 }
 
-fn counterexample(told: Option<&Told>) -> Value {
+fn counterexample(told: Option<&TraceReport>) -> Value {
     told.map_or(Value::Null, |told| {
         json!({
             "trace": told.trace,
@@ -65,10 +65,10 @@ pub fn runs(runs: &[Run], planned: usize, conclusion: &Conclusion) -> Value {
         merge(&mut row, counts(&run.outcome));
         row
     });
-    let verdicts = summary::judged(runs).into_iter().map(|judged| {
+    let verdicts = summary::invariant_results(runs).into_iter().map(|judged| {
         json!({
             "id": judged.id,
-            "verdict": judged.verdict.words().to_lowercase(),
+            "verdict": judged.status.label().to_lowercase(),
             "witness": judged.witness,
             "witness_found_in": judged.found_in,
         })
@@ -80,15 +80,15 @@ pub fn runs(runs: &[Run], planned: usize, conclusion: &Conclusion) -> Value {
         "planned": planned,
         "runs": rows.collect::<Vec<_>>(),
         "invariants": verdicts.collect::<Vec<_>>(),
-        "collision_probability": summary::collision(runs),
+        "collision_probability": summary::collision_probability(runs),
         "conclusion": conclusion.to_string(),
     })
 }
 
-fn tried(case: &dyn Tried, outcome: &Outcome) -> Value {
+fn tried(case: &dyn MutantCase, outcome: &Outcome) -> Value {
     let caught = outcome.discoveries.first();
     let mut row = json!({
-        "place": case.place(),
+        "place": case.configuration(),
         "invariant": case.invariant(),
         "caught": caught.is_some(),
         "steps": caught.map(|found| found.depth - 1),
@@ -100,8 +100,8 @@ fn tried(case: &dyn Tried, outcome: &Outcome) -> Value {
 
 /// `check mutants`.
 pub fn mutants(
-    rows: &[(&str, Box<dyn Tried>, Outcome)],
-    told: &[Told],
+    rows: &[(&str, Box<dyn MutantCase>, Outcome)],
+    told: &[TraceReport],
     smaller: Option<&Smaller>,
     passed: bool,
 ) -> Value {
@@ -125,7 +125,7 @@ pub fn mutants(
 pub fn bugs(
     rows: &[(&Bug, Option<Outcome>)],
     others: &[Row<'_>],
-    told: &[Told],
+    told: &[TraceReport],
     faithful: &Faithful,
     smaller: Option<&Smaller>,
     passed: bool,
@@ -248,14 +248,14 @@ pub fn list() -> Value {
         })
     });
     let mutants = mutants::everywhere().map(|(name, case)| {
-        json!({ "name": name, "place": case.place(), "invariant": case.invariant() })
+        json!({ "name": name, "place": case.configuration(), "invariant": case.invariant() })
     });
     let bugs = bugs::ALL.iter().map(|bug| {
         json!({
             "name": bug.name,
             "title": bug.title,
-            "place": bug.case().map(Tried::place),
-            "invariant": bug.case().map(Tried::invariant),
+            "place": bug.case().map(MutantCase::configuration),
+            "invariant": bug.case().map(MutantCase::invariant),
         })
     });
     json!({

@@ -5,8 +5,8 @@ use super::oracle::BelievedRole;
 use super::state::{Client, Server, World};
 use super::{Action, Model};
 use display::messages::{Messages, short};
-use display::svg::{Arrow, Diagram, Kind, Mark, Row, Stand};
-use explore::explorer;
+use display::svg::{Arrow, Diagram, LaneRole, LaneState, Mark, Row};
+use explore::checked::Checked as _;
 use explore::trace;
 use types::ServerId;
 
@@ -23,10 +23,10 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             number: row as u64,
             clock: None,
             text: match &taken {
-                None => "at first".to_owned(),
+                None => "initial state".to_owned(),
                 Some((_, action)) => sentence(model, action),
             },
-            stands: servers.chain(clients).collect(),
+            states: servers.chain(clients).collect(),
             marks: taken.map_or_else(Vec::new, |(world, action)| marks(world, action)),
             arrow: taken.and_then(|(world, action)| match action {
                 Action::Deliver(envelope) => messages.arrive(&envelope.address(), row),
@@ -36,7 +36,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
             let words = || describe_message(&envelope.message);
-            messages.is_under_way(envelope.address(), row, from, to, words);
+            messages.record_in_flight(envelope.address(), row, from, to, words);
         }
     }
     let first = path.first().map(|(world, _)| world);
@@ -44,11 +44,11 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
     let servers = servers.map(|id| format!("server {id}"));
     let clients = (0..model.bounds.clients()).map(name);
     Diagram {
-        title: explorer::heading(model),
+        title: model.info().heading(),
         lanes: servers.chain(clients).collect(),
         rows,
         undelivered: messages.undelivered(&[], ""),
-        broken: trace::broken(model, path),
+        violation: trace::violation(model, path),
     }
 }
 
@@ -143,25 +143,25 @@ fn marks(world: &World, action: Action) -> Vec<(usize, Mark)> {
     vec![mark]
 }
 
-fn of_server(server: &Server) -> Stand {
+fn of_server(server: &Server) -> LaneState {
     let (epoch, applied) = (server.copy.epoch, server.copy.committed);
     let (kind, words) = match server.copy.standing {
-        _ if server.service.is_none() => (Kind::Down, "down".to_owned()),
-        BelievedRole::Looking => (Kind::Idle, "LOOKING".to_owned()),
-        BelievedRole::Following(_) => (Kind::Follows, format!("epoch {epoch}, at {applied}")),
-        BelievedRole::Leading => (Kind::Leads, format!("LEADS {epoch}, at {applied}")),
+        _ if server.service.is_none() => (LaneRole::Down, "down".to_owned()),
+        BelievedRole::Looking => (LaneRole::Idle, "LOOKING".to_owned()),
+        BelievedRole::Following(_) => (LaneRole::Follows, format!("epoch {epoch}, at {applied}")),
+        BelievedRole::Leading => (LaneRole::Leads, format!("LEADS {epoch}, at {applied}")),
     };
-    Stand { kind, words }
+    LaneState { kind, label: words }
 }
 
-fn of_client(client: &Client) -> Stand {
+fn of_client(client: &Client) -> LaneState {
     let (kind, words) = match &client.connection {
-        None if client.ended => (Kind::Down, "session over".to_owned()),
-        None => (Kind::Idle, "no connection".to_owned()),
+        None if client.ended => (LaneRole::Down, "session over".to_owned()),
+        None => (LaneRole::Idle, "no connection".to_owned()),
         Some(connection) => {
             let (server, seen) = (connection.server, client.seen);
-            (Kind::Follows, format!("at server {server}, saw {seen}"))
+            (LaneRole::Follows, format!("at server {server}, saw {seen}"))
         }
     };
-    Stand { kind, words }
+    LaneState { kind, label: words }
 }

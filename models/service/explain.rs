@@ -4,7 +4,7 @@ use super::oracle::{BelievedRole, Log};
 use super::script::{Access, Op};
 use super::state::{Client, Envelope, Server, Waiting, WatchKind, World};
 use super::{Action, Model};
-use explore::trace::Line;
+use explore::checked::StateLine;
 use jute::{CreateMode, EventType, MultiResult, Response};
 use service::watches::NO_ZXID;
 use service::{ClientOutput, PeerMsg};
@@ -360,17 +360,17 @@ impl fmt::Debug for World {
 }
 
 /// Every server and client in a line, and the log; marked if the step from `before` has changed it.
-pub fn lines(before: Option<&World>, world: &World) -> Vec<Line> {
-    let servers = world.ids().map(|id| Line {
+pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
+    let servers = world.ids().map(|id| StateLine {
         text: server_line(id, world.server(id).get()),
         changed: before.is_some_and(|before| before.server(id) != world.server(id)),
     });
     let clients = world.clients.iter().enumerate();
-    let clients = clients.map(|(number, client)| Line {
+    let clients = clients.map(|(number, client)| StateLine {
         text: client_line(number, client.get()),
         changed: before.is_some_and(|before| before.clients[number] != *client),
     });
-    let log = Line {
+    let log = StateLine {
         text: log_line(world.log.get()),
         changed: before.is_some_and(|before| before.log != world.log),
     };

@@ -3,9 +3,9 @@
 use super::state::World;
 use super::{Action, Model, NAME, diagram, explain, invariants, mutants};
 use display::svg::Diagram;
-use explore::checked::{About, Checked, Named};
-use explore::properties::{self, Numbered};
-use explore::trace::Line;
+use explore::checked::StateLine;
+use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::properties::{self, IndexedProperties};
 use search::engine::Expand;
 use search::intern::fingerprint;
 use search::memo::Key;
@@ -66,7 +66,7 @@ impl Model {
     }
 }
 
-impl Numbered for Model {
+impl IndexedProperties for Model {
     fn holds(&self, number: usize, world: &World) -> bool {
         self.verdict(world).holds & (1 << number) != 0
     }
@@ -114,23 +114,23 @@ impl Expand for Model {
 }
 
 impl Checked for Model {
-    fn about(&self) -> About {
+    fn info(&self) -> ModelInfo {
         let checked = invariants::ALL.iter().filter(|i| self.ids.contains(&i.id));
-        let named = |invariant: &invariants::Invariant| Named {
+        let named = |invariant: &invariants::Invariant| InvariantIds {
             id: invariant.id,
             witness_id: invariant.witness_id,
         };
-        let about = About::faithful(NAME, self.bounds.to_string(), self.bounds.flags())
-            .checking(checked.map(named));
+        let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_invariants(checked.map(named));
         // One variant may stand in several bounds, and a path is one of these.
         let mut all = mutants::ALL.iter();
         match all.find(|mutant| mutant.case().variant == self.variant) {
-            Some(mutant) => about.broken(mutant.name, format!("{:?}", self.variant)),
+            Some(mutant) => about.with_mutant(mutant.name, format!("{:?}", self.variant)),
             None => about,
         }
     }
 
-    fn lines(&self, before: Option<&World>, world: &World) -> Vec<Line> {
+    fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {
         explain::lines(before, world)
     }
 
@@ -138,11 +138,11 @@ impl Checked for Model {
         explain::sent(before, after)
     }
 
-    fn saved(&self, action: &Action) -> Value {
+    fn action_to_json(&self, action: &Action) -> Value {
         saved(action)
     }
 
-    fn fallen(&self, world: &World) -> Vec<&'static str> {
+    fn violated(&self, world: &World) -> Vec<&'static str> {
         self.broken(world).collect()
     }
 
@@ -157,7 +157,7 @@ impl Checked for Model {
         (invariant.explain)(self, world).or_else(|| self.explain_breach(property, step, world))
     }
 
-    fn look_up_nothing(&mut self) {
+    fn disable_caches(&mut self) {
         self.doubts = true;
     }
 

@@ -5,7 +5,7 @@
 
 use super::bounds::Bounds;
 use super::{Model, NAME, script};
-use explore::checked::{Exploration, Tried};
+use explore::exploration::{Exploration, MutantCase};
 use service::variant::Variant;
 
 /// A variant, and where it is caught.
@@ -285,8 +285,8 @@ pub const ALL: &[Mutant] = &[
 ];
 
 /// Every mutant with its case.
-pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn Tried>)> {
-    let boxed = |mutant: &Mutant| Box::new(mutant.case()) as Box<dyn Tried>;
+pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+    let boxed = |mutant: &Mutant| Box::new(mutant.case()) as Box<dyn MutantCase>;
     ALL.iter().map(move |mutant| (mutant.name, boxed(mutant)))
 }
 
@@ -337,8 +337,8 @@ impl Case {
     }
 }
 
-impl Tried for Case {
-    fn place(&self) -> String {
+impl MutantCase for Case {
+    fn configuration(&self) -> String {
         format!("{NAME} {}", self.bounds)
     }
 
@@ -350,11 +350,11 @@ impl Tried for Case {
         Box::new(self.model())
     }
 
-    fn in_smaller_bounds(&self) -> Vec<Box<dyn Tried>> {
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
         let with = |bounds| Self { bounds, ..*self };
         let smaller = self.bounds.smaller().into_iter().map(with);
         smaller
-            .map(|case| Box::new(case) as Box<dyn Tried>)
+            .map(|case| Box::new(case) as Box<dyn MutantCase>)
             .collect()
     }
 }

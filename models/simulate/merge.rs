@@ -7,7 +7,7 @@ use super::plan::Plan;
 use super::stats::Stats;
 use super::{MODELS, Options};
 use display::unknown::unknown;
-use explore::output::Files;
+use explore::output::OutputFiles;
 use search::engine::Limits;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -81,7 +81,7 @@ fn read(file: &Path) -> Result<Vec<Part>, String> {
 }
 
 /// Reports what files tell, as if one machine had simulated all of it. `Ok(false)` if something went wrong.
-pub fn merge(files: &[PathBuf], limits: Limits, output: &Files) -> Result<bool, String> {
+pub fn merge(files: &[PathBuf], limits: Limits, output: &OutputFiles) -> Result<bool, String> {
     let mut parts = Vec::new();
     for file in files {
         parts.extend(read(file)?);
@@ -104,7 +104,12 @@ pub fn merge(files: &[PathBuf], limits: Limits, output: &Files) -> Result<bool, 
 }
 
 /// Reports the parts of one simulation, in the order of their seeds.
-fn report(what: &What, parts: &[Part], limits: Limits, output: &Files) -> Result<bool, String> {
+fn report(
+    what: &What,
+    parts: &[Part],
+    limits: Limits,
+    output: &OutputFiles,
+) -> Result<bool, String> {
     if let Some([one, other]) = parts
         .windows(2)
         .find(|pair| matches!(pair, [one, other] if other.first < one.end))

@@ -23,11 +23,11 @@ use crate::service;
 use crate::zab::catalogue;
 use clap::Args;
 use clients::Clients;
-use display::style::Paint;
+use display::style::Palette;
 use display::unknown::unknown;
-use explore::output::Files;
+use explore::output::OutputFiles;
 use explore::run;
-use explore::trace::Told;
+use explore::trace::TraceReport;
 pub use merge::merge;
 use plan::Plan;
 use protocol::Protocol;
@@ -81,7 +81,7 @@ struct Fell {
     /// How many steps the run took until then.
     steps: usize,
     /// The shortest way to it that was found.
-    told: Told,
+    told: TraceReport,
     /// The step after that in which a handler panics, and its words.
     panic: Option<String>,
 }
@@ -91,7 +91,7 @@ impl fmt::Display for Fell {
         let shrunk = self.told.trace.steps.len();
         writeln!(f, "shrunk from {} steps to {shrunk}", self.steps)?;
         let panic = self.panic.as_deref().unwrap_or_default();
-        write!(f, "{}{panic}", self.told.text(Paint::of_stdout()))
+        write!(f, "{}{panic}", self.told.text(Palette::of_stdout()))
     }
 }
 
@@ -140,7 +140,7 @@ impl<S: Swarm> Simulation for S {
         };
         Some(Fell {
             steps: walk.actions.len(),
-            told: Told::of(&walk.model, &path, invariant),
+            told: TraceReport::of(&walk.model, &path, invariant),
             panic,
         })
     }
@@ -170,7 +170,7 @@ const MODELS: &[(&str, u64)] = &[
 
 /// Simulates what the options ask for. `Ok(false)` if something went wrong, or if what should happen
 /// now and then never did.
-pub fn simulate(options: &Options, limits: Limits, files: &Files) -> Result<bool, String> {
+pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Result<bool, String> {
     let chosen =
         |(name, _): &&(&str, u64)| options.model.as_deref().is_none_or(|model| model == *name);
     let models: Vec<_> = MODELS.iter().filter(chosen).collect();

@@ -7,7 +7,7 @@ use super::stats::Stats;
 use super::workers::{self, Progress};
 use super::{Options, STEPS, Simulation, find, report};
 use console::outln;
-use explore::output::Files;
+use explore::output::OutputFiles;
 use explore::run;
 use search::engine::Limits;
 use std::fmt;
@@ -130,7 +130,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Makes the runs in other processes, and prints what has happened in them.
-    pub fn carry_out(&self, files: &Files) -> Result<bool, String> {
+    pub fn carry_out(&self, files: &OutputFiles) -> Result<bool, String> {
         run::listen_for_interrupt();
         let program = std::env::current_exe()
             .map_err(|error| format!("cannot find this program to start it again: {error}"))?;
@@ -148,7 +148,7 @@ impl<'a> Plan<'a> {
         let steps = self.options.steps.max(1) as u64;
         let size = (STEPS_OF_A_PROCESS / steps).min(RUNS_OF_A_PROCESS);
         let progress = Progress::default();
-        let stats = run::with_live_line(
+        let stats = run::with_progress_line(
             || {
                 workers::run(
                     workers::batches(self.seeds.clone(), size),
@@ -192,7 +192,12 @@ impl<'a> Plan<'a> {
     }
 
     /// Prints what has happened in this time. Whether all is well.
-    pub fn report(&self, stats: &Stats, elapsed: Duration, files: &Files) -> Result<bool, String> {
+    pub fn report(
+        &self,
+        stats: &Stats,
+        elapsed: Duration,
+        files: &OutputFiles,
+    ) -> Result<bool, String> {
         console::write_stdout(format_args!("{}", report::tables(&*self.simulation, stats)));
         let missing = report::missing(&*self.simulation, stats);
         if !missing.is_empty() {

@@ -9,8 +9,8 @@ use super::workers::batches;
 use super::{Clients, Protocol, Simulation, find, report, shrink};
 use crate::zab::catalogue;
 use display::svg::Diagram;
-use explore::checked::{About, Checked};
-use explore::trace::Line;
+use explore::checked::StateLine;
+use explore::checked::{Checked, ModelInfo};
 use search::engine::Expand;
 use service::variant::Variant as ServiceVariant;
 use smallvec::smallvec;
@@ -223,12 +223,12 @@ impl Expand for Switches {
 }
 
 impl Checked for Switches {
-    fn about(&self) -> About {
-        About::faithful("switches", self.count.to_string(), String::new())
+    fn info(&self) -> ModelInfo {
+        ModelInfo::unmodified("switches", self.count.to_string(), String::new())
     }
 
-    fn lines(&self, _: Option<&u64>, state: &u64) -> Vec<Line> {
-        vec![Line {
+    fn lines(&self, _: Option<&u64>, state: &u64) -> Vec<StateLine> {
+        vec![StateLine {
             text: format!("{state:b}"),
             changed: true,
         }]
@@ -238,11 +238,11 @@ impl Checked for Switches {
         Vec::new()
     }
 
-    fn saved(&self, action: &u8) -> serde_json::Value {
+    fn action_to_json(&self, action: &u8) -> serde_json::Value {
         (*action).into()
     }
 
-    fn fallen(&self, _: &u64) -> Vec<&'static str> {
+    fn violated(&self, _: &u64) -> Vec<&'static str> {
         Vec::new()
     }
 
@@ -256,7 +256,7 @@ impl Checked for Switches {
             lanes: Vec::new(),
             rows: Vec::new(),
             undelivered: Vec::new(),
-            broken: None,
+            violation: None,
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::service;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
-use explore::progress::Levels;
+use explore::progress::LevelSizes;
 use explore::{exact, explorer};
 use search::engine::{self, Limits, Progress};
 use serde_json::Value;
@@ -40,7 +40,7 @@ fn the_page_names_the_model_numbers_steps_as_check_does_and_tells_states_apart()
     drop(free);
     thread::spawn(move || explorer::serve(model, port));
     assert!(
-        get(port, "/stateright").contains(explorer::STEPS[1]),
+        get(port, "/stateright").contains(explorer::STEP_LIST_PATCH[1]),
         "stateright's page is another one"
     );
     let status: Value = serde_json::from_str(&get(port, "/.status")).expect("JSON");
@@ -104,15 +104,15 @@ fn what_is_left_is_estimated_once_the_levels_shrink_and_within_a_factor_of_four(
     ] {
         let sizes = level_sizes(model, bounds);
         let all: usize = sizes.iter().sum();
-        let (mut levels, mut found, mut estimates) = (Levels::default(), 0, 0);
+        let (mut levels, mut found, mut estimates) = (LevelSizes::default(), 0, 0);
         for (depth, size) in sizes.iter().enumerate() {
             // A level begins: all of it is found, and nothing of the next.
             found += size;
-            levels.note(depth, found);
+            levels.record(depth, found);
             let left = (all - found) as f64;
             let next = sizes.get(depth + 1).unwrap_or(&0);
-            let estimate = levels.left().filter(|_| left > 50.0);
-            levels.note(depth, found + next); // It ends: all of the next one is found.
+            let estimate = levels.remaining().filter(|_| left > 50.0);
+            levels.record(depth, found + next); // It ends: all of the next one is found.
             let Some(estimate) = estimate else { continue };
             estimates += 1;
             assert!(

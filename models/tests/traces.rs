@@ -14,12 +14,13 @@ use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::Environment;
 use crate::zab::state::World;
-use display::style::{Paint, columns};
-use explore::checked::{Checked, Exploration, Tried};
+use display::style::{Palette, columns};
+use explore::checked::Checked;
 use explore::erased::AnyModel;
+use explore::exploration::{Exploration, MutantCase};
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
-use explore::trace::{Told, Trace};
+use explore::trace::{Trace, TraceReport};
 use explore::trace_file;
 use search::engine::{self, Limits, Progress};
 use serde_json::{Value, json};
@@ -30,10 +31,10 @@ use std::sync::{Mutex, OnceLock};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-type Named = (&'static str, Box<dyn Tried>);
+type Named = (&'static str, Box<dyn MutantCase>);
 
 fn of_zab() -> impl Iterator<Item = Named> {
-    let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn Tried>));
+    let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn MutantCase>));
     mutants::all().chain(bugs)
 }
 
@@ -43,12 +44,12 @@ fn of_others() -> impl Iterator<Item = Named> {
     mutants::elsewhere().chain(claims)
 }
 
-type AllTold = Vec<(&'static str, Told)>;
+type AllTold = Vec<(&'static str, TraceReport)>;
 
 /// The counterexample of each: its invariant catches it.
 fn tell(cases: impl Iterator<Item = Named>) -> AllTold {
     let tell = |(name, case): Named| {
-        let (_, told) = case.exploration().try_out(name, LIMITS, true);
+        let (_, told) = case.exploration().find_violation(name, LIMITS, true);
         let told = told.unwrap_or_else(|| panic!("{name} survives {}", case.invariant()));
         (name, told)
     };
@@ -60,7 +61,7 @@ fn told_of_zab() -> &'static AllTold {
     ALL.get_or_init(|| tell(of_zab()))
 }
 
-fn all_told() -> impl Iterator<Item = &'static (&'static str, Told)> {
+fn all_told() -> impl Iterator<Item = &'static (&'static str, TraceReport)> {
     static OTHERS: OnceLock<AllTold> = OnceLock::new();
     let others = OTHERS.get_or_init(|| tell(of_others()));
     told_of_zab().iter().chain(others)
@@ -69,7 +70,7 @@ fn all_told() -> impl Iterator<Item = &'static (&'static str, Told)> {
 fn trace_of(name: &str) -> Trace {
     let mut all = of_zab();
     let (_, case) = all.find(|(known, _)| *known == name).expect("it is there");
-    let (_, told) = case.exploration().try_out(name, LIMITS, true);
+    let (_, told) = case.exploration().find_violation(name, LIMITS, true);
     told.expect("it falls").trace
 }
 
@@ -169,7 +170,7 @@ fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_service() 
                 let why = model.explain(id, None, world);
                 assert_eq!(
                     why.is_some(),
-                    model.fallen(world).contains(id),
+                    model.violated(world).contains(id),
                     "{id}: {why:?}"
                 );
             }
@@ -216,26 +217,32 @@ fn refusal(change: impl FnOnce(&mut Value)) -> String {
 #[test]
 fn a_step_that_was_tampered_with_is_refused_with_its_number() {
     let refused = refusal(|file| file["steps"][4]["action"]["deliver"]["from"] = json!(3));
+    assert!(refused.starts_with(": step 5 is not possible"), "{refused}");
+    let refused = refusal(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
     assert!(
-        refused.starts_with(": step 5: this is not possible there"),
+        refused.starts_with(": step 5 differs from the file"),
         "{refused}"
     );
-    let refused = refusal(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
-    assert!(refused.starts_with(": step 5 leads elsewhere"), "{refused}");
-    assert!(refused.contains("the file says s1 down"), "{refused}");
+    assert!(refused.contains("recorded: s1 down"), "{refused}");
     let refused = refusal(|file| file["steps"][4]["sentence"] = json!("all is well"));
-    assert!(refused.starts_with(": step 5 leads elsewhere"), "{refused}");
+    assert!(
+        refused.starts_with(": step 5 differs from the file"),
+        "{refused}"
+    );
     let refused = refusal(|file| file["steps"][4]["sent"] = json!(["s1 to s2: nothing"]));
-    assert!(refused.starts_with(": step 5 leads elsewhere"), "{refused}");
+    assert!(
+        refused.starts_with(": step 5 differs from the file"),
+        "{refused}"
+    );
     let refused = refusal(|file| file["start"]["lines"][0]["text"] = json!("s1 down"));
     assert!(
-        refused.starts_with(": at first leads elsewhere"),
+        refused.starts_with(": the initial state differs from the file"),
         "{refused}"
     );
     let refused = refusal(|file| file["start"]["number"] = json!(7));
     assert!(refused.contains("no initial state 7"), "{refused}");
     let refused = refusal(|file| file["explanation"] = json!("bad luck"));
-    assert!(refused.starts_with(": after the last step"), "{refused}");
+    assert!(refused.starts_with(": the explanation"), "{refused}");
 }
 
 #[test]
@@ -272,14 +279,14 @@ fn a_file_that_names_what_this_check_does_not_know_is_refused() {
     assert!(refused.contains("version 2"), "{refused}");
     let refused = refusal(|file| file["steps"][0]["surprise"] = json!(1));
     assert!(
-        refused.contains("damaged") && refused.contains("surprise"),
+        refused.contains("corrupt") && refused.contains("surprise"),
         "{refused}"
     );
     let refused = refusal(|file| {
         file.as_object_mut().expect("an object").remove("steps");
     });
     assert!(
-        refused.contains("damaged") && refused.contains("steps"),
+        refused.contains("corrupt") && refused.contains("steps"),
         "{refused}"
     );
 }
@@ -300,8 +307,8 @@ fn a_file_that_is_not_there_or_no_trace_is_refused_with_its_name() {
     assert!(refused(file).contains("line 1 column"));
     let file = folder.path().join("list");
     std::fs::write(&file, "[1, 2]").expect("a file");
-    assert!(refused(file).contains("no counterexample"));
-    let output = explore::output::Files::default();
+    assert!(refused(file).contains("not a trace file"));
+    let output = explore::output::OutputFiles::default();
     let refused = files::run(&[folder.path().to_owned()], model_of, None, &output);
     assert!(refused.expect_err("a directory").contains("directory"));
 }
@@ -320,10 +327,11 @@ fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
     let mut broken = 0;
     let mut lines = 0;
     for (_, told) in all_told() {
-        assert_narrow(&told.text(Paint::PLAIN));
+        assert_narrow(&told.text(Palette::PLAIN));
         for step in &told.trace.steps {
             lines += step.lines.len();
-            let wide = |line: &&explore::trace::Line| line.text.chars().count() + 4 > columns();
+            let wide =
+                |line: &&explore::checked::StateLine| line.text.chars().count() + 4 > columns();
             broken += step.lines.iter().filter(wide).count();
         }
     }
@@ -336,7 +344,7 @@ fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
 #[test]
 fn a_counterexample_has_no_colours_where_nobody_looks() {
     let trace = trace_of("gap_accepted");
-    let text = trace.text(&trace.title(), Paint::PLAIN);
+    let text = trace.text(&trace.title(), Palette::PLAIN);
     assert!(!text.contains('\x1b'));
     assert!(
         text.contains("  > s1 LEADING, discovery"),
@@ -368,13 +376,13 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     let others = others.map(|run| run.run(short()));
     let runs: Vec<Run> = of_protocol.chain(of_service).chain(others).collect();
     let table = summary::runs();
-    assert_narrow(summary::BOUNDS);
+    assert_narrow(summary::BOUNDS_LEGEND);
     assert_narrow(&table.header());
     for run in &runs {
         assert_narrow(&table.row(summary::row(run)));
     }
     assert_narrow(&summary::remarks(&runs));
-    assert_narrow(&summary::verdicts(&runs));
+    assert_narrow(&summary::invariant_table(&runs));
     assert_narrow(&list::text());
     let claims: Vec<_> = protocols::ALL
         .iter()
@@ -386,7 +394,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     )));
     let rows: Vec<_> = mutants::everywhere()
         .map(|(name, case)| {
-            let (outcome, _) = case.exploration().try_out(name, short(), false);
+            let (outcome, _) = case.exploration().find_violation(name, short(), false);
             (name, case, outcome)
         })
         .collect();
@@ -400,7 +408,11 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     }
     let tried = bugs::ALL.iter().map(|bug| {
         let case = bug.case();
-        let outcome = case.map(|case| case.exploration().try_out(bug.name, short(), false).0);
+        let outcome = case.map(|case| {
+            case.exploration()
+                .find_violation(bug.name, short(), false)
+                .0
+        });
         (bug, outcome)
     });
     let rows: Vec<_> = tried.collect();
@@ -418,15 +430,17 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 fn bounds_that_somebody_chose_may_leave_an_invariant_vacuous_and_default_bounds_may_not() {
     let spec = catalogue::find("zab").expect("it is there");
     let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
-    let vacuous = summary::judged(&runs).into_iter().filter(|judged| {
-        let vacuous = matches!(judged.verdict, summary::Verdict::Vacuous);
-        assert_eq!(vacuous, judged.found_in.is_empty(), "{}", judged.id);
-        vacuous
-    });
+    let vacuous = summary::invariant_results(&runs)
+        .into_iter()
+        .filter(|judged| {
+            let vacuous = matches!(judged.status, summary::InvariantStatus::Vacuous);
+            assert_eq!(vacuous, judged.found_in.is_empty(), "{}", judged.id);
+            vacuous
+        });
     assert!(vacuous.count() > 0);
     let told = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
-    assert!(told(Witnesses::AsFound).starts_with("PASSED: nothing is violated"));
-    assert!(told(Witnesses::Demanded).starts_with("FAILED: vacuous"));
+    assert!(told(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
+    assert!(told(Witnesses::Required).starts_with("FAILED: vacuous"));
     let asked = |bounds| {
         let all = AllBounds {
             shared: bounds,
@@ -436,9 +450,9 @@ fn bounds_that_somebody_chose_may_leave_an_invariant_vacuous_and_default_bounds_
     };
     assert_eq!(
         asked(Some(Bounds::new(3, 1, 0, 0))),
-        Some(Witnesses::AsFound)
+        Some(Witnesses::Optional)
     );
-    assert_eq!(asked(None), Some(Witnesses::Demanded));
+    assert_eq!(asked(None), Some(Witnesses::Required));
 }
 
 #[test]
@@ -449,7 +463,7 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
     let report = parsed(&json::runs(
         &runs,
         1,
-        &summary::conclusion(&runs, 1, Witnesses::AsFound),
+        &summary::conclusion(&runs, 1, Witnesses::Optional),
     ));
     assert_eq!(report["report"], "run");
     assert_eq!(report["version"], json::VERSION);
@@ -472,7 +486,7 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
 #[test]
 fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let (name, case) = mutants::all().next().expect("there are mutants");
-    let (outcome, told) = case.exploration().try_out(name, LIMITS, true);
+    let (outcome, told) = case.exploration().find_violation(name, LIMITS, true);
     let (invariant, steps) = (case.invariant(), outcome.depth - 1);
     let told: Vec<_> = told.into_iter().collect();
     let report = parsed(&json::mutants(&[(name, case, outcome)], &told, None, true));

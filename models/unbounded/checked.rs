@@ -7,9 +7,9 @@ use crate::zab::model;
 use crate::zab::state::World;
 use display::svg::Diagram;
 use display::table::grouped;
-use explore::checked::{About, Checked};
-use explore::coverage::Tally;
-use explore::trace::Line;
+use explore::checked::StateLine;
+use explore::checked::{Checked, ModelInfo};
+use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
 use zab::Mutant;
@@ -22,20 +22,21 @@ impl Checked for Unbounded {
         self.environment.is_same(one, other)
     }
 
-    fn about(&self) -> About {
-        let named = self.environment.about().invariants.into_iter();
+    fn info(&self) -> ModelInfo {
+        let named = self.environment.info().invariants.into_iter();
         let bounds = self.bounds;
-        let about = About::faithful(NAME, bounds.to_string(), bounds.flags()).checking(named);
+        let about =
+            ModelInfo::unmodified(NAME, bounds.to_string(), bounds.flags()).with_invariants(named);
         match self.environment.zab.config.variant {
             Mutant::Unmodified => about,
             variant => {
                 let variant = format!("{variant:?}");
-                about.broken(self.environment.mutant.unwrap_or(&variant), variant.clone())
+                about.with_mutant(self.environment.mutant.unwrap_or(&variant), variant.clone())
             }
         }
     }
 
-    fn lines(&self, before: Option<&World>, world: &World) -> Vec<Line> {
+    fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {
         self.environment.lines(before, world)
     }
 
@@ -50,9 +51,10 @@ impl Checked for Unbounded {
         self.environment.sent(before, after)
     }
 
-    fn saved(&self, action: &Action) -> Value {
-        let step = self.environment.saved(&action.step());
-        let lost = |lost: &Option<model::Action>| lost.map(|lost| self.environment.saved(&lost));
+    fn action_to_json(&self, action: &Action) -> Value {
+        let step = self.environment.action_to_json(&action.step());
+        let lost =
+            |lost: &Option<model::Action>| lost.map(|lost| self.environment.action_to_json(&lost));
         match action {
             Action::Step(_) => step,
             Action::Join { lost: how, .. } => json!({ "join": step, "lost": lost(how) }),
@@ -71,8 +73,8 @@ impl Checked for Unbounded {
         }
     }
 
-    fn fallen(&self, world: &World) -> Vec<&'static str> {
-        self.environment.fallen(world)
+    fn violated(&self, world: &World) -> Vec<&'static str> {
+        self.environment.violated(world)
     }
 
     fn explain(
@@ -107,7 +109,7 @@ impl Checked for Unbounded {
         })
     }
 
-    fn beyond_budgets(&self) -> Option<String> {
+    fn unbounded_claim(&self) -> Option<String> {
         let Bounds {
             servers,
             max_in_flight,
@@ -127,7 +129,7 @@ impl Checked for Unbounded {
         })
     }
 
-    fn tally(&self) -> Option<&Tally> {
-        self.environment.tally()
+    fn coverage(&self) -> Option<&Coverage> {
+        self.environment.coverage()
     }
 }

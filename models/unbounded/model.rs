@@ -11,7 +11,7 @@ use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
 use crate::zab::state::{Budget, HashSums, World, Writes};
 use crate::zab::successors;
-use explore::properties::Numbered;
+use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor};
 use stateright::{Model, Property};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -200,7 +200,7 @@ impl Model for Unbounded {
     }
 }
 
-impl Numbered for Unbounded {
+impl IndexedProperties for Unbounded {
     fn holds(&self, number: usize, world: &World) -> bool {
         self.environment.holds(number, world)
     }

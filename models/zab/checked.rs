@@ -8,9 +8,9 @@ use super::model::{Action, Environment};
 use super::state::{World, Writes};
 use super::transaction;
 use display::svg::Diagram;
-use explore::checked::{About, Checked, Named};
-use explore::coverage::Tally;
-use explore::trace::Line;
+use explore::checked::StateLine;
+use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use types::ServerId;
 use zab::invariants::{self, Inquiry, Invariant, Taken};
@@ -22,25 +22,25 @@ impl Checked for Environment {
         one == other || (1..self.renamings.len()).any(|index| self.is_image(index, one, other))
     }
 
-    fn about(&self) -> About {
-        let named = |invariant: &Invariant<Writes>| Named {
+    fn info(&self) -> ModelInfo {
+        let named = |invariant: &Invariant<Writes>| InvariantIds {
             id: invariant.id,
             witness_id: invariant.witness_id,
         };
         let bounds = self.bounds;
-        let about = About::faithful(self.setting.name, bounds.to_string(), bounds.flags())
-            .checking(self.invariants.iter().map(named));
+        let about = ModelInfo::unmodified(self.setting.name, bounds.to_string(), bounds.flags())
+            .with_invariants(self.invariants.iter().map(named));
         match self.zab.config.variant {
             Mutant::Unmodified => about,
             // One variant may stand in several bounds, and a path is one of these.
             variant => {
                 let variant = format!("{variant:?}");
-                about.broken(self.mutant.unwrap_or(&variant), variant.clone())
+                about.with_mutant(self.mutant.unwrap_or(&variant), variant.clone())
             }
         }
     }
 
-    fn lines(&self, before: Option<&World>, world: &World) -> Vec<Line> {
+    fn lines(&self, before: Option<&World>, world: &World) -> Vec<StateLine> {
         explain::lines(before, world)
     }
 
@@ -61,11 +61,11 @@ impl Checked for Environment {
         explain::sent(before, after)
     }
 
-    fn saved(&self, action: &Action) -> Value {
+    fn action_to_json(&self, action: &Action) -> Value {
         saved(action)
     }
 
-    fn fallen(&self, world: &World) -> Vec<&'static str> {
+    fn violated(&self, world: &World) -> Vec<&'static str> {
         let predicate_count = self.invariants.len() + self.witnesses.len();
         let others = self.properties.iter().skip(predicate_count);
         let others = others.filter(|property| !(property.condition)(self, world));
@@ -92,11 +92,11 @@ impl Checked for Environment {
         diagram::of_path(self, path)
     }
 
-    fn tally(&self) -> Option<&Tally> {
+    fn coverage(&self) -> Option<&Coverage> {
         Some(&self.tally)
     }
 
-    fn aftermath(&self, last: &World, property: &str) -> String {
+    fn epilogue(&self, last: &World, property: &str) -> String {
         let liveness = self.liveness.as_ref();
         liveness.map_or_else(String::new, |liveness| {
             liveness.aftermath(self, property, last)

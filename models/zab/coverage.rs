@@ -4,16 +4,16 @@
 //! is counted here are distinct steps, and counting costs nothing beside exploring. (Two threads that come upon a step at
 //! the same moment count it twice, and so do two processes.) What it must never do: change what a handler does.
 
-use explore::coverage::{self, Axes, Tally};
+use explore::coverage::{self, Coverage, CoverageAxes};
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
 use zab::{Difference, Follower, Leader, Message, Msg, Out, Payload, Role, Stage, State, Storage};
 use zab::{Timer, Zab};
 
 /// What came in, and how far the server had come.
-pub const AXES: Axes = Axes {
+pub const AXES: CoverageAxes = CoverageAxes {
     inputs: Input::SHOWN,
-    standings: Phase::SHOWN,
+    states: Phase::SHOWN,
 };
 
 /// Declares an enum, and how its values are shown, in order.
@@ -64,7 +64,7 @@ named! {
 
 named! {
     /// How far a server has come.
-    pub enum Phase as coverage::Standing {
+    pub enum Phase as coverage::StateLabel {
         Down => ("", "down"),
         Looking => ("", "looking"),
         FollowsUnknown => ("follows", "discov."),
@@ -137,7 +137,7 @@ impl Phase {
 
 /// Notes what has become of a server that was in this state.
 pub fn record<P: Payload>(
-    tally: &Tally,
+    tally: &Coverage,
     input: Input,
     before: Option<&State<P>>,
     has_effect: bool,
@@ -148,7 +148,7 @@ pub fn record<P: Payload>(
 /// The actor, with a note of each step that it takes.
 pub struct InstrumentedActor<'a, P: Payload> {
     pub zab: &'a Zab<P>,
-    pub tally: &'a Tally,
+    pub tally: &'a Coverage,
 }
 
 impl<P: Payload> InstrumentedActor<'_, P> {
@@ -216,7 +216,7 @@ mod tests {
     use crate::zab::catalogue;
     use search::engine::{self, Limits, Progress};
 
-    fn tally_of(model: &str, bounds: Bounds) -> Tally {
+    fn tally_of(model: &str, bounds: Bounds) -> Coverage {
         let spec = catalogue::find(model).expect("a model of the catalogue");
         let environment = spec.unmodified(bounds);
         let limits = Limits::none_in_tests(1);
@@ -248,9 +248,9 @@ mod tests {
 
     #[test]
     fn a_table_of_large_numbers_fits_100_columns() {
-        let tally = Tally::new(&AXES);
+        let tally = Coverage::new(&AXES);
         for input in 0..AXES.inputs.len() {
-            for phase in 1..AXES.standings.len() {
+            for phase in 1..AXES.states.len() {
                 tally.add(input, phase, true, 987_654);
                 tally.add(input, phase, false, 987_654);
             }

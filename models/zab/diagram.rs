@@ -4,8 +4,8 @@ use super::explain::describe_action;
 use super::model::{Action, Environment};
 use super::state::World;
 use display::messages::Messages;
-use display::svg::{Diagram, Kind, Mark, Row, Stand};
-use explore::explorer;
+use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};
+use explore::checked::Checked as _;
 use explore::trace;
 use types::ServerId;
 use zab::{Follower, Leader, Payload, Role, Stage, State};
@@ -21,8 +21,11 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
         rows.push(Row {
             number: row as u64,
             clock: None,
-            text: taken.map_or_else(|| "at first".to_owned(), |action| describe_action(&action)),
-            stands: stands.collect(),
+            text: taken.map_or_else(
+                || "initial state".to_owned(),
+                |action| describe_action(&action),
+            ),
+            states: stands.collect(),
             marks: taken.map_or_else(Vec::new, marks),
             arrow: taken.and_then(|action| match action {
                 Action::Deliver(envelope) => messages.arrive(&envelope.address(), row),
@@ -46,18 +49,18 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
         for envelope in world.network() {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
             let words = || envelope.message.to_string();
-            messages.is_under_way(envelope.address(), row, from, to, words);
+            messages.record_in_flight(envelope.address(), row, from, to, words);
         }
     }
     let servers = path.first().into_iter().flat_map(|(world, _)| world.ids());
-    let broken = trace::broken(model, path);
+    let broken = trace::violation(model, path);
     Diagram {
-        title: explorer::heading(model),
+        title: model.info().heading(),
         lanes: servers.map(|id| format!("server {id}")).collect(),
         rows,
         // Votes are repeated, and the next one makes up for the last.
         undelivered: messages.undelivered(&["Propose", "Inform"], "Notification"),
-        broken,
+        violation: broken,
     }
 }
 
@@ -92,13 +95,13 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
 }
 
 /// What a server does, in a few words; without a role it is down.
-pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> Stand {
+pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
     let (kind, words) = match role {
-        None => (Kind::Down, "down".to_owned()),
-        Some(Role::Looking(_)) => (Kind::Idle, "LOOKING".to_owned()),
+        None => (LaneRole::Down, "down".to_owned()),
+        Some(Role::Looking(_)) => (LaneRole::Idle, "LOOKING".to_owned()),
         Some(Role::Following(Follower { leader, epoch, .. })) => {
             let epoch = epoch.map_or(String::new(), |epoch| format!(", epoch {epoch}"));
-            (Kind::Follows, format!("FOLLOWING {leader}{epoch}"))
+            (LaneRole::Follows, format!("FOLLOWING {leader}{epoch}"))
         }
         Some(Role::Leading(Leader { stage, .. })) => {
             let words = match stage {
@@ -109,8 +112,8 @@ pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> Stand {
                 }
                 Stage::Broadcast(ours) => format!("begins epoch {}", ours.epoch),
             };
-            (Kind::Leads, words)
+            (LaneRole::Leads, words)
         }
     };
-    Stand { kind, words }
+    LaneState { kind, label: words }
 }

@@ -3,7 +3,7 @@
 use super::faults::CrashOutcome;
 use super::model::Action;
 use super::state::{Budget, Envelope, Process, World, Writes};
-use explore::trace::Line;
+use explore::checked::StateLine;
 use std::fmt::{self, Write as _};
 use types::{ServerId, Zxid};
 use zab::display::entries;
@@ -137,8 +137,8 @@ fn describe_history(history: &History<Writes>) -> String {
 }
 
 /// Every server of a state in a line; marked if the step from `before` has changed it.
-pub fn lines(before: Option<&World>, world: &World) -> Vec<Line> {
-    let line = |id| Line {
+pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
+    let line = |id| StateLine {
         text: server_line(id, world.server(id).get()),
         changed: before.is_some_and(|before| before.server(id) != world.server(id)),
     };

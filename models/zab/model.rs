@@ -15,7 +15,7 @@ use super::successors::SuccessorCache;
 use super::symmetry::Renamings;
 use super::timers;
 use super::transition::LocalStep;
-use explore::coverage::Tally;
+use explore::coverage::Coverage;
 use search::intern::{Interned, Interner};
 use smallvec::SmallVec;
 use stateright::{Model, Property};
@@ -161,7 +161,7 @@ pub struct Environment {
     pub steps: AtomicU32,
     pub records: Interner<Record<u8>>,
     pub scopes: Scopes,
-    pub tally: Tally,
+    pub tally: Coverage,
     /// A server that waits for nothing, in words, if there is one.
     pub missing_timer: OnceLock<String>,
     pub liveness: Option<Arc<dyn LivenessCheck>>,
@@ -233,7 +233,7 @@ impl Environment {
             steps: AtomicU32::new(0),
             records: Interner::default(),
             scopes,
-            tally: Tally::new(&coverage::AXES),
+            tally: Coverage::new(&coverage::AXES),
             missing_timer: OnceLock::new(),
             liveness: None,
         }

@@ -2,7 +2,7 @@
 
 use super::model::Environment;
 use super::state::{World, Writes};
-use explore::properties::{self, MOST, Numbered};
+use explore::properties::{self, IndexedProperties, MAX_INVARIANTS};
 use search::intern::{fingerprint, mix};
 use search::lossy_cache::{Cache, Word};
 use smallvec::SmallVec;
@@ -70,7 +70,7 @@ impl Evaluation {
         holds: NonZeroU32::MAX,
         witnessed: 0,
     };
-    const MARK: NonZeroU32 = NonZeroU32::new(1 << MOST).expect("a bit is set");
+    const MARK: NonZeroU32 = NonZeroU32::new(1 << MAX_INVARIANTS).expect("a bit is set");
 
     /// The same, but that an invariant falls.
     fn without(self, invariant: usize) -> Self {
@@ -290,7 +290,7 @@ thread_local! {
     static LAST_EVALUATION: Cell<Option<(u64, u64, Evaluation)>> = const { Cell::new(None) };
 }
 
-impl Numbered for Environment {
+impl IndexedProperties for Environment {
     fn holds(&self, number: usize, world: &World) -> bool {
         self.evaluation(world).holds.get() & (1 << number) != 0
     }
@@ -302,7 +302,7 @@ impl Numbered for Environment {
 
 /// The invariants as properties, then their witnesses; and for each of these the place of an invariant
 /// that it belongs to.
-pub fn properties<M: Numbered>(
+pub fn properties<M: IndexedProperties>(
     invariants: &[Invariant<Writes>],
     witnesses: bool,
 ) -> (Vec<Property<M>>, Vec<usize>) {

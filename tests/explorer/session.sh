@@ -64,7 +64,7 @@ browse --dump-dom "$url@8" >"$work/page.html"
 expect "after step 8: a client asks leader 1 for a write" "an earlier state of the path"
 expect "server 2 receives Propose(epoch 1, 1.1=w1 after 0) from server 1" "what could have happened there"
 
-python3 -c 'import sys, urllib.request as web; web.urlopen(web.Request(sys.argv[1], method="POST"))' "http://localhost:$PORT/.hunt"
+python3 -c 'import sys, urllib.request as web; web.urlopen(web.Request(sys.argv[1], method="POST"))' "http://localhost:$PORT/.search"
 for _ in 1 2 3 4 5 6 7 8 9 10; do
     browse --dump-dom "$url" >"$work/page.html"
     ! grep -q "states explored" "$work/page.html" || break

@@ -51,7 +51,7 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
         let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
         found.extend((!is_between_epochs(world)).then(|| (depth, world.clone())));
     };
-    let about = model.about();
+    let about = model.info();
     let title = format!("{} {}", about.name, about.bounds);
     let outcome = run::explore(&title, model, limits, &note);
     let mut worlds = found.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -151,7 +151,7 @@ impl Live<'_> {
     ) -> Explored<LiveState> {
         let progress = Progress::default();
         let first = worlds.map(|world| self.first(world));
-        run::with_live_line(
+        run::with_progress_line(
             || fair::explore(self, first, limits, &progress),
             || {
                 if run::interrupted() {

@@ -52,7 +52,7 @@ impl Live<'_> {
         let mut builder = TraceBuilder {
             steps: Vec::new(),
             path: vec![(path.init.clone(), None)],
-            descriptions: vec!["at first".to_owned()],
+            descriptions: vec!["initial state".to_owned()],
         };
         for step in &path.steps {
             let trace_step = Step::of(model, builder.last(), &step.action, &step.state);
@@ -77,12 +77,12 @@ impl Live<'_> {
             last if last == begins => format!("step {last} repeats for ever; before it {idle}"),
             last => format!("steps {begins} to {last} repeat for ever; before them {idle}"),
         };
-        let about = model.about();
+        let about = model.info();
         let mut diagram = model.environment.diagram(&builder.path);
         for (row, sentence) in diagram.rows.iter_mut().zip(&builder.descriptions) {
             row.text.clone_from(sentence);
         }
-        diagram.broken = Some(format!("{property}: {explanation}"));
+        diagram.violation = Some(format!("{property}: {explanation}"));
         let trace = Trace {
             model: about.name.to_owned(),
             bounds: about.bounds_as_flags,

@@ -5,7 +5,7 @@
 use super::{Disk, Msg, MultiPaxos, NO_OP, Role, State, Timer, Votes};
 use crate::acceptor::{Value, Vote};
 use crate::protocol::Told;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 
 impl Told for MultiPaxos {
@@ -53,14 +53,14 @@ impl Told for MultiPaxos {
         }
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let kind = match state.role {
-            Role::Follower => Kind::Follows,
-            Role::Preparing(..) => Kind::Idle,
-            Role::Leader(_) => Kind::Leads,
+            Role::Follower => LaneRole::Follows,
+            Role::Preparing(..) => LaneRole::Idle,
+            Role::Leader(_) => LaneRole::Leads,
         };
         let words = tell(&state.disk.votes);
-        Stand { kind, words }
+        LaneState { kind, label: words }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::choice;
 use crate::environment::{Ensemble, Envelope, World};
 use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, is_majority, mutant};
 use crate::reachability::all_done;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
@@ -305,14 +305,14 @@ impl Told for Paxos {
         "has waited long enough and begins a new ballot"
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let kind = match state {
-            State::Acceptor(Acceptor { accepted: None, .. }) => Kind::Idle,
-            State::Acceptor(_) => Kind::Follows,
+            State::Acceptor(Acceptor { accepted: None, .. }) => LaneRole::Idle,
+            State::Acceptor(_) => LaneRole::Follows,
             State::Proposer(proposer) => match proposer.stage {
-                Stage::Idle | Stage::Preparing(_) => Kind::Idle,
-                Stage::Accepting(..) => Kind::Follows,
-                Stage::Decided(_) => Kind::Leads,
+                Stage::Idle | Stage::Preparing(_) => LaneRole::Idle,
+                Stage::Accepting(..) => LaneRole::Follows,
+                Stage::Decided(_) => LaneRole::Leads,
             },
         };
         let words = match state {
@@ -328,7 +328,7 @@ impl Told for Paxos {
                 Stage::Decided(value) => format!("knows {value}"),
             },
         };
-        Stand { kind, words }
+        LaneState { kind, label: words }
     }
 }
 

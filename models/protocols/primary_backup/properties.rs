@@ -7,7 +7,7 @@ use crate::bounds::Bounds;
 use crate::environment::World;
 use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
 use crate::reachability::all_done;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::fmt::Write as _;
 
@@ -173,13 +173,13 @@ impl Told for PrimaryBackup {
         "sends again what backups lack"
     }
 
-    fn stand(&self, state: &State) -> Stand {
-        Stand {
+    fn stand(&self, state: &State) -> LaneState {
+        LaneState {
             kind: match state.log.is_empty() {
-                true => Kind::Idle,
-                false => Kind::Follows,
+                true => LaneRole::Idle,
+                false => LaneRole::Follows,
             },
-            words: format!("log: {}", tell(&state.log)),
+            label: format!("log: {}", tell(&state.log)),
         }
     }
 }

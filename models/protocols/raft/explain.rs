@@ -6,7 +6,7 @@ use super::{
     Command, Disk, Entry, Length, Msg, NO_OP, Place, Raft, Role, Spot, State, Term, Timer,
 };
 use crate::protocol::Told;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::fmt;
 
@@ -51,14 +51,14 @@ impl Told for Raft {
         }
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let kind = match state.role {
-            Role::Follower => Kind::Follows,
-            Role::Candidate(_) => Kind::Idle,
-            Role::Leader(_) => Kind::Leads,
+            Role::Follower => LaneRole::Follows,
+            Role::Candidate(_) => LaneRole::Idle,
+            Role::Leader(_) => LaneRole::Leads,
         };
         let words = format!("{}: {}", state.disk.term, tell(&state.disk.log));
-        Stand { kind, words }
+        LaneState { kind, label: words }
     }
 }
 

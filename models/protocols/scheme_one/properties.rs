@@ -9,7 +9,7 @@ use crate::choice;
 use crate::environment::{Ensemble, World};
 use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
 use crate::reachability::all_done;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
@@ -179,15 +179,15 @@ impl Told for SchemeOne {
         "asks again"
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let kind = match state {
             State::Acceptor(Acceptor { value: None, .. })
-            | State::Proposer(Proposer::Idle | Proposer::Asking(_)) => Kind::Idle,
-            State::Acceptor(_) | State::Proposer(Proposer::Holding(_)) => Kind::Follows,
-            State::Proposer(Proposer::Decided(_)) => Kind::Leads,
+            | State::Proposer(Proposer::Idle | Proposer::Asking(_)) => LaneRole::Idle,
+            State::Acceptor(_) | State::Proposer(Proposer::Holding(_)) => LaneRole::Follows,
+            State::Proposer(Proposer::Decided(_)) => LaneRole::Leads,
         };
         let words = self.state(state);
-        Stand { kind, words }
+        LaneState { kind, label: words }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::choice;
 use crate::environment::{Ensemble, World};
 use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
 use crate::reachability::all_done;
-use display::svg::{Kind, Stand};
+use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
@@ -206,18 +206,18 @@ impl Told for SchemeTwo {
         "has waited long enough and begins a new ballot"
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let kind = match state {
-            State::Acceptor(Acceptor { accepted: None, .. }) => Kind::Idle,
-            State::Acceptor(_) => Kind::Follows,
+            State::Acceptor(Acceptor { accepted: None, .. }) => LaneRole::Idle,
+            State::Acceptor(_) => LaneRole::Follows,
             State::Proposer(proposer) => match proposer.stage {
-                Stage::Idle | Stage::Asking(_) => Kind::Idle,
-                Stage::Proposing(_) => Kind::Follows,
-                Stage::Decided(_) => Kind::Leads,
+                Stage::Idle | Stage::Asking(_) => LaneRole::Idle,
+                Stage::Proposing(_) => LaneRole::Follows,
+                Stage::Decided(_) => LaneRole::Leads,
             },
         };
         let words = self.state(state);
-        Stand { kind, words }
+        LaneState { kind, label: words }
     }
 }
 

@@ -7,7 +7,7 @@ use crate::bounds::Bounds;
 use crate::environment::{Ensemble, World};
 use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
 use crate::transaction::{self, Outcome, Standing};
-use display::svg::Stand;
+use display::svg::LaneState;
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 
@@ -223,7 +223,7 @@ impl Told for TwoPhase {
         }
     }
 
-    fn stand(&self, state: &State) -> Stand {
+    fn stand(&self, state: &State) -> LaneState {
         let standing = match state {
             State::Participant(standing) => *standing,
             State::Coordinator(Coordinator::Idle | Coordinator::Lost) => Standing::Working,

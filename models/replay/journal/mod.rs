@@ -23,7 +23,7 @@ use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::svg::Mark;
-use explore::output::Files;
+use explore::output::OutputFiles;
 use narrator::Narrator;
 use observer::Observer;
 use page::Page;
@@ -58,7 +58,7 @@ pub struct Window {
 ///
 /// # Errors
 /// If a journal cannot be read, was changed, or is not of the same ensemble; says where.
-pub fn run(dirs: &[PathBuf], window: &Window, output: &Files) -> Result<bool, String> {
+pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bool, String> {
     let mut run = Run::open(dirs, wanted(window, output))?;
     while run.step()? {}
     run.observer.finish(run.steps);
@@ -257,7 +257,7 @@ impl Run {
             let stand = |(_, server): (_, &observer::Watched)| {
                 diagram::role_label(server.state.as_ref().map(State::role))
             };
-            step.stands = servers.map(stand).collect();
+            step.states = servers.map(stand).collect();
             trace.push(step);
             for (letter, message) in letters {
                 trace.sent(letter, message);
@@ -360,7 +360,7 @@ impl Run {
         if !problems.is_empty() {
             let reason = problems.join(", ");
             let remedy = "--save and --svg with --from and --to show the steps";
-            return Conclusion::new(Verdict::Failed, reason).with_figures(remedy.to_owned());
+            return Conclusion::new(Verdict::Failed, reason).with_totals(remedy.to_owned());
         }
         let restarts = self.restarts();
         let found = match restarts {
@@ -410,7 +410,7 @@ fn is_same_ensemble(a: &Server, b: &Server) -> Result<(), String> {
 }
 
 /// The steps that are to be written or drawn, if any are.
-fn wanted(window: &Window, output: &Files) -> Option<RangeInclusive<u64>> {
+fn wanted(window: &Window, output: &OutputFiles) -> Option<RangeInclusive<u64>> {
     output
         .are_wanted()
         .then(|| window.from.unwrap_or(1)..=window.to.unwrap_or(u64::MAX))
@@ -440,7 +440,7 @@ fn tell(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>
         lines: Vec::new(),
         broken: Vec::new(),
         mark: mark(&record.input),
-        stands: Vec::new(),
+        states: Vec::new(),
     }
 }
 

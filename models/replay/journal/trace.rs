@@ -5,7 +5,7 @@
 
 use super::server::Letter;
 use display::messages::{Messages, short};
-use display::svg::{Arrow, Diagram, Mark, Row, Stand};
+use display::svg::{Arrow, Diagram, LaneState, Mark, Row};
 use serde::Serialize;
 use service::PeerMsg;
 use std::fs;
@@ -53,7 +53,7 @@ pub struct Step {
     pub mark: Mark,
     /// How the servers stand after it, in a diagram.
     #[serde(skip)]
-    pub stands: Vec<Stand>,
+    pub states: Vec<LaneState>,
 }
 
 /// A message at its destination.
@@ -96,7 +96,7 @@ impl Trace {
             && row < ROWS
         {
             let words = || message.to_string();
-            self.messages.is_under_way(letter, row, from, to, words);
+            self.messages.record_in_flight(letter, row, from, to, words);
         }
     }
 
@@ -136,7 +136,7 @@ impl Trace {
             number: step.number,
             clock: Some(clock(step.at)),
             text: step.sentence.clone(),
-            stands: step.stands.clone(),
+            states: step.states.clone(),
             marks: lane(step.server)
                 .map(|lane| (lane, step.mark))
                 .into_iter()
@@ -177,7 +177,7 @@ impl Trace {
             undelivered: self
                 .messages
                 .undelivered(&["Propose", "Inform"], "Notification"),
-            broken: (!broken.is_empty()).then(|| broken.join("; ")),
+            violation: (!broken.is_empty()).then(|| broken.join("; ")),
         }
     }
 }
@@ -222,7 +222,7 @@ mod tests {
             lines: Vec::new(),
             broken: Vec::new(),
             mark: Mark::Step,
-            stands: Vec::new(),
+            states: Vec::new(),
         });
         let epoch = types::Epoch(1);
         let zxid = types::Zxid::new(epoch, 1);

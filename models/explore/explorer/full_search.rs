@@ -1,4 +1,4 @@
-//! A search of the whole model beside the page: it finds a path to whatever the properties speak of.
+//! A background search of the whole model that finds a path to each violation and each witness.
 
 use crate::checked::Checked;
 use crate::erased::AnyModel;
@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::thread::available_parallelism;
 
-/// The search, which begins when somebody asks for it.
+/// The state of the background search, which starts when the user requests it.
 #[derive(Default)]
-pub struct Hunt {
-    has_begun: AtomicBool,
+pub struct FullSearch {
+    started: AtomicBool,
     progress: Progress,
-    /// How it has ended, and the path to each property that was discovered.
+    /// How the search ended, and the path to each discovered property.
     result: Mutex<Option<(End, BTreeMap<&'static str, String>)>>,
 }
 
-impl Hunt {
-    /// Searches, unless that was done.
-    pub fn begin(&self, model: &AnyModel) {
-        if self.has_begun.swap(true, Relaxed) {
+impl FullSearch {
+    /// Runs the search, unless it has already started.
+    pub fn run(&self, model: &AnyModel) {
+        if self.started.swap(true, Relaxed) {
             return;
         }
         let limits = Limits {
@@ -38,24 +38,25 @@ impl Hunt {
         *self.result.lock().unwrap_or_else(PoisonError::into_inner) = result;
     }
 
-    /// Every property, with the path to its counterexample or its witness; and how the search gets on.
-    pub fn told(&self, model: &AnyModel) -> Value {
+    /// Returns the progress of the search, and each property with the path to its counterexample or
+    /// witness.
+    pub fn status(&self, model: &AnyModel) -> Value {
         let result = self.result.lock().unwrap_or_else(PoisonError::into_inner);
         let found = result.as_ref().map(|(_, found)| found);
-        let named = model.about().invariants;
+        let ids = model.info().invariants;
         let properties = model.properties().into_iter().map(|property| {
             let is_invariant = property.expectation == Expectation::Always;
-            let of = named.iter().find(|named| named.witness_id == property.name);
+            let of = ids.iter().find(|ids| ids.witness_id == property.name);
             json!({
                 "id": property.name,
                 "invariant": is_invariant,
-                "witnesses": of.map(|named| named.id),
+                "witnesses": of.map(|ids| ids.id),
                 "path": found.and_then(|found| found.get(property.name)),
             })
         });
         json!({
             "properties": properties.collect::<Vec<_>>(),
-            "begun": self.has_begun.load(Relaxed),
+            "started": self.started.load(Relaxed),
             "states": self.progress.distinct.load(Relaxed),
             "depth": self.progress.depth.load(Relaxed),
             "ended": result.is_some(),

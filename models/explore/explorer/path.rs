@@ -1,14 +1,16 @@
-//! A path through a model, and what can happen at its end, for the page of the explorer.
+//! Describes a path through a model, and the steps enabled at its end, as JSON for the explorer.
 
-use super::heading;
 use crate::checked::Checked;
+use crate::checked::StateLine;
 use crate::erased::{AnyAction, AnyModel, AnyState};
-use crate::trace::Line;
 use serde_json::{Value, json};
 use stateright::{Expectation, Model};
 
-/// The path with these numbers: that of an initial state, and of an action in each state, as `0/3/1`. `None` if there is none.
-pub fn told(model: &AnyModel, address: &str) -> Option<Value> {
+/// Describes the path at `address`, or returns `None` if the model has no such path.
+///
+/// An address such as `0/3/1` is the index of an initial state, followed by the index of the action
+/// taken in each state.
+pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
     let numbers = address.split('/').filter(|number| !number.is_empty());
     let numbers: Vec<usize> = numbers
         .map(|number| number.parse().ok())
@@ -16,10 +18,10 @@ pub fn told(model: &AnyModel, address: &str) -> Option<Value> {
     let (first, rest) = numbers.split_first()?;
     let mut state = model.init_states().into_iter().nth(*first)?;
     let mut steps = vec![json!({
-        "sentence": "at first",
+        "sentence": "initial state",
         "sent": [],
         "lines": lines(&model.lines(None, &state)),
-        "broken": broken(model, None, &state),
+        "broken": violations(model, None, &state),
         "witnesses": witnesses(model, &state),
     })];
     let mut path = Vec::new();
@@ -30,7 +32,7 @@ pub fn told(model: &AnyModel, address: &str) -> Option<Value> {
             "sentence": sentence(model, &state, &action),
             "sent": model.sent(&state, &next),
             "lines": lines(&model.lines(Some(&state), &next)),
-            "broken": broken(model, Some((&state, &action)), &next),
+            "broken": violations(model, Some((&state, &action)), &next),
             "witnesses": witnesses(model, &next),
         }));
         path.push((state, Some(action)));
@@ -45,13 +47,13 @@ pub fn told(model: &AnyModel, address: &str) -> Option<Value> {
             "idle": after == state,
             "lines": lines(&model.lines(Some(&state), &after)),
             "sent": model.sent(&state, &after),
-            "broken": broken(model, Some((&state, &action)), &after),
+            "broken": violations(model, Some((&state, &action)), &after),
         }))
     });
     let next: Vec<Value> = next.collect();
     path.push((state, None));
     Some(json!({
-        "title": heading(model),
+        "title": model.info().heading(),
         "steps": steps,
         "next": next,
         "diagram": model.diagram(&path).draw(),
@@ -72,20 +74,20 @@ fn sentence(model: &AnyModel, before: &AnyState, action: &AnyAction) -> String {
     }
 }
 
-fn lines(lines: &[Line]) -> Value {
+fn lines(lines: &[StateLine]) -> Value {
     let lines = lines.iter();
     lines.map(|line| json!([line.text, line.changed])).collect()
 }
 
-/// The invariants that a state violates, each with the reason.
-fn broken(model: &AnyModel, step: Option<(&AnyState, &AnyAction)>, state: &AnyState) -> Value {
-    let fallen = model.fallen(state).into_iter();
-    fallen
+/// Returns the invariants that `state` violates, each with an explanation.
+fn violations(model: &AnyModel, step: Option<(&AnyState, &AnyAction)>, state: &AnyState) -> Value {
+    let violated = model.violated(state).into_iter();
+    violated
         .map(|id| json!([id, model.explain(id, step, state)]))
         .collect()
 }
 
-/// The witnesses that a state is.
+/// Returns the ids of the witness conditions that `state` meets.
 fn witnesses(model: &AnyModel, state: &AnyState) -> Value {
     let properties = model.properties().into_iter();
     let sometimes = properties.filter(|property| property.expectation == Expectation::Sometimes);

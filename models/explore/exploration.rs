@@ -1,0 +1,116 @@
+//! Object-safe traits that let the command line handle models of different types uniformly.
+
+use super::checked::{Checked, ModelInfo};
+use super::error::Error;
+use super::exact::{self, Comparison};
+use super::run::{self, Run};
+use super::trace::{Trace, TraceReport};
+use super::{explorer, replay};
+use search::engine::{self, Keep, Limits, Outcome};
+
+/// A bounded model whose state type is hidden. Every [`Checked`] model implements this trait.
+pub trait Exploration {
+    /// Returns the model's name and bounds in the form that `spec/checked.txt` uses.
+    fn heading(&self) -> String;
+
+    /// Returns the arguments of `check run` that select this model and its bounds.
+    fn command(&self) -> String;
+
+    /// Searches the model and reports progress on standard error.
+    fn run(&self, limits: Limits) -> Run;
+
+    /// Searches the model with stateright's checker.
+    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run;
+
+    /// Searches a mutant for a violation. `title` labels the progress report. Also returns the
+    /// counterexample if one is found and `with_trace` is set.
+    fn find_violation(
+        &self,
+        title: &str,
+        limits: Limits,
+        with_trace: bool,
+    ) -> (Outcome, Option<TraceReport>);
+
+    /// Replays the steps of a saved trace.
+    ///
+    /// # Errors
+    ///
+    /// Fails at the first step that is not enabled or that differs from the trace.
+    fn replay(&self, trace: &Trace) -> Result<TraceReport, Error>;
+
+    /// Serves the explorer on localhost until the process exits.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot listen on `port`.
+    fn serve(self: Box<Self>, port: u16) -> Result<(), Error>;
+
+    /// Counts the states twice: by their hashes, and by comparing full states.
+    fn compare(self: Box<Self>, limits: Limits) -> Comparison;
+}
+
+impl<M: Checked + Send + 'static> Exploration for M {
+    fn heading(&self) -> String {
+        self.info().heading()
+    }
+
+    fn command(&self) -> String {
+        let ModelInfo { name, flags, .. } = self.info();
+        format!("{name} {flags}").trim_end().to_owned()
+    }
+
+    fn run(&self, limits: Limits) -> Run {
+        let keep = limits.keep.map(|keep| Keep {
+            what: self.command().leak(),
+            ..keep
+        });
+        let limits = Limits { keep, ..limits };
+        let outcome = run::explore(&self.heading(), self, limits, &|_, _| {});
+        Run::of(self, outcome)
+    }
+
+    fn run_by_stateright(self: Box<Self>, limits: Limits) -> Run {
+        engine::search_by_stateright(*self, limits, Run::of)
+    }
+
+    fn find_violation(
+        &self,
+        title: &str,
+        limits: Limits,
+        with_trace: bool,
+    ) -> (Outcome, Option<TraceReport>) {
+        let outcome = run::explore(title, self, limits, &|_, _| {});
+        let found = outcome.discoveries.first().filter(|_| with_trace);
+        let trace = found.map(|discovery| run::counterexample(self, &outcome, discovery));
+        (outcome, trace)
+    }
+
+    fn replay(&self, trace: &Trace) -> Result<TraceReport, Error> {
+        let path = replay::replay(self, trace)?;
+        Ok(TraceReport::of(self, &path, trace.invariant.as_deref()))
+    }
+
+    fn serve(self: Box<Self>, port: u16) -> Result<(), Error> {
+        explorer::serve(*self, port)
+    }
+
+    fn compare(self: Box<Self>, limits: Limits) -> Comparison {
+        exact::compare(*self, limits)
+    }
+}
+
+/// A mutant, the invariant that it must violate, and bounds that are large enough to show that.
+pub trait MutantCase {
+    /// Returns the model and its bounds, for display.
+    fn configuration(&self) -> String;
+
+    /// Returns the id of the invariant that the mutant must violate.
+    fn invariant(&self) -> &'static str;
+
+    /// Builds the model of the mutant. It checks only that invariant.
+    fn exploration(&self) -> Box<dyn Exploration>;
+
+    /// Returns the same case within each of the next smaller bounds. If the bounds of this case are
+    /// minimal, none of those has a violation.
+    fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>>;
+}
