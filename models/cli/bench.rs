@@ -51,7 +51,8 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
             generated,
             depth,
             seconds,
-            peak_bytes: memory::peak()?,
+            peak_bytes: memory::peak()
+                .map_err(|error| format!("cannot measure the peak memory: {error}"))?,
         })
     };
     let theirs = |model: Environment| {
@@ -62,7 +63,7 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
         Engine::Check => {
             let limits = Limits::none(threads);
             let progress = Progress::default();
-            let outcome = engine::search_and_look(&model, limits, &progress, &|_, _| {});
+            let outcome = engine::search_and_visit(&model, limits, &progress, &|_, _| {});
             match outcome.end {
                 End::Complete => measured(outcome.distinct, outcome.generated, outcome.depth),
                 End::Violation | End::Stopped | End::OutOfMemory | End::Failed => Err(not_whole()),

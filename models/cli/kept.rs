@@ -3,7 +3,7 @@
 //! What it must never do: begin anew in silence where somebody wants to go on.
 
 use clap::Args;
-use search::engine::{Keep, Trail};
+use search::engine::{CheckpointConfig, CheckpointInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -49,14 +49,19 @@ impl Kept {
 
     /// Where the search is kept, if it is. `planned` is what so many processes are to search, one after the other: what is kept must be of
     /// that.
-    pub fn keep(&self, planned: &[String], processes: usize) -> Result<Option<Keep>, String> {
+    pub fn keep(
+        &self,
+        planned: &[String],
+        processes: usize,
+    ) -> Result<Option<CheckpointConfig>, String> {
         let Some(directory) = self.directory() else {
             return Ok(None);
         };
         if let Some(directory) = &self.resume {
-            let kept = Trail::all_in(directory);
-            let is_planned =
-                |trail: &Trail| trail.processes == processes && planned.contains(&trail.what);
+            let kept = CheckpointInfo::all_in(directory);
+            let is_planned = |trail: &CheckpointInfo| {
+                trail.processes == processes && planned.contains(&trail.what)
+            };
             if !kept.iter().any(is_planned) {
                 let place = directory.display();
                 return Err(match kept.last() {
@@ -68,7 +73,7 @@ impl Kept {
                 });
             }
         }
-        Ok(Some(Keep {
+        Ok(Some(CheckpointConfig {
             directory: Box::leak(directory.clone().into_boxed_path()),
             every: Duration::from_secs(self.keep_every),
             resume: self.resume.is_some(),
@@ -78,8 +83,8 @@ impl Kept {
 }
 
 /// What is kept, and what of it is not as planned.
-fn difference(kept: &Trail, planned: &[String], processes: usize) -> String {
-    let Trail { what, depth, .. } = kept;
+fn difference(kept: &CheckpointInfo, planned: &[String], processes: usize) -> String {
+    let CheckpointInfo { what, depth, .. } = kept;
     let mut text = format!("check run {what}, to depth {depth}");
     if kept.processes != processes {
         let (theirs, ours) = (kept.processes, processes);

@@ -38,7 +38,7 @@ use how::{How, Pace};
 use run::Engine;
 use search::engine::Limits;
 use search::intern;
-use search::team::Team;
+use search::workers::WorkerGroup;
 use select::{Convergence, Plan};
 use std::path::PathBuf;
 use together::Together;
@@ -319,7 +319,7 @@ impl Cli {
     /// Does what the command line asks for. `Ok(false)` if a check has failed.
     pub fn run(self) -> Result<bool, String> {
         if let Some(number) = self.hashes() {
-            intern::use_hashes(number);
+            intern::set_hash_seed(number);
         }
         match self.command {
             None => self.everything.run(),
@@ -460,13 +460,13 @@ fn run_together(
     if !together.writes() {
         output.files = OutputFiles::default();
     }
-    let team = joined
+    let workers = joined
         .as_ref()
-        .map(|joined| joined.member as &'static dyn Team);
+        .map(|joined| joined.member as &'static dyn WorkerGroup);
     let limits = Limits {
-        team,
+        workers,
         // Among processes the ways double what is sent, and mostly nobody asks for them.
-        ways_within: if team.is_some() { 0 } else { MANY },
+        max_states_with_parents: if workers.is_some() { 0 } else { MANY },
         ..limits
     };
     let done = run::run_all(plan, together.engine, limits, &output)?;

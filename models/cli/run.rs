@@ -65,7 +65,7 @@ pub fn run_all(
     let holds = done.is_empty() || conclusion.is_passed();
     // They are small, and ask for more than a search by several processes tells.
     let alone = Limits {
-        team: None,
+        workers: None,
         keep: None,
         ..limits
     };

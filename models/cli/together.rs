@@ -7,14 +7,14 @@ use super::kept::Kept;
 use super::run::Engine;
 use clap::Args;
 use console::errln;
+use distributed::{Hosts, Member, connect};
 use explore::run::Run;
 use search::engine::Limits;
 use search::intern::fingerprint;
-use search::team::Team as _;
+use search::workers::WorkerGroup as _;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use team::{Hosts, Member, connect};
 
 /// Who searches.
 #[derive(Args)]
@@ -71,7 +71,9 @@ impl Together {
         let (hosts, index, mut children) = match (self.workers, &self.hosts) {
             (None, None) if self.kept.directory().is_none() => return Ok(None),
             (None, None) => {
-                let member = Box::leak(Box::new(Member::alone()?));
+                let member = Box::leak(Box::new(
+                    Member::alone().map_err(|error| error.to_string())?,
+                ));
                 return Ok(Some(Joined {
                     member,
                     children: Vec::new(),
@@ -93,7 +95,7 @@ impl Together {
             Ok(member) => Box::leak(Box::new(member)),
             Err(error) => {
                 end(&mut children);
-                return Err(error);
+                return Err(error.to_string());
             }
         };
         Ok(Some(Joined { member, children }))
@@ -105,7 +107,7 @@ impl Joined {
     pub fn leave(mut self, runs: &[Run]) {
         let outcomes = || runs.iter().map(|run| &run.outcome);
         if let Some(failure) = outcomes().find_map(|outcome| outcome.failure.as_ref()) {
-            return self.member.give_up(failure);
+            return self.member.abort(failure);
         }
         if let Some(cost) = self.member.leave()
             && self.member.count() > 1
@@ -145,6 +147,7 @@ fn parse(hosts: &str) -> Result<Hosts, String> {
         true => Hosts::parse("--hosts", &hosts.replace(',', "\n")),
         false => Hosts::read(Path::new(hosts)),
     }
+    .map_err(|error| error.to_string())
 }
 
 /// Addresses on this machine that nobody uses.

@@ -106,7 +106,7 @@ fn search<M: Checked>(model: &M, limits: Limits) -> ExactCount {
     };
     while next < states.len() && complete {
         let state = states[next].clone();
-        match model.strides(&state) {
+        match model.step_sequences(&state) {
             None => model.actions(&state, &mut actions),
             Some(paths) => {
                 let ends = paths.into_iter().filter_map(|mut path| path.pop());

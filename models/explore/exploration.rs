@@ -6,7 +6,7 @@ use super::exact::{self, Comparison};
 use super::run::{self, Run};
 use super::trace::{Trace, TraceReport};
 use super::{explorer, replay};
-use search::engine::{self, Keep, Limits, Outcome};
+use search::engine::{self, CheckpointConfig, Limits, Outcome};
 
 /// A bounded model whose state type is hidden. Every [`Checked`] model implements this trait.
 pub trait Exploration {
@@ -60,7 +60,7 @@ impl<M: Checked + Send + 'static> Exploration for M {
     }
 
     fn run(&self, limits: Limits) -> Run {
-        let keep = limits.keep.map(|keep| Keep {
+        let keep = limits.keep.map(|keep| CheckpointConfig {
             what: self.command().leak(),
             ..keep
         });

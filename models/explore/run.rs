@@ -45,7 +45,7 @@ impl Run {
         };
         run.counterexample = run
             .violation()
-            .filter(|violation| run.outcome.knows_way(violation))
+            .filter(|violation| run.outcome.has_path(violation))
             .map(|violation| counterexample(model, &run.outcome, violation));
         run
     }
@@ -76,7 +76,7 @@ pub fn explore<M: Checked>(
     let started = Instant::now();
     let mut tracker = ProgressTracker::new(title);
     let outcome = progress::report_while(
-        || engine::search_and_look(model, limits, &progress, visit),
+        || engine::search_and_visit(model, limits, &progress, visit),
         || tracker.status(&progress, started.elapsed()),
     );
     progress::add_finished_states(outcome.distinct);

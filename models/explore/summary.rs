@@ -7,7 +7,7 @@ use display::table::{
     StreamingTable, grouped, number_column, rate, seconds, table_of, text_column,
 };
 use search::engine::End;
-use search::team::Failure;
+use search::workers::Failure;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

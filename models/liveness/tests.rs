@@ -36,7 +36,7 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
         let checked = checked(model, bounds, Mutant::Unmodified);
         let look = |world: &World, depth| checked.scheduler().measure(world, depth);
         let progress = Progress::default();
-        let outcome = engine::search_and_look(&checked.model, LIMITS, &progress, &look);
+        let outcome = engine::search_and_visit(&checked.model, LIMITS, &progress, &look);
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
         assert_eq!(checked.model.missing_timer.get(), None);
         let found = checked.take_measurements();
@@ -98,7 +98,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
         stop_at_first: false,
         ..Limits::none_in_tests(1)
     };
-    engine::search_and_look(&checked.model, limits, &Progress::default(), &look);
+    engine::search_and_visit(&checked.model, limits, &Progress::default(), &look);
     let stuck = stuck.into_inner().expect("nobody panics with it");
     assert!(!stuck.is_empty());
     for world in &stuck {

@@ -46,7 +46,7 @@ pub fn hunt(
             progress(visited, depth);
         }
     };
-    let outcome = engine::search_and_look(&onward, limits, &Progress::default(), &look);
+    let outcome = engine::search_and_visit(&onward, limits, &Progress::default(), &look);
     let path = outcome.discoveries.first();
     let path = path.map(|discovery| outcome.path(&onward, discovery));
     let steps = path.map(|path| {
@@ -145,8 +145,8 @@ impl Expand for Onward {
         self.environment.collisions()
     }
 
-    fn make_room(memory: &mut SuccessorCache) {
-        Environment::make_room(memory);
+    fn grow_caches(memory: &mut SuccessorCache) {
+        Environment::grow_caches(memory);
     }
 
     fn successors(
@@ -158,8 +158,8 @@ impl Expand for Onward {
         self.environment.successors(memory, worlds, found);
     }
 
-    fn strides(&self, world: &World) -> Option<Vec<Vec<World>>> {
-        self.environment.strides(world)
+    fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {
+        self.environment.step_sequences(world)
     }
 
     fn discovered(

@@ -1,12 +1,10 @@
-//! How long a search takes.
-//!
-//! What it must never do: keep a search from running where there is no clock, as in a page of WebAssembly.
+//! Measures the duration of a search, also on WebAssembly, which has no clock.
 
 use std::time::Duration;
 #[cfg(not(target_family = "wasm"))]
 use std::time::Instant;
 
-/// A clock that has been started. Without a clock, no time passes.
+/// A running stopwatch. On WebAssembly, it always shows zero.
 pub struct Stopwatch(#[cfg(not(target_family = "wasm"))] Instant);
 
 impl Stopwatch {

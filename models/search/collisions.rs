@@ -1,13 +1,16 @@
-//! How likely it is that a search has taken two different states for one.
+//! Estimates the probability that a hash collision made the search skip a state.
 
-/// The chance that two different states had the same hash, so that one of them was not explored: the birthday bound n² / 2⁶⁵ for a hash of
-/// 64 bits, times how much likelier than that a pair of states collides.
+/// Returns the probability that two of `distinct` states have the same 64-bit hash.
+///
+/// The result is the birthday bound n² / 2⁶⁵, multiplied by `of_a_pair`. That factor states how
+/// much more often a pair of states collides than with an ideal hash.
 pub fn probability(distinct: usize, of_a_pair: f64) -> f64 {
     (distinct as f64).powi(2) / 2f64.powi(65) * of_a_pair
 }
 
-/// How much likelier the least of several hashes is the same for two states than a single hash is. Least hashes lie close together.
-pub fn of_the_least(hashes: usize) -> f64 {
+/// Returns the factor by which the minimum of several hashes collides more often than one hash.
+/// Symmetry reduction uses such minima, which cluster near zero.
+pub fn minimum_hash_factor(hashes: usize) -> f64 {
     let hashes = hashes as f64;
     hashes * hashes / (2.0 * hashes - 1.0)
 }
@@ -19,7 +22,7 @@ mod tests {
     use std::collections::HashMap;
 
     #[test]
-    fn with_short_hashes_as_many_pairs_collide_as_it_says() {
+    fn collision_estimate_matches_short_hashes() {
         const STATES: u32 = 4000;
         const VALUES: u64 = 1 << 20;
         for hashes in [1, 6, 24, 120] {
@@ -34,7 +37,7 @@ mod tests {
                 }
             }
             let expected = 8.0 * f64::from(STATES).powi(2) / 2.0 / VALUES as f64;
-            let ratio = f64::from(pairs) / (expected * of_the_least(hashes));
+            let ratio = f64::from(pairs) / (expected * minimum_hash_factor(hashes));
             assert!((0.7..1.3).contains(&ratio), "{hashes} hashes: {ratio}");
         }
     }

@@ -1,27 +1,29 @@
-//! A breadth-first search over a stateright `Model`, level by level.
+//! A parallel, level-by-level breadth-first search over a stateright `Model`.
 //!
-//! Stateright's own search keeps a path with each state that waits, and its threads race for the
-//! order of the search. This one keeps a state's hash and its parent's, so a path is found again by
-//! walking; and all threads finish a level before the next begins, so a counterexample is a shortest
-//! one and the counts are the same whatever the number of threads.
+//! Stateright's own search stores a path with each queued state, and its threads visit states in a
+//! nondeterministic order. This engine stores only the hashes of each state and its parent, and
+//! reconstructs a path by replaying actions. All threads finish a level before the next one starts.
+//! A counterexample is therefore a shortest one, and the state counts do not depend on the number
+//! of threads.
 //!
-//! How a level is worked off is in `models/search/engine/level.rs`; how several processes do that in `models/search/engine/together.rs`; how a path
-//! is found again in `models/search/engine/path.rs`.
+//! `engine/level.rs` processes one level, `engine/distributed.rs` does the same across several
+//! processes, and `engine/path.rs` reconstructs paths.
 
 mod balance;
-mod kept;
+mod checkpoint;
+mod distributed;
+mod frontier;
 mod level;
 mod path;
 mod reference;
 #[cfg(test)]
 mod tests;
-mod together;
-mod waiting;
 
 use super::collisions;
-use super::team::{Failure, Team};
 use super::visited::{NO_PARENT, Visited};
-pub use kept::{Keep, Trail};
+use super::workers::{Failure, WorkerGroup};
+pub use checkpoint::{CheckpointConfig, CheckpointInfo};
+use distributed::DistributedSearch;
 use level::Search;
 pub use path::{Path, PathStep};
 pub use reference::search_by_stateright;
@@ -31,34 +33,38 @@ use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
-use together::Shared;
 
-/// When to stop before everything is explored.
+/// The resources that a search may use, and the conditions under which it stops early.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
+    /// The number of threads.
     pub threads: usize,
-    /// Stop at the end of the level on which every property with this expectation was discovered.
+    /// Whether to stop at the end of the first level on which an invariant is violated.
     pub stop_at_first: bool,
+    /// The number of distinct states after which the search stops.
     pub max_states: Option<usize>,
+    /// The time after which the search stops.
     pub max_time: Option<Duration>,
-    /// In bytes.
+    /// The resident memory in bytes at which the search stops.
     pub max_memory: Option<u64>,
-    /// How many states of a level are expanded before the successors are noted: few enough for these to stay in
-    /// the cache, enough for the threads to be worth their start.
-    pub slab: usize,
-    /// The processes with which this one searches.
-    pub team: Option<&'static dyn Team>,
-    /// Where it is kept, if it is: only with a team, which may consist of this process alone.
-    pub keep: Option<Keep>,
-    /// Up to so many states the search notes which one came before each. Beyond, it forgets that, which takes half of the memory, and
-    /// searches a second time if an invariant is violated: see [`Outcome::knows_way`].
-    pub ways_within: usize,
-    /// Where states that wait are put if they are many: so the memory is there for those that were visited.
+    /// The number of states that are expanded before their successors are recorded. The successors
+    /// should fit in the cache, but the work must outweigh the cost of starting threads.
+    pub batch_size: usize,
+    /// The processes of a distributed search, or `None` for a local search.
+    pub workers: Option<&'static dyn WorkerGroup>,
+    /// The checkpoint settings. They require a worker group, which may contain only this process.
+    pub keep: Option<CheckpointConfig>,
+    /// The number of states up to which the search records parents. Beyond it, the search drops
+    /// them to halve its memory, and repeats the search if it finds a violation; see
+    /// [`Outcome::has_path`].
+    pub max_states_with_parents: usize,
+    /// The directory to which a large frontier is spilled, which leaves memory for the visited set.
     pub spill: Option<&'static FilePath>,
 }
 
 impl Limits {
-    /// No limits: the search ends with the first violation, or when everything is explored.
+    /// Returns limits under which the search runs until the first violation or until it is
+    /// complete.
     pub const fn none(threads: usize) -> Self {
         Self {
             threads,
@@ -66,55 +72,61 @@ impl Limits {
             max_states: None,
             max_time: None,
             max_memory: None,
-            slab: 1 << 13,
-            team: None,
+            batch_size: 1 << 13,
+            workers: None,
             keep: None,
-            ways_within: usize::MAX,
+            max_states_with_parents: usize::MAX,
             spill: None,
         }
     }
 
-    /// The same for tests of small models: with larger slabs no second thread would ever work.
+    /// Like [`Self::none`], but with small batches, so that tests of small models use all threads.
     pub const fn none_in_tests(threads: usize) -> Self {
         Self {
-            slab: 1 << 7,
+            batch_size: 1 << 7,
             ..Self::none(threads)
         }
     }
 }
 
-/// What can be read while the search goes on.
+/// Counters that other threads can read while the search runs.
 #[derive(Debug, Default)]
 pub struct Progress {
+    /// The number of distinct states found so far.
     pub distinct: AtomicUsize,
+    /// The number of successors generated so far, including duplicates.
     pub generated: AtomicUsize,
+    /// The level that is being explored. The initial states are level 1.
     pub depth: AtomicUsize,
+    /// The number of states that wait to be expanded.
     pub queue: AtomicUsize,
-    /// Set this to end the search early.
+    /// Set this flag to stop the search early.
     pub stop: AtomicBool,
 }
 
-/// Why a search ended.
+/// The reason why a search ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// Every reachable state was visited.
     Complete,
-    /// A property was violated and the search was asked to stop there.
+    /// An invariant was violated, and [`Limits::stop_at_first`] is set.
     Violation,
-    /// Interrupted, or a limit was reached.
+    /// The search was interrupted, or it reached its limit on states or time.
     Stopped,
-    /// The memory that may be used is nearly used up.
+    /// The search reached its memory limit.
     OutOfMemory,
-    /// Something that it needs has failed: another process has gone, or a file cannot be written.
+    /// Another process disconnected, or a file could not be read or written.
     Failed,
 }
 
-/// A state in which a property was discovered: a counterexample, or a witness.
+/// A state that violates an invariant (a counterexample) or satisfies a witness property.
 #[derive(Clone, Debug)]
 pub struct Discovery {
+    /// The name of the property.
     pub property: &'static str,
+    /// The number of states on the path to this state, including the initial state.
     pub depth: usize,
-    /// Distinct states when it was found: the states of all earlier levels and of this one so far.
+    /// The number of distinct states that were known at the time of the discovery.
     pub states: usize,
     fingerprint: u64,
 }
@@ -122,50 +134,59 @@ pub struct Discovery {
 /// The result of a search.
 #[derive(Debug)]
 pub struct Outcome {
+    /// The number of distinct states that were found.
     pub distinct: usize,
+    /// The number of successors that were generated, including duplicates.
     pub generated: usize,
+    /// The last level that was explored.
     pub depth: usize,
+    /// The number of states that were found but not expanded.
     pub queue: usize,
+    /// The wall-clock duration of the search.
     pub elapsed: Duration,
+    /// The reason why the search ended.
     pub end: End,
+    /// The first discovery of each property, sorted by depth.
     pub discoveries: Vec<Discovery>,
-    /// The chance that a state was taken for another one, and not explored.
+    /// The probability that a hash collision made the search skip a state.
     pub collision: f64,
-    /// What has failed, if something has.
+    /// The error that ended the search or prevented it from reconstructing a path.
     pub failure: Option<Failure>,
     visited: Visited,
 }
 
-/// A state that a step leads to.
+/// A state that one step produces.
 pub struct Successor<S> {
-    /// As [`fingerprint`] would find it.
+    /// The [`fingerprint`] of the state.
     pub hash: u64,
-    /// The place of the state before the step, among those that were asked for.
+    /// The index of the predecessor in the slice that was passed to [`Expand::successors`].
     pub parent: usize,
+    /// The state after the step.
     pub state: S,
 }
 
-/// Looks at what will be needed soon. Waiting for the memory is what takes a search most of its time, and it
-/// can fetch many things side by side.
+/// Prefetches values by reading them. Cache misses dominate a search, and the processor can serve
+/// many independent reads in parallel.
 pub fn touch(values: impl Iterator<Item = u64>) {
     std::hint::black_box(values.fold(0, |a, b| a ^ b));
 }
 
 /// A model that this engine can search.
 pub trait Expand: Model<State: Hash> {
-    /// What a search remembers from one state to the next, to be faster.
+    /// Caches that the model keeps during a search to compute successors faster.
     type Memory: Default + Sync;
 
-    /// How much likelier two different states have the same [`fingerprint`] than two numbers the same ideal hash. Each hash
-    /// on the way counts one: here that of the part in which they differ, and that of the whole.
+    /// Returns the factor by which [`fingerprint`] collides more often than an ideal hash. Each
+    /// level of hashing adds one. The default covers the hash of the differing part and the hash of
+    /// the state.
     fn collisions(&self) -> f64 {
         2.0
     }
 
-    /// Called now and then, the first time before the search begins: makes room for more.
-    fn make_room(_: &mut Self::Memory) {}
+    /// Grows the caches. The engine calls it before each batch, when no other thread uses them.
+    fn grow_caches(_: &mut Self::Memory) {}
 
-    /// Adds the successors of some states: step by step, unless the model has a faster way.
+    /// Appends the successors of `states` to `found`. The default applies each enabled action.
     fn successors(
         &self,
         _: &Self::Memory,
@@ -185,40 +206,42 @@ pub trait Expand: Model<State: Hash> {
         }
     }
 
-    /// If [`Self::successors`] takes several steps in one: each such stride from a state, as the states after its steps. The last one is the
-    /// successor. `None` if it takes single steps.
-    fn strides(&self, _: &Self::State) -> Option<Vec<Vec<Self::State>>> {
+    /// Returns the step sequences that [`Self::successors`] merges into single transitions, or
+    /// `None` if it takes single steps. Each sequence lists the state after each step and ends with
+    /// the successor.
+    fn step_sequences(&self, _: &Self::State) -> Option<Vec<Vec<Self::State>>> {
         None
     }
 
-    /// What the model counts by itself during a search: to be added up if several processes search.
+    /// Returns the model's own counters, which a distributed search sums over all processes.
     fn counters(&self) -> Vec<&AtomicU64> {
         Vec::new()
     }
 
-    /// Some states as bytes, from which [`Self::unpack`] makes them again in any process. `None` if this model has no such form.
+    /// Serializes states for another process or a checkpoint. Returns `None` if that is
+    /// unsupported.
     fn pack(&self, _: &[Self::State]) -> Option<Vec<u8>> {
         None
     }
 
-    /// What [`Self::pack`] has made of some states; `None` if the bytes are nothing of that kind.
+    /// Deserializes the output of [`Self::pack`]. Returns `None` if the bytes are invalid.
     fn unpack(&self, _: &[u8]) -> Option<Vec<Self::State>> {
         None
     }
 
-    /// The same for this process alone, in less room: for each state as many numbers. `None` if this model has no such form, or not for
-    /// these.
+    /// Encodes states compactly for this process only, with the same count of numbers for each
+    /// state. Returns `None` if the model cannot encode these states.
     fn numbers(&self, _: &[Self::State]) -> Option<Vec<u32>> {
         None
     }
 
-    /// The states that [`Self::numbers`] has made numbers of.
+    /// Decodes the output of [`Self::numbers`].
     fn numbered(&self, _: &[u32]) -> Vec<Self::State> {
         Vec::new()
     }
 
-    /// Which of the `open` properties (a bit for each) are discovered in each of some states: invariants that
-    /// do not hold, witnesses that do.
+    /// Returns a bit mask for each state, with the properties in `open` that the state discovers. A
+    /// state discovers an invariant that it violates and a witness property that it satisfies.
     fn discovered(
         &self,
         _: &Self::Memory,
@@ -241,22 +264,22 @@ pub trait Expand: Model<State: Hash> {
     }
 }
 
-/// The hash by which the search tells states apart.
+/// Returns the hash by which the search identifies a state.
 pub fn fingerprint<S: Hash + ?Sized>(state: &S) -> u64 {
     crate::intern::fingerprint(state).max(NO_PARENT + 1)
 }
 
-/// Explores the model; ends when everything is visited, at a limit, or when `progress.stop` is set.
+/// Explores the model until the search is complete, a limit is reached, or `progress.stop` is set.
 pub fn search<M>(model: &M, limits: Limits, progress: &Progress) -> Outcome
 where
     M: Expand + Sync,
     M::State: Hash + Send + Sync,
 {
-    search_and_look(model, limits, progress, &|_, _| {})
+    search_and_visit(model, limits, progress, &|_, _| {})
 }
 
-/// The same, and calls `look` with each state that it visits and the depth of the state.
-pub fn search_and_look<M>(
+/// Like [`search`], but calls `look` with each visited state and its depth.
+pub fn search_and_visit<M>(
     model: &M,
     limits: Limits,
     progress: &Progress,
@@ -268,9 +291,10 @@ where
 {
     let outcome = search_once(model, limits, progress, look);
     let is_forgotten = outcome.end == End::Violation && !outcome.visited.has_parents();
-    match is_forgotten {
-        true => outcome.with_ways(model, limits, progress),
-        false => outcome,
+    if is_forgotten {
+        outcome.with_parents(model, limits, progress)
+    } else {
+        outcome
     }
 }
 
@@ -287,10 +311,13 @@ where
     let mut search = Search::new(model, limits, progress, look);
     let mut level = search.first_level();
     let mut depth = 0;
-    let enough = limits.team.map_or(usize::MAX, |_| together::ENOUGH);
+    let enough = limits
+        .workers
+        .map_or(usize::MAX, |_| distributed::MIN_DISTRIBUTED_LEVEL);
     let mut end = search.explore_until(&mut level, &mut depth, enough);
-    if let Some(team) = limits.team {
-        let shared = Shared::new(&mut search, team).explore(&mut level, &mut depth, end);
+    if let Some(workers) = limits.workers {
+        let shared =
+            DistributedSearch::new(&mut search, workers).explore(&mut level, &mut depth, end);
         end = Some(shared.unwrap_or_else(|what| {
             search.failure = Some(what);
             End::Failed
@@ -315,13 +342,14 @@ where
 }
 
 impl Outcome {
-    /// Whether it is known how the search came to a discovery. It is after every violation, unless a second search for the way was cut short.
-    pub fn knows_way(&self, discovery: &Discovery) -> bool {
+    /// Returns whether the path to a discovery can be reconstructed. After a violation it can,
+    /// unless the second search, which records parents, was interrupted.
+    pub fn has_path(&self, discovery: &Discovery) -> bool {
         self.visited.has_parents() && self.visited.contains(discovery.fingerprint)
     }
 
-    /// Searches once more for what was found, and this time notes which state came before each.
-    fn with_ways<M>(mut self, model: &M, limits: Limits, progress: &Progress) -> Self
+    /// Repeats the search and records all parents, so that paths can be reconstructed.
+    fn with_parents<M>(mut self, model: &M, limits: Limits, progress: &Progress) -> Self
     where
         M: Expand + Sync,
         M::State: Hash + Send + Sync,
@@ -335,7 +363,7 @@ impl Outcome {
             max_states: None,
             max_time: None,
             keep: None,
-            ways_within: usize::MAX,
+            max_states_with_parents: usize::MAX,
             ..limits
         };
         let again = search_once(model, limits, progress, &|_, _| {});
@@ -346,7 +374,8 @@ impl Outcome {
         match again.end {
             End::Violation => self.visited = again.visited,
             _ => {
-                let lost = "an invariant is violated; the second search, for the way to it, has come to no end";
+                let lost =
+                    "an invariant is violated, but the second search for its trace did not finish";
                 self.failure = again.failure.or_else(|| Some(Failure(lost.to_owned())));
             }
         }
@@ -354,10 +383,10 @@ impl Outcome {
     }
 }
 
-/// Runs `work` on this thread while `report` is called on another one, a few times a second.
+/// Runs `work` on this thread, and calls `report` four times per second on another thread.
 pub fn with_reports<R>(work: impl FnOnce() -> R, mut report: impl FnMut() + Send) -> R {
     std::thread::scope(|scope| {
-        // It is dropped however the work ends, also by a panic.
+        // Dropping the sender stops the reports, even if `work` panics.
         let (_at_work, end) = channel::<()>();
         scope.spawn(move || {
             report();

@@ -1,14 +1,16 @@
-//! Runs without an end: does something come true on every one of them that is fair?
+//! Checks liveness properties by searching for fair cycles in a state graph.
 //!
-//! There are steps that may be relied on, such as the next one of a server, or the arrival of what is sent again and again. Each
-//! is of a *class*. A run is fair if no class is possible for ever, from some point on, without being taken ("weak fairness"). A
-//! run may stand still for ever where no class is possible; but to stand still takes no step of any class.
+//! Some steps are guaranteed to happen eventually, such as a server's next step or the delivery of
+//! a retransmitted message. Each such step belongs to a fairness [`Class`]. A run is fair if no
+//! class stays enabled forever without being taken (weak fairness). A run may stutter forever only
+//! in a state in which no class is enabled, and stuttering does not count as a step of any class.
 //!
-//! Of finitely many states a run visits some again and again, and these lead to each other: they are a strongly connected
-//! component of the graph. A fair run can stay in one if each class is taken in it, or impossible somewhere in it; then the
-//! whole component is such a run. So one look at each component answers for all runs (`components.rs`), and what is found is
-//! shown as a *lasso*: a way there, and a cycle (`lasso.rs`). What it must never do: leave out an edge because the state that it
-//! leads to is known.
+//! An infinite run in a finite graph eventually stays within one strongly connected component. A
+//! fair run can stay in a component if every class is either taken in it or disabled in one of its
+//! states. One check per component therefore covers all runs (`components.rs`). A violation is
+//! reported as a [`Lasso`], which is a path followed by a cycle (`lasso.rs`).
+//!
+//! The graph must contain every edge, including edges to states that were already visited.
 
 mod components;
 mod explore;
@@ -19,71 +21,75 @@ mod tests;
 pub use explore::{Branching, Explored, explore};
 pub use lasso::{Lasso, Taken};
 
-/// Steps that may be relied on together: if one of them is possible for long enough, one is taken in the end.
+/// A set of steps with a fairness guarantee: if the set stays enabled, one of its steps is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Class {
     number: u8,
-    /// Whether it is enough that they are possible again and again, with breaks in between.
+    /// Whether the class has strong fairness, for which being enabled infinitely often is enough.
     is_strong: bool,
 }
 
 impl Class {
-    /// How many can be told apart.
+    /// The maximum number of classes.
     pub const COUNT: u8 = 127;
 
-    /// The class with this number, one of which is taken if that is possible all the time ("weak fairness"); `None` if the
-    /// number is too large.
+    /// Returns the weakly fair class with this number, or `None` if the number is too large. A step
+    /// of the class is taken if the class stays enabled continuously.
     pub fn new(number: u8) -> Option<Self> {
         let is_strong = false;
         (number < Self::COUNT).then_some(Self { number, is_strong })
     }
 
-    /// The same class, one of which is taken if that is possible again and again ("strong fairness").
+    /// Makes the class strongly fair: a step of it is taken if it is enabled infinitely often.
     pub fn strong(self) -> Self {
         let is_strong = true;
         Self { is_strong, ..self }
     }
 }
 
-/// What leads from one state to another.
+/// An edge of the state graph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step<S> {
+    /// The state after the step.
     pub to: S,
-    /// `None` if nobody may rely on it: a fault, or what a client does.
+    /// The fairness class, or `None` for a step that need not happen, such as a fault or a request.
     pub class: Option<Class>,
-    /// Whether it gets something done for good. A run on which that happens again and again gets ahead.
+    /// Whether the step completes useful work. A run with infinitely many such steps makes
+    /// progress.
     pub is_progress: bool,
 }
 
-/// States by number, each with its steps, in a few bytes a step.
+/// A state graph in compressed sparse row form, with five bytes per edge. States are numbered
+/// from 0.
 #[derive(Default)]
 pub struct Graph {
-    /// Where the steps of each state end. A state without a place here was not explored: nothing is known of what it leads to.
+    /// The end of each state's range of edges. A state without an entry has not been explored.
     ends: Vec<usize>,
     to: Vec<u32>,
     tags: Vec<u8>,
-    /// The classes for which it is enough to be possible again and again.
+    /// The classes with strong fairness.
     strong: Classes,
 }
 
-/// A class, or none, in the lower bits.
+/// The tag of an edge without a class. The low seven bits of a tag are the class number.
 const NO_CLASS: u8 = Class::COUNT;
 const PROGRESS: u8 = 1 << 7;
 
 /// A set of classes.
 type Classes = u128;
 
-/// What is asked of every fair run. The states in which something holds are given by number.
+/// A liveness property that every fair run must satisfy. The slice has the value of a predicate for
+/// each state.
 #[derive(Clone, Copy)]
-pub enum Wish<'a> {
-    /// It holds again and again, or there is progress again and again.
-    AgainAndAgain(&'a [bool]),
-    /// It holds from some point on, for ever.
-    InTheEndForEver(&'a [bool]),
+pub enum LivenessGoal<'a> {
+    /// The predicate holds infinitely often, or the run has infinitely many progress steps.
+    InfinitelyOften(&'a [bool]),
+    /// From some point on, the predicate holds forever.
+    EventuallyAlways(&'a [bool]),
 }
 
 impl Graph {
-    /// Adds the steps of the next state.
+    /// Adds the outgoing edges of the next state.
     pub fn add(&mut self, steps: impl IntoIterator<Item = Step<u32>>) {
         for step in steps {
             let class = step.class.map_or(NO_CLASS, |class| class.number);
@@ -97,18 +103,18 @@ impl Graph {
         self.ends.push(self.to.len());
     }
 
-    /// How many states were explored.
+    /// Returns the number of explored states.
     pub fn states(&self) -> usize {
         self.ends.len()
     }
 
-    /// How many steps there are.
+    /// Returns the number of edges.
     pub fn steps(&self) -> usize {
         self.to.len()
     }
 
-    /// The places of the steps of a state.
-    fn places(&self, state: u32) -> std::ops::Range<usize> {
+    /// Returns the indices of the outgoing edges of a state.
+    fn edges(&self, state: u32) -> std::ops::Range<usize> {
         let state = state as usize;
         let first = match state {
             0 => 0,
@@ -117,17 +123,17 @@ impl Graph {
         first..self.ends[state]
     }
 
-    fn class_at(&self, place: usize) -> Classes {
-        match self.tags[place] & !PROGRESS {
+    fn class_at(&self, edge: usize) -> Classes {
+        match self.tags[edge] & !PROGRESS {
             NO_CLASS => 0,
             class => 1 << class,
         }
     }
 
-    /// The classes that are possible in a state.
+    /// Returns the classes that are enabled in a state.
     fn possible(&self, state: u32) -> Classes {
-        self.places(state)
-            .fold(0, |all, place| all | self.class_at(place))
+        self.edges(state)
+            .fold(0, |all, edge| all | self.class_at(edge))
     }
 
     fn is_explored(&self, state: u32) -> bool {
@@ -135,28 +141,28 @@ impl Graph {
     }
 }
 
-impl Wish<'_> {
-    /// Whether a run on which the wish does not come true may stay in this state.
+impl LivenessGoal<'_> {
+    /// Returns whether the cycle of a violating run may contain this state.
     fn may_stay(self, state: u32) -> bool {
         match self {
-            Self::AgainAndAgain(holds) => !holds[state as usize],
-            Self::InTheEndForEver(_) => true,
+            Self::InfinitelyOften(holds) => !holds[state as usize],
+            Self::EventuallyAlways(_) => true,
         }
     }
 
-    /// Whether such a run has to come to a state like this one, again and again.
-    fn is_against(self, state: u32) -> bool {
+    /// Returns whether visiting this state infinitely often can make a run violate the property.
+    fn violates(self, state: u32) -> bool {
         match self {
-            Self::AgainAndAgain(_) => true,
-            Self::InTheEndForEver(holds) => !holds[state as usize],
+            Self::InfinitelyOften(_) => true,
+            Self::EventuallyAlways(holds) => !holds[state as usize],
         }
     }
 
-    /// Whether such a run may take a step again and again.
+    /// Returns whether the cycle of a violating run may contain an edge with this tag.
     fn allows(self, tag: u8) -> bool {
         match self {
-            Self::AgainAndAgain(_) => tag & PROGRESS == 0,
-            Self::InTheEndForEver(_) => true,
+            Self::InfinitelyOften(_) => tag & PROGRESS == 0,
+            Self::EventuallyAlways(_) => true,
         }
     }
 }

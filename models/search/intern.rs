@@ -1,7 +1,7 @@
-//! Values that occur in very many states are kept once and compared by address.
+//! Interns values that occur in many states, so that they are stored once and compared by address.
 //!
-//! An interned value carries its hash, so that a state is hashed without looking into it. Interned
-//! values live as long as the process: the parts of states are few, their combinations are many.
+//! An interned value caches its hash, so hashing a state does not read its parts. Interned values
+//! are never freed, because there are few distinct parts compared with their combinations.
 
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
@@ -11,48 +11,48 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The hashes of a value if the servers that it names were called otherwise; the first is its hash as it is.
+/// The hashes of a value under each permutation of the server ids. The first is the identity.
 pub type Images = SmallVec<[u64; 6]>;
 
-/// A value that is kept once. Equal values have equal addresses.
+/// A reference to an interned value. Equal values have equal addresses.
 pub struct Interned<T: 'static>(&'static Slot<T>);
 
 struct Slot<T> {
     hash: u64,
-    /// How many values were interned before this one.
+    /// The number of values that were interned before this one.
     number: u32,
-    /// The hashes under each renaming of the servers.
+    /// The hashes under each permutation of the server ids.
     images: Images,
     value: T,
 }
 
 impl<T> Interned<T> {
-    /// The hash of the value; the same in every run.
+    /// Returns the hash of the value, which is the same in every run.
     pub fn fingerprint(self) -> u64 {
         self.0.hash
     }
 
-    /// The hashes that the value would have under each renaming.
+    /// Returns the hashes of the value under each permutation of the server ids.
     pub fn images(self) -> &'static [u64] {
         &self.0.images
     }
 
-    /// A small number that no other value of this interner has.
+    /// Returns a small number that identifies the value within its interner.
     pub fn number(self) -> u32 {
         self.0.number
     }
 
-    /// An order of values, the same in every run. The number tells apart two that have one hash.
+    /// Returns a sort key that is the same in every run, unless two values have the same hash.
     pub fn order(self) -> (u64, u32) {
         (self.fingerprint(), self.number())
     }
 
-    /// The address, as a key for tables.
+    /// Returns the address of the value, for use as a table key.
     pub fn address(self) -> usize {
         std::ptr::from_ref(self.0).addr()
     }
 
-    /// The value, which lives for ever.
+    /// Returns the value, which is never freed.
     pub fn get(self) -> &'static T {
         &self.0.value
     }
@@ -93,38 +93,38 @@ impl<T: fmt::Debug> fmt::Debug for Interned<T> {
     }
 }
 
-/// What all hashes of this process depend on.
+/// The seed of all hashes in this process.
 static KEY: AtomicU64 = AtomicU64::new(0x6b65_6570_7269_6768);
 
-/// Uses other hashes from now on: two states that have one hash have different ones then, but for a chance that is as small as before. To be
-/// called before anything is explored.
-pub fn use_hashes(number: u64) {
+/// Changes the hash seed. States that collided with the previous seed are then unlikely to collide
+/// again. Call this function before any search starts.
+pub fn set_hash_seed(number: u64) {
     KEY.fetch_add(mix(number, 0), Ordering::Relaxed);
 }
 
-/// The hash that the checker uses everywhere: the same in every run, unless [`use_hashes`] says otherwise.
+/// Returns the hash that the whole checker uses. It is the same in every run with the same seed.
 pub fn fingerprint<T: Hash + ?Sized>(value: &T) -> u64 {
     FixedState::with_seed(KEY.load(Ordering::Relaxed)).hash_one(value)
 }
 
-/// A hash of a hash and a place; sums of them must not collide when places are exchanged, so this is
-/// not linear (the finalizer of SplitMix64).
+/// Combines a hash with a position by the SplitMix64 finalizer. The function is not linear, so a
+/// sum of results changes when two values swap their positions.
 #[inline]
-pub fn mix(hash: u64, place: u64) -> u64 {
-    let mut x = hash.wrapping_add(place.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+pub fn mix(hash: u64, index: u64) -> u64 {
+    let mut x = hash.wrapping_add(index.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)
 }
 
-/// The place where values of one type are kept.
+/// A thread-safe store of interned values of one type.
 pub struct Interner<T: 'static> {
     shards: Vec<Mutex<Shard<T>>>,
-    /// Each at the place of its number.
+    /// All values, indexed by their number.
     all: boxcar::Vec<&'static Slot<T>>,
 }
 
-/// Slots with their hashes: so most of those that are not asked for do not have to be looked at.
+/// A table of slots. Each entry caches its hash, so a lookup rarely reads another slot.
 type Shard<T> = HashTable<(u64, &'static Slot<T>)>;
 
 const SHARDS: usize = 64;
@@ -139,7 +139,7 @@ impl<T> Default for Interner<T> {
 }
 
 impl<T: Hash + Eq> Interner<T> {
-    /// The interned form of `value`; `images` finds its hashes under each renaming, if it is new.
+    /// Interns `value`. If it is new, `images` computes its hashes under each permutation.
     pub fn intern(&self, value: T, images: impl FnOnce(&T) -> Images) -> Interned<T> {
         let hash = fingerprint(&value);
         let shard = &self.shards[(hash >> 58) as usize];
@@ -158,7 +158,7 @@ impl<T: Hash + Eq> Interner<T> {
                 let number = self.all.push_with(|number| {
                     Box::leak(Box::new(Slot {
                         hash,
-                        number: u32::try_from(number).expect("memory ends before"),
+                        number: u32::try_from(number).expect("memory runs out before 2^32 values"),
                         images,
                         value,
                     }))
@@ -170,7 +170,7 @@ impl<T: Hash + Eq> Interner<T> {
         }
     }
 
-    /// The value with this [`Interned::number`], which must be one of this interner.
+    /// Returns the value with the given [`Interned::number`], which must be from this interner.
     pub fn numbered(&self, number: u32) -> Interned<T> {
         Interned(self.all[number as usize])
     }

@@ -1,6 +1,6 @@
-//! The search: visits every state that a stateright `Model` can reach, and remembers what it has seen.
+//! The search engine of the checker. It visits every reachable state of a stateright `Model`.
 //!
-//! It knows no protocol, and is a crate of its own so that it stays so.
+//! This crate does not depend on any protocol.
 
 mod clock;
 pub mod collisions;
@@ -11,5 +11,5 @@ pub mod lossy_cache;
 pub mod memo;
 pub mod memory;
 pub mod row;
-pub mod team;
 pub mod visited;
+pub mod workers;

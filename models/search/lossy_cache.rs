@@ -1,23 +1,21 @@
-//! A table of results that the threads of a search share without a lock. It forgets: a new result takes the
-//! place of an old one. How that does without a lock says `lossy_cache/line.rs`.
+//! A lock-free cache that the threads of a search share. A new entry may evict an old one.
+//! `lossy_cache/line.rs` explains why it needs no lock.
 
 mod line;
-#[cfg(test)]
-mod schedules;
 
 use super::intern::Interned;
 use line::Line;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// What the places are made of.
+/// The atomic types of a cache line. The loom tests replace this module.
 mod atomics {
     pub use crossbeam_utils::atomic::AtomicCell;
     pub use std::sync::atomic::AtomicU64;
 }
 
-/// What a [`Cache`] can hold: one word, with room for the mark of an empty place.
+/// A value that a [`Cache`] can hold. `Option<Self>` must fit in one machine word.
 pub trait Word: Copy {
-    /// A number that no other value has.
+    /// Returns a number that identifies the value.
     fn word(self) -> u64;
 }
 
@@ -33,19 +31,20 @@ impl<T> Word for Interned<T> {
     }
 }
 
-/// Results by key.
+/// A set-associative cache of computed results.
 pub struct Cache<V> {
-    /// None before [`Cache::grow`] is called; until then nothing is remembered.
-    lines: Vec<Line<V, PLACES>>,
-    /// How many places are taken.
+    /// The cache lines. The list is empty, and nothing is cached, until [`Cache::grow`] is called.
+    lines: Vec<Line<V, SLOTS>>,
+    /// The number of occupied slots.
     taken: AtomicUsize,
 }
 
-/// As many as the memory brings at once.
-const PLACES: usize = 4;
+/// The number of slots that fit in one processor cache line.
+const SLOTS: usize = 4;
 
 const FIRST: usize = 1 << 8;
-/// 32 MB. Twice as many made a search of 7 million states faster by a hundredth, half as many slower by a twentieth.
+/// The maximum number of lines (32 MB). In a search of 7 million states, twice as many were 1 %
+/// faster, and half as many were 5 % slower.
 const LARGEST: usize = 1 << 19;
 
 impl<V> Default for Cache<V> {
@@ -57,21 +56,21 @@ impl<V> Default for Cache<V> {
     }
 }
 
-fn empty<V>(count: usize) -> Vec<Line<V, PLACES>> {
+fn empty<V>(count: usize) -> Vec<Line<V, SLOTS>> {
     const { assert!(atomics::AtomicCell::<Option<V>>::is_lock_free(), "a word") };
     std::iter::repeat_with(Line::default).take(count).collect()
 }
 
-/// The line of a key, of so many.
-fn place(key: u64, lines: usize) -> usize {
-    // Multiplicative hashing (Knuth): the upper bits are the good ones.
+/// Returns the index of the line for `key`, in a table with `lines` lines.
+fn line_index(key: u64, lines: usize) -> usize {
+    // In multiplicative hashing (Knuth), the high bits are the best mixed.
     let hash = key.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     ((u128::from(hash) * lines as u128) >> 64) as usize
 }
 
 impl<V: Word> Cache<V> {
-    /// The result for `key`, which `compute` finds if it is not known. Different results must have
-    /// different keys.
+    /// Returns the cached result for `key`, or calls `compute` and caches its result. Different
+    /// results must have different keys.
     pub fn get(&self, key: u64, compute: impl FnOnce() -> V) -> V {
         self.find(key).unwrap_or_else(|| {
             let value = compute();
@@ -80,40 +79,40 @@ impl<V: Word> Cache<V> {
         })
     }
 
-    /// Looks at where `key` would be. To do so for many keys before they are asked for lets the memory
-    /// fetch their places side by side. (So nothing here may depend on what it finds.)
+    /// Prefetches the line for `key`. Pass the result to [`crate::engine::touch`]; it has no
+    /// meaning.
     pub fn touch(&self, key: u64) -> u64 {
         self.line(key).map_or(0, Line::touch)
     }
 
-    /// The result for `key`, if it is remembered.
+    /// Returns the cached result for `key`, if there is one.
     pub fn find(&self, key: u64) -> Option<V> {
         self.line(key)?.find(key)
     }
 
-    /// Remembers the result for `key`, which was not remembered.
+    /// Caches the result for `key`, which should not be cached yet.
     pub fn insert(&self, key: u64, value: V) {
         if self.line(key).is_some_and(|line| line.insert(key, value)) {
             self.taken.fetch_add(1, Relaxed);
         }
     }
 
-    fn line(&self, key: u64) -> Option<&Line<V, PLACES>> {
-        self.lines.get(place(key, self.lines.len()))
+    fn line(&self, key: u64) -> Option<&Line<V, SLOTS>> {
+        self.lines.get(line_index(key, self.lines.len()))
     }
 
-    /// Makes room, if there is little.
+    /// Grows the cache if it is half full and below its maximum size.
     pub fn grow(&mut self) {
-        // With more than half of the places taken, many lines would have to forget.
-        while *self.taken.get_mut() >= self.lines.len() * PLACES / 2 && self.lines.len() < LARGEST {
+        // Above half occupancy, many lines would have to evict entries.
+        while *self.taken.get_mut() >= self.lines.len() * SLOTS / 2 && self.lines.len() < LARGEST {
             let larger = empty(FIRST.max(2 * self.lines.len()));
             *self.taken.get_mut() = 0;
             let lines = std::mem::replace(&mut self.lines, larger);
             let count = lines.len();
             for (number, line) in lines.into_iter().enumerate() {
                 for (key, value) in line.results() {
-                    // Two that do not fit together have a key that does not belong here.
-                    if place(key, count) == number {
+                    // A torn entry decodes to a random key, which rarely belongs to this line.
+                    if line_index(key, count) == number {
                         self.insert(key, value);
                     }
                 }
@@ -124,6 +123,8 @@ impl<V: Word> Cache<V> {
 
 #[cfg(test)]
 mod tests {
+    mod interleavings;
+
     use super::*;
 
     const KEYS: u64 = 100_000;
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn most_is_remembered_if_there_is_room() {
+    fn large_cache_keeps_most_results() {
         let results = results();
         let mut cache = Cache::default();
         let computed = AtomicUsize::new(0);
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_threads_have_torn_is_not_taken_along_when_the_table_grows() {
+    fn torn_entries_are_dropped_when_the_cache_grows() {
         let results = results();
         let mut cache: Cache<&u64> = Cache::default();
         cache.grow();
@@ -164,10 +165,10 @@ mod tests {
             let line = cache.line(key).expect("there are lines");
             line.tear(key, mark, value);
         }
-        *cache.taken.get_mut() = FIRST * PLACES;
+        *cache.taken.get_mut() = FIRST * SLOTS;
         cache.grow();
         let taken = *cache.taken.get_mut();
-        assert!(taken < 10, "{taken} of {FIRST}, by chance");
+        assert!(taken < 10, "{taken} of {FIRST} torn entries were kept");
     }
 
     #[test]
@@ -177,7 +178,7 @@ mod tests {
         cache.grow();
         let line = |key| cache.line(key).map(std::ptr::from_ref);
         let in_one_line = |key: &u64| line(*key) == line(0);
-        let keys: Vec<u64> = (0..KEYS).filter(in_one_line).take(2 * PLACES).collect();
+        let keys: Vec<u64> = (0..KEYS).filter(in_one_line).take(2 * SLOTS).collect();
         std::thread::scope(|scope| {
             for thread in 1..=3 {
                 let (keys, cache) = (&keys, &cache);

@@ -1,13 +1,13 @@
-//! A table of results that were computed before, shared by the threads of the checker.
+//! A memoization table that the threads of the checker share.
 
 use super::intern::fingerprint;
 use hashbrown::HashTable;
 use std::sync::RwLock;
 
-/// What a result depends on.
+/// The inputs of a memoized result.
 pub type Key = (u64, u64);
 
-/// Results by key. A result, once there, never changes.
+/// A sharded table of results. An entry is never changed or evicted.
 pub struct Memo<V> {
     shards: Vec<RwLock<HashTable<(Key, V)>>>,
 }
@@ -23,8 +23,8 @@ impl<V> Default for Memo<V> {
 }
 
 impl<V: Copy> Memo<V> {
-    /// The result for `key`, which `compute` finds if it is not known. Two threads may compute it at
-    /// the same time; the results are equal.
+    /// Returns the stored result for `key`, or calls `compute` and stores its result. Two threads
+    /// may compute the same key concurrently, so `compute` must be deterministic.
     pub fn get(&self, key: Key, compute: impl FnOnce() -> V) -> V {
         self.find(key).unwrap_or_else(|| {
             let value = compute();
@@ -33,7 +33,7 @@ impl<V: Copy> Memo<V> {
         })
     }
 
-    /// The result for `key`, if it is known.
+    /// Returns the stored result for `key`, if there is one.
     pub fn find(&self, key: Key) -> Option<V> {
         let hash = fingerprint(&key);
         let shard = self.shard(hash).read().expect(POISONED);
@@ -42,7 +42,7 @@ impl<V: Copy> Memo<V> {
             .map(|(_, value)| *value)
     }
 
-    /// Notes the result for `key`.
+    /// Stores the result for `key`.
     pub fn insert(&self, key: Key, value: V) {
         let hash = fingerprint(&key);
         let mut table = self.shard(hash).write().expect(POISONED);

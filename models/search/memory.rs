@@ -1,10 +1,9 @@
-//! How much memory this program uses, and how much it may.
+//! Measures the memory that this process uses and may use.
 
 use std::sync::{LazyLock, Mutex};
 use sysinfo::{MemoryRefreshKind, Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 
-/// Nine tenths of what there is, in bytes; a container may have less than its machine. `None` if that is
-/// unknown here.
+/// Returns 90 % of the memory of the machine or container in bytes, or `None` if it is unknown.
 pub fn limit() -> Option<u64> {
     let mut system = System::new();
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
@@ -17,7 +16,7 @@ pub fn limit() -> Option<u64> {
     Some(total / 10 * 9)
 }
 
-/// What this program uses, in bytes, or `None` if that is unknown here.
+/// Returns the resident memory of this process in bytes, or `None` if it is unknown.
 pub fn used() -> Option<u64> {
     static SYSTEM: LazyLock<Mutex<(System, Option<Pid>)>> =
         LazyLock::new(|| Mutex::new((System::new(), sysinfo::get_current_pid().ok())));
@@ -29,13 +28,15 @@ pub fn used() -> Option<u64> {
     Some(system.process(pid)?.memory())
 }
 
-/// The most that this program ever used, in bytes. An error if the system does not tell.
+/// Returns the peak resident memory of this process in bytes.
+///
+/// # Errors
+/// Fails if the operating system does not report it.
 #[cfg(unix)]
-pub fn peak() -> Result<u64, String> {
+pub fn peak() -> std::io::Result<u64> {
     use nix::sys::resource::{UsageWho, getrusage};
-    let usage = getrusage(UsageWho::RUSAGE_SELF)
-        .map_err(|error| format!("the system does not tell the peak of the memory: {error}"))?;
-    // Apple's systems count bytes, the others kilobytes.
+    let usage = getrusage(UsageWho::RUSAGE_SELF)?;
+    // Apple's systems report bytes, and the others report kilobytes.
     let unit = if cfg!(target_vendor = "apple") {
         1
     } else {
@@ -44,10 +45,13 @@ pub fn peak() -> Result<u64, String> {
     Ok(usage.max_rss().unsigned_abs() * unit)
 }
 
-/// The same where nobody counts it.
+/// Returns the peak resident memory of this process in bytes.
+///
+/// # Errors
+/// Always fails, because this platform does not report it.
 #[cfg(not(unix))]
-pub fn peak() -> Result<u64, String> {
-    Err("this system does not tell the peak of the memory".to_owned())
+pub fn peak() -> std::io::Result<u64> {
+    Err(std::io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]
@@ -59,7 +63,7 @@ mod tests {
         let (used, limit) = (used().expect("known"), limit().expect("known"));
         assert!(0 < used && used < limit, "{used} of {limit}");
         let peak = peak().expect("known");
-        // The system counts the two in different ways.
+        // The system measures the current and the peak value differently.
         assert!(used / 2 < peak && peak < limit, "{used}, {peak} of {limit}");
     }
 }

@@ -1,16 +1,17 @@
-//! A table that is read much, by all threads and without a lock, and never forgets.
+//! A small, lock-free memoization table that is optimized for reads and never evicts.
 
 use std::sync::OnceLock;
 
-/// Values by key, in pages each four times as large as the one before. Empty, it takes next to no room.
+/// A chain of hash table pages, each four times larger than the previous one. An empty table
+/// allocates nothing.
 pub struct Row<V>(OnceLock<Box<Page<V>>>);
 
 struct Page<V> {
-    places: Box<[OnceLock<(u64, V)>]>,
+    slots: Box<[OnceLock<(u64, V)>]>,
     next: Row<V>,
 }
 
-/// How many places of the first page there are, and how many of a page a key may take.
+/// The number of slots in the first page. A key may use one of `PROBES` slots in each page.
 const FIRST: usize = 4;
 const PROBES: usize = 4;
 
@@ -21,32 +22,32 @@ impl<V> Default for Row<V> {
 }
 
 impl<V: Copy> Row<V> {
-    /// The value for `key`, which `compute` finds if it is not known. Two threads may compute it at the
-    /// same time; the values are equal.
+    /// Returns the stored value for `key`, or calls `compute` and stores its result. Two threads
+    /// may compute the same key concurrently, so `compute` must be deterministic.
     pub fn get(&self, key: u64, compute: impl FnOnce() -> V) -> V {
         let mut new = None;
         let mut compute = Some(compute);
-        // Multiplicative hashing (Knuth): the upper bits are the good ones.
+        // In multiplicative hashing (Knuth), the high bits are the best mixed.
         let hash = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize;
         let (mut row, mut size) = (self, FIRST);
         loop {
             let page = row.0.get_or_init(|| {
                 Box::new(Page {
-                    places: std::iter::repeat_with(OnceLock::new).take(size).collect(),
+                    slots: std::iter::repeat_with(OnceLock::new).take(size).collect(),
                     next: Self::default(),
                 })
             });
             for probe in 0..PROBES {
-                let place = &page.places[(hash + probe) & (size - 1)];
-                if let Some((known, value)) = place.get() {
+                let slot = &page.slots[(hash + probe) & (size - 1)];
+                if let Some((known, value)) = slot.get() {
                     if *known == key {
                         return *value;
                     }
                     continue;
                 }
                 let value = *new.get_or_insert_with(|| (compute.take().expect("once"))());
-                // Another thread may have taken the place; then the next one will do.
-                if place.set((key, value)).is_ok() {
+                // If another thread has taken the slot, try the next one.
+                if slot.set((key, value)).is_ok() {
                     return value;
                 }
             }

@@ -1,28 +1,28 @@
-//! The states that a search has visited: for each its hash, and half of the hash of the state before it.
+//! The visited set. For each state, it stores the hash and the upper half of the parent's hash.
 //!
-//! The table is cut into shards by the first bits of the hash. States are noted in parts of it, which several threads do side by side, so
-//! nothing is locked. A shard (`models/search/visited/places.rs`) takes 6 to 8 bytes for a state, and 5 more as long as it says which state
-//! came before.
+//! The first bits of the hash select a shard. Threads insert into disjoint partitions of the
+//! shards, so the set needs no locks. A shard (`visited/slots.rs`) uses 6 to 8 bytes per state, and
+//! 5 more while it records parents.
 //!
-//! Half a hash says well enough which state came before: [`Visited::meant_by`] gives all that it may mean, and only one of them really leads
-//! on.
+//! Half a hash is enough to reconstruct a path: [`Visited::candidate_parents`] returns all candidate
+//! parents, and replaying their actions identifies the real one.
 
-mod places;
+mod slots;
 
-use places::Places;
+use slots::Slots;
 
-/// No state has this hash: the parent of an initial state.
+/// The parent hash of an initial state. No state has this hash.
 pub const NO_PARENT: u64 = 0;
 
-const SHARD_BITS: u32 = u64::BITS - places::BITS;
+const SHARD_BITS: u32 = u64::BITS - slots::BITS;
 
-/// All visited states.
+/// The set of visited states.
 #[derive(Debug)]
-pub struct Visited(Vec<Places>);
+pub struct Visited(Vec<Slots>);
 
-/// What is noted of a state before another one: 0 if there is none.
+/// Returns the 32-bit tag that is stored for a parent's hash. The tag 0 means no parent.
 #[inline]
-fn half(parent: u64) -> u32 {
+fn parent_tag(parent: u64) -> u32 {
     match parent {
         NO_PARENT => 0,
         _ => ((parent >> 32) as u32).max(1),
@@ -31,31 +31,31 @@ fn half(parent: u64) -> u32 {
 
 impl Default for Visited {
     fn default() -> Self {
-        Self(vec![Places::default(); 1 << SHARD_BITS])
+        Self(vec![Slots::default(); 1 << SHARD_BITS])
     }
 }
 
-/// The number of the shard of a hash.
+/// Returns the index of the shard for a hash.
 #[inline]
 const fn shard_of(hash: u64) -> usize {
-    (hash >> places::BITS) as usize
+    (hash >> slots::BITS) as usize
 }
 
-/// What a shard knows of a hash.
+/// Returns the bits of a hash that its shard stores.
 #[inline]
 const fn rest(hash: u64) -> u64 {
-    hash & ((1 << places::BITS) - 1)
+    hash & ((1 << slots::BITS) - 1)
 }
 
-/// Which of `owners` parts a hash belongs to.
+/// Returns the index of the partition for a hash, if there are `owners` partitions.
 #[inline]
 pub const fn owner(hash: u64, owners: usize) -> usize {
     (shard_of(hash) * owners) >> SHARD_BITS
 }
 
 impl Visited {
-    /// The shards in `owners` parts.
-    pub fn split(&mut self, owners: usize) -> impl Iterator<Item = Part<'_>> {
+    /// Splits the set into `owners` disjoint partitions.
+    pub fn split(&mut self, owners: usize) -> impl Iterator<Item = Partition<'_>> {
         let mut others = self.0.as_mut_slice();
         let mut first = 0;
         (0..owners).map(move |number| {
@@ -63,13 +63,14 @@ impl Visited {
             let count = (first..1 << SHARD_BITS).take_while(of_this).count();
             let (shards, left) = std::mem::take(&mut others).split_at_mut(count);
             others = left;
-            let part = Part { first, shards };
+            let part = Partition { first, shards };
             first += count;
             part
         })
     }
 
-    /// Takes over all that another table has. Nothing may be in both.
+    /// Returns one task per shard that moves the states of `other` into this set. The sets must be
+    /// disjoint.
     pub fn absorb(&mut self, other: Self) -> impl Iterator<Item = impl FnOnce() + Send> + Send {
         let pairs = self.0.iter_mut().zip(other.0);
         pairs.map(|(shard, new)| {
@@ -81,99 +82,102 @@ impl Visited {
         })
     }
 
-    /// Whether it is known which state was before each.
+    /// Returns whether the set records the parent of each state.
     pub fn has_parents(&self) -> bool {
-        self.0.iter().all(Places::has_parents)
+        self.0.iter().all(Slots::has_parents)
     }
 
-    /// Forgets which state was before each: that takes half of the memory.
+    /// Drops the parent tags, which halves the memory.
     pub fn forget_parents(&mut self) {
-        self.0.iter_mut().for_each(Places::forget_parents);
+        self.0.iter_mut().for_each(Slots::forget_parents);
     }
 
-    /// All that is noted: each hash, and the half of the one before.
+    /// Iterates over the hash and parent tag of each state.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u32)> {
         let shards = (0u64..).zip(&self.0);
         shards.flat_map(|(first, shard)| {
             let all = shard.from(0);
-            all.map(move |(rest, parent)| (first << places::BITS | rest, parent))
+            all.map(move |(rest, parent)| (first << slots::BITS | rest, parent))
         })
     }
 
-    /// Notes what [`Self::iter`] has given.
+    /// Inserts an entry that [`Self::iter`] returned.
     pub fn restore(&mut self, hash: u64, parent: u32) {
         self.0[shard_of(hash)].insert(rest(hash), parent);
     }
 
-    /// Whether a state was visited.
+    /// Returns whether the state with this hash has been visited.
     #[inline]
     pub fn contains(&self, hash: u64) -> bool {
         self.0[shard_of(hash)].find(rest(hash)).is_ok()
     }
 
-    /// Whether a visited state is one that the search began with.
+    /// Returns whether the state with this hash is a visited initial state.
     pub fn is_initial(&self, hash: u64) -> bool {
         self.parent(hash) == Some(0)
     }
 
-    /// The half of the hash of the state before a visited one; 0 if there is none.
+    /// Returns the parent tag of a visited state, which is 0 for an initial state.
     pub fn parent(&self, hash: u64) -> Option<u32> {
         let shard = &self.0[shard_of(hash)];
-        let place = shard.find(rest(hash)).ok()?;
-        Some(shard.parent(place))
+        let slot = shard.find(rest(hash)).ok()?;
+        Some(shard.parent(slot))
     }
 
-    /// The visited states that such a half may mean: the one that it was made of, and very few others.
-    pub fn meant_by(&self, parent: u32) -> Vec<u64> {
+    /// Returns the visited states that match a parent tag: the real parent, and rarely a few
+    /// others.
+    pub fn candidate_parents(&self, parent: u32) -> Vec<u64> {
         let Some(parent) = Some(parent).filter(|parent| *parent != 0) else {
             return Vec::new();
         };
-        // The first may have begun with a zero.
+        // The tag 1 also covers hashes whose upper half is 0.
         let first = u64::from(if parent == 1 { 0 } else { parent }) << 32;
         let shard = &self.0[shard_of(first)];
-        let place = shard.find(rest(first)).unwrap_or_else(|place| place);
-        let known = shard.from(place);
-        let known = known.map(|(rest, _)| first >> places::BITS << places::BITS | rest);
-        known.take_while(|hash| half(*hash) == parent).collect()
+        let slot = shard.find(rest(first)).unwrap_or_else(|slot| slot);
+        let known = shard.from(slot);
+        let known = known.map(|(rest, _)| first >> slots::BITS << slots::BITS | rest);
+        known
+            .take_while(|hash| parent_tag(*hash) == parent)
+            .collect()
     }
 
-    /// What is at the place that a hash points to. Looking at many before they are asked for lets the
-    /// memory fetch them side by side.
+    /// Prefetches the slot for a hash. Pass the result to [`crate::engine::touch`]; it has no
+    /// meaning.
     #[inline]
     pub fn touch(&self, hash: u64) -> u64 {
         self.0[shard_of(hash)].touch(rest(hash))
     }
 }
 
-/// Shards that one thread notes states in.
-pub struct Part<'a> {
+/// A range of shards into which one thread inserts states.
+pub struct Partition<'a> {
     first: usize,
-    shards: &'a mut [Places],
+    shards: &'a mut [Slots],
 }
 
-impl Part<'_> {
-    /// See [`Visited::touch`]; what is needed to note a state, too.
+impl Partition<'_> {
+    /// Like [`Visited::touch`], but also prefetches the parent tag.
     #[inline]
     pub fn touch(&self, hash: u64) -> u64 {
         self.shards[shard_of(hash) - self.first].touch_all(rest(hash))
     }
 
-    /// Notes a state that belongs to this part, with the hash of the one before; says whether it is new.
+    /// Inserts a state of this partition with its parent's hash. Returns whether the state is new.
     #[inline]
     pub fn insert(&mut self, hash: u64, parent: u64) -> bool {
-        self.shards[shard_of(hash) - self.first].insert(rest(hash), half(parent))
+        self.shards[shard_of(hash) - self.first].insert(rest(hash), parent_tag(parent))
     }
 
-    /// The same; of several states before it the one with the least hash is noted.
+    /// Like [`Self::insert`], but keeps the smaller parent tag if the state already exists.
     #[inline]
     pub fn insert_least(&mut self, hash: u64, parent: u64) -> bool {
         let shard = &mut self.shards[shard_of(hash) - self.first];
         match shard.find(rest(hash)) {
-            Ok(place) => {
-                shard.lower(place, half(parent));
+            Ok(slot) => {
+                shard.lower(slot, parent_tag(parent));
                 false
             }
-            Err(_) => shard.insert(rest(hash), half(parent)),
+            Err(_) => shard.insert(rest(hash), parent_tag(parent)),
         }
     }
 }
@@ -184,7 +188,7 @@ mod tests {
     use crate::intern::fingerprint;
 
     #[test]
-    fn every_state_is_new_once_and_keeps_its_first_parent_whoever_owns_it() {
+    fn state_is_inserted_once_and_keeps_its_first_parent() {
         for owners in [1, 2, 3, 7] {
             let mut visited = Visited::default();
             let mut parts: Vec<_> = visited.split(owners).collect();
@@ -197,21 +201,23 @@ mod tests {
                 assert!(!parts[owner(*hash, owners)].insert(*hash, 77));
             }
             for (hash, parent) in hashes.iter().zip(parents()) {
-                let half = visited.parent(*hash).expect("it was visited");
+                let parent_tag = visited.parent(*hash).expect("it was visited");
                 assert_eq!(visited.is_initial(*hash), *parent == NO_PARENT);
-                assert!(*parent == NO_PARENT || visited.meant_by(half).contains(parent));
+                assert!(
+                    *parent == NO_PARENT || visited.candidate_parents(parent_tag).contains(parent)
+                );
             }
             assert!(!visited.contains(fingerprint(&"another")));
             assert_eq!(visited.iter().count(), hashes.len());
-            let bytes = |visited: &Visited| visited.0.iter().map(Places::bytes).sum::<usize>();
-            assert!(bytes(&visited) < hashes.len() * 15); // Small shards have much beyond.
+            let bytes = |visited: &Visited| visited.0.iter().map(Slots::bytes).sum::<usize>();
+            assert!(bytes(&visited) < hashes.len() * 15); // Small shards have a large overhead.
             visited.forget_parents();
             assert!(bytes(&visited) < hashes.len() * 10);
         }
     }
 
     #[test]
-    fn halves_that_begin_with_zeros_and_ones_mean_what_they_were_made_of() {
+    fn smallest_and_largest_parent_tags_find_their_states() {
         let mut visited = Visited::default();
         let parents = [5, (1 << 32) + 5, (1 << 32) + 6, (2 << 32) + 5, u64::MAX];
         for mut all in visited.split(1) {
@@ -219,9 +225,18 @@ mod tests {
                 .iter()
                 .for_each(|hash| assert!(all.insert(*hash, NO_PARENT)));
         }
-        assert_eq!(visited.meant_by(half(5)), parents[..3]);
-        assert_eq!(visited.meant_by(half(parents[1])), parents[..3]);
-        assert_eq!(visited.meant_by(half(parents[3])), parents[3..4]);
-        assert_eq!(visited.meant_by(half(parents[4])), parents[4..]);
+        assert_eq!(visited.candidate_parents(parent_tag(5)), parents[..3]);
+        assert_eq!(
+            visited.candidate_parents(parent_tag(parents[1])),
+            parents[..3]
+        );
+        assert_eq!(
+            visited.candidate_parents(parent_tag(parents[3])),
+            parents[3..4]
+        );
+        assert_eq!(
+            visited.candidate_parents(parent_tag(parents[4])),
+            parents[4..]
+        );
     }
 }

@@ -90,7 +90,7 @@ fn level_sizes(model: &str, bounds: Bounds) -> Vec<usize> {
         sizes.resize(depth, 0);
         sizes[depth - 1] += 1;
     };
-    engine::search_and_look(&environment, LIMITS, &Progress::default(), &look);
+    engine::search_and_visit(&environment, LIMITS, &Progress::default(), &look);
     sizes.into_inner().expect("nobody panics with it")
 }
 

@@ -230,7 +230,7 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let environment = environment(spec.setting, bounds, Mutant::Unmodified, &[], false);
     let mut memory = SuccessorCache::default();
-    Environment::make_room(&mut memory);
+    Environment::grow_caches(&mut memory);
     let mut next = environment.init_states();
     let mut known: HashSet<u64> = next.iter().map(|world| world.fingerprint).collect();
     let mut writings = HashSet::new();
@@ -259,7 +259,7 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
         next = states
             .filter(|world| known.insert(world.fingerprint))
             .collect();
-        Environment::make_room(&mut memory);
+        Environment::grow_caches(&mut memory);
     }
     writings
 }

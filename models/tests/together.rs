@@ -1,10 +1,10 @@
 //! A broken variant of the protocol, searched by several members of a team.
 
 use crate::mutants::cases;
+use distributed::{Hosts, connect};
 use search::engine::{self, Limits, Progress};
 use std::net::TcpListener;
 use std::thread;
-use team::{Hosts, connect};
 
 /// How many states the first of so many members has counted, and its way to the violation.
 fn found(count: usize) -> (usize, String) {
@@ -17,8 +17,8 @@ fn found(count: usize) -> (usize, String) {
     let search = |index| {
         let member = connect(&hosts, index, 0, &mut || Ok(())).expect("they meet");
         let limits = Limits {
-            team: Some(Box::leak(Box::new(member))),
-            ways_within: 0, // As check run has it.
+            workers: Some(Box::leak(Box::new(member))),
+            max_states_with_parents: 0, // As check run has it.
             ..Limits::none(1)
         };
         let model = case.environment();

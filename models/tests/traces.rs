@@ -140,7 +140,7 @@ fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_protocol()
             max_states: Some(4_000),
             ..LIMITS
         };
-        engine::search_and_look(&model, limits, &Progress::default(), &look);
+        engine::search_and_visit(&model, limits, &Progress::default(), &look);
     }
     let broken = broken.into_inner().expect("no panic");
     assert!(
@@ -175,7 +175,7 @@ fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_service() 
                 );
             }
         };
-        engine::search_and_look(&model, limits, &Progress::default(), &look);
+        engine::search_and_visit(&model, limits, &Progress::default(), &look);
     }
 }
 

@@ -217,8 +217,8 @@ impl Expand for Unbounded {
         self.environment.collisions()
     }
 
-    fn make_room(memory: &mut SearchCache) {
-        Environment::make_room(&mut memory.steps);
+    fn grow_caches(memory: &mut SearchCache) {
+        Environment::grow_caches(&mut memory.steps);
         memory.parts.grow();
         memory.verdicts.grow();
     }

@@ -176,7 +176,7 @@ mod tests {
             ..Limits::none(1)
         };
         let look = |world: &World, _| all.lock().expect("no panic").push(world.clone());
-        engine::search_and_look(&model, limits, &Progress::default(), &look);
+        engine::search_and_visit(&model, limits, &Progress::default(), &look);
         let all = all.into_inner().expect("no panic");
         assert!(all.len() > 1_000);
         // Another process has interned nothing yet.

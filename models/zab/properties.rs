@@ -352,7 +352,7 @@ mod tests {
                 assert_eq!(one.witnessed, all.witnessed & witness, "{world:?}");
             }
         };
-        engine::search_and_look(environment, LIMITS, &Progress::default(), &look);
+        engine::search_and_visit(environment, LIMITS, &Progress::default(), &look);
     }
 
     /// As bare tuples, (1, 258, 0) for a server and (1, 2, 1, 0) for a pair were the same bytes.

@@ -192,10 +192,10 @@ impl Expand for Environment {
 
     /// The least of the sums, one for each renaming; with the budget; and as a fingerprint.
     fn collisions(&self) -> f64 {
-        collisions::of_the_least(self.renamings.len()) + 2.0
+        collisions::minimum_hash_factor(self.renamings.len()) + 2.0
     }
 
-    fn make_room(memory: &mut SuccessorCache) {
+    fn grow_caches(memory: &mut SuccessorCache) {
         memory.nodes.grow();
         memory.records.grow();
         memory.evaluations.grow();
@@ -294,7 +294,7 @@ impl Expand for Environment {
         self.tally.counters()
     }
 
-    fn strides(&self, world: &World) -> Option<Vec<Vec<World>>> {
+    fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {
         self.bounds.por.then(|| {
             let mut all = Vec::new();
             let add = |path: &[World]| all.push(path.iter().map(sealed).collect());

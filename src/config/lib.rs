@@ -540,7 +540,7 @@ impl Parser {
     }
 
     fn of_members(&self, line: Option<usize>, error: MembersError) -> ConfigError {
-        self.error(line, error.problem, &error.remedy)
+        self.error(line, error.problem, &error.hint)
     }
 
     fn finish(mut self) -> Result<Config, ConfigError> {

@@ -145,7 +145,7 @@ impl Parser {
         self.refuse_revocation(REVOCATION)?;
         let has_several = |members: &Members| {
             let mut servers = members.servers().values();
-            servers.any(|server| server.places.len() > 1)
+            servers.any(|server| server.addresses.len() > 1)
         };
         // Several addresses need not be allowed, but may be forbidden.
         if self.text(SEVERAL).is_some() && !self.flag(SEVERAL)? && members.is_some_and(has_several)

@@ -1,7 +1,9 @@
-//! Jute, ZooKeeper's encoding of records: big-endian integers, and lengths before what is variable.
+//! Jute, ZooKeeper's record encoding: big-endian integers and length-prefixed values.
 //!
-//! Spec: `spec/5-service.md`, "Bytes". What it must never do: trust a length. Nothing is allocated for
-//! a length beyond the bytes that are there, and no input makes it panic.
+//! The reader does not trust lengths. It never allocates more than the input can fill, and no input
+//! makes it panic.
+//!
+//! Spec: `spec/5-service.md`.
 
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -9,32 +11,52 @@ use thiserror::Error;
 use types::Zxid;
 use znode::{Acl, AuthId, Data, DataRef, ErrorCode, Perms, SessionId, Stat};
 
-/// Why bytes are not the record that they should be.
+/// The reason why a record could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// The record goes on after the last byte.
+    /// The input ends before the record does.
     #[error("the record ends at byte {at}, {missing} bytes too early")]
-    Truncated { at: usize, missing: usize },
-    /// A length or a count is below -1.
+    Truncated {
+        /// The length of the input in bytes.
+        at: usize,
+        /// The number of bytes that the current field lacks.
+        missing: usize,
+    },
+    /// A length or a count is less than -1.
     #[error("the length {length} at byte {at} is negative")]
-    NegativeLength { at: usize, length: i32 },
-    /// A string is null where there must be one.
+    NegativeLength {
+        /// The byte offset of the length.
+        at: usize,
+        /// The invalid length.
+        length: i32,
+    },
+    /// A required string or vector is null.
     #[error("there is no string at byte {at}")]
-    Null { at: usize },
-    /// The record ends before the last byte.
+    Null {
+        /// The byte offset of the null value.
+        at: usize,
+    },
+    /// The input continues after the record.
     #[error("{count} bytes are left over after the record, which ends at byte {at}")]
-    TrailingBytes { at: usize, count: usize },
-    /// A number that names a kind of record, an error or a state means nothing.
+    TrailingBytes {
+        /// The byte offset at which the record ends.
+        at: usize,
+        /// The number of extra bytes.
+        count: usize,
+    },
+    /// A record type, error code or other enumerated value is unknown.
     #[error("{value} at byte {at} is not {what}")]
     Unknown {
+        /// The byte offset of the value.
         at: usize,
+        /// The unknown value.
         value: i64,
-        /// What the number should have been.
+        /// A description of the expected value, such as "an error code".
         what: &'static str,
     },
 }
 
-/// Reads records from a slice.
+/// Decodes values from a byte slice, advancing through it.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -42,22 +64,25 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from the first byte on.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
-    /// The number of bytes that were read.
+    /// Returns the number of bytes that have been read.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// The number of bytes that were not read yet.
+    /// Returns the number of bytes that remain.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.at
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
+    ///
+    /// # Errors
+    /// Fails if fewer than `len` bytes remain.
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         if len > self.remaining() {
             return Err(DecodeError::Truncated {
@@ -70,7 +95,10 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// Checks that nothing is left over.
+    /// Checks that the whole input has been read.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError::TrailingBytes`] if bytes remain.
     pub fn finish(&self) -> Result<(), DecodeError> {
         match self.remaining() {
             0 => Ok(()),
@@ -78,35 +106,50 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The error that says that `value`, the integer just read, should have been `what`.
+    /// Returns an error that states that `value`, the integer that was just read, is not `what`.
     pub fn unknown<T: Into<i64>>(&self, value: T, what: &'static str) -> DecodeError {
         let at = self.at.saturating_sub(size_of::<T>());
         let value = value.into();
         DecodeError::Unknown { at, value, what }
     }
 
+    /// Reads one byte as a boolean. Any value except 0 is true.
+    ///
+    /// # Errors
+    /// Fails at the end of the input.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.take(1)?[0] != 0)
     }
 
+    /// Reads a big-endian 32-bit integer.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated.
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         let mut array = [0; 4];
         array.copy_from_slice(self.take(4)?);
         Ok(i32::from_be_bytes(array))
     }
 
+    /// Reads a big-endian 64-bit integer.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated.
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         let mut array = [0; 8];
         array.copy_from_slice(self.take(8)?);
         Ok(i64::from_be_bytes(array))
     }
 
-    /// A length or a count; -1, which stands for null, is 0.
+    /// Reads a length or a count. Null (-1) is returned as 0.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the value is less than -1.
     pub fn length(&mut self) -> Result<usize, DecodeError> {
         Ok(self.length_or_null()?.unwrap_or(0))
     }
 
-    /// A length; `None` is -1, which stands for null.
+    /// Reads a length. Null (-1) is returned as `None`.
     pub(super) fn length_or_null(&mut self) -> Result<Option<usize>, DecodeError> {
         let at = self.at;
         match self.i32()? {
@@ -118,13 +161,20 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A buffer; null is empty. The bytes are copied, so that they do not keep a whole message alive.
+    /// Reads a buffer, treating null as empty. The bytes are copied, so they do not keep the whole
+    /// message in memory.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the length is invalid.
     pub fn buffer(&mut self) -> Result<Bytes, DecodeError> {
         let len = self.length()?;
         Ok(Bytes::copy_from_slice(self.take(len)?))
     }
 
-    /// The data of a znode: a buffer that may be null.
+    /// Reads the data of a znode, which is a buffer that may be null.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the length is invalid.
     pub fn data(&mut self) -> Result<Data, DecodeError> {
         match self.length_or_null()? {
             Some(len) => Ok(Bytes::copy_from_slice(self.take(len)?).into()),
@@ -132,33 +182,45 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string; null is empty. Bytes that are not UTF-8 become U+FFFD, as in ZooKeeper: no path may
-    /// hold that character.
+    /// Reads a string, treating null as empty. As in ZooKeeper, invalid UTF-8 becomes U+FFFD, which
+    /// no valid path contains.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the length is invalid.
     pub fn string(&mut self) -> Result<String, DecodeError> {
         let len = self.length()?;
         Ok(text(self.take(len)?).into_owned())
     }
 
-    /// A string that is null or not, as [`Self::string`] reads it.
+    /// Reads a string like [`Self::string`], but returns `None` for null.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the length is invalid.
     pub fn string_or_null(&mut self) -> Result<Option<String>, DecodeError> {
         let is_null = self.clone().length_or_null()?.is_none();
         let text = self.string()?;
         Ok((!is_null).then_some(text))
     }
 
-    /// A string that must not be null.
+    /// Reads a string that must not be null.
+    ///
+    /// # Errors
+    /// Fails if the string is null, the input is truncated or the length is invalid.
     pub fn some_string(&mut self) -> Result<String, DecodeError> {
         let at = self.at;
         self.string_or_null()?.ok_or(DecodeError::Null { at })
     }
 
-    /// A vector; null is empty.
+    /// Reads a vector by calling `item` for each element. Null is returned as an empty vector.
+    ///
+    /// # Errors
+    /// Fails if the count is invalid or `item` fails.
     pub fn vector<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
         let count = self.length()?;
-        // Every item takes 4 bytes at least.
+        // Every element occupies at least 4 bytes.
         let mut items = Vec::with_capacity(count.min(self.remaining() / 4));
         for _ in 0..count {
             items.push(item(self)?);
@@ -166,7 +228,10 @@ impl<'a> Reader<'a> {
         Ok(items)
     }
 
-    /// A vector of strings, none of which is null, and neither is the vector.
+    /// Reads a vector of strings.
+    ///
+    /// # Errors
+    /// Fails if the vector or one of its strings is null or malformed.
     pub fn some_strings(&mut self) -> Result<Vec<String>, DecodeError> {
         let at = self.at;
         let count = self.clone().length_or_null()?;
@@ -174,15 +239,26 @@ impl<'a> Reader<'a> {
         self.vector(Self::some_string)
     }
 
+    /// Reads a zxid.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated.
     pub fn zxid(&mut self) -> Result<Zxid, DecodeError> {
         Ok(Zxid(self.i64()? as u64))
     }
 
+    /// Reads a session id.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated.
     pub fn session(&mut self) -> Result<SessionId, DecodeError> {
         Ok(SessionId(self.i64()?))
     }
 
-    /// An error's number; `None` is 0, ok.
+    /// Reads an error code. Success (0) is returned as `None`.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or the code is unknown.
     pub fn error(&mut self) -> Result<Option<ErrorCode>, DecodeError> {
         match self.i32()? {
             0 => Ok(None),
@@ -192,6 +268,10 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads an access control list.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated or a length is invalid.
     pub fn acl(&mut self) -> Result<Vec<Acl>, DecodeError> {
         self.vector(|reader| {
             Ok(Acl {
@@ -204,6 +284,10 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads the stat of a znode.
+    ///
+    /// # Errors
+    /// Fails if the input is truncated.
     pub fn stat(&mut self) -> Result<Stat, DecodeError> {
         Ok(Stat {
             czxid: self.zxid()?,
@@ -221,91 +305,97 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes records to a buffer of its own.
+/// Encodes values into a growing buffer. The methods that write return `self` for chaining.
 #[derive(Clone, Debug, Default)]
 pub struct Writer {
     bytes: Vec<u8>,
 }
 
 impl Writer {
-    /// An empty record.
+    /// Creates an empty writer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Writes behind these bytes.
+    /// Creates a writer that appends to `bytes`.
     pub fn after(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
 
-    /// A message: a record with its length, four bytes, before it. See [`Self::into_message`].
+    /// Starts a message, which is a record with a four-byte length prefix. Finish it with
+    /// [`Self::into_message`].
     pub fn message() -> Self {
-        /// Most replies fit, which have a stat and some data.
-        const ROOM: usize = 256;
-        Self::message_of(ROOM)
+        /// The initial capacity, which fits most replies with a stat and some data.
+        const INITIAL_CAPACITY_BYTES: usize = 256;
+        Self::message_of(INITIAL_CAPACITY_BYTES)
     }
 
-    /// The same for a message of about so many bytes.
+    /// Like [`Self::message`], but reserves `size` bytes.
     pub fn message_of(size: usize) -> Self {
         let mut bytes = Vec::with_capacity(size);
         bytes.extend_from_slice(&[0; 4]);
         Self { bytes }
     }
 
-    /// The record.
+    /// Returns the encoded bytes.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// The message that [`Self::message`] began, ready for the socket.
+    /// Fills in the length prefix that [`Self::message`] reserved, and returns the message.
     pub fn into_message(mut self) -> Vec<u8> {
         let length = as_length(self.bytes.len().saturating_sub(4));
         self.bytes[..4].copy_from_slice(&length.to_be_bytes());
         self.bytes
     }
 
-    /// What was written so far.
+    /// Returns the bytes that have been written so far.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Forgets what was written, and keeps the memory.
+    /// Discards the written bytes and keeps the allocation.
     pub fn clear(&mut self) {
         self.bytes.clear();
     }
 
+    /// Writes a boolean as one byte.
     pub fn bool(&mut self, value: bool) -> &mut Self {
         self.bytes.push(u8::from(value));
         self
     }
 
+    /// Writes one byte.
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.bytes.push(value);
         self
     }
 
+    /// Writes a big-endian 32-bit integer.
     pub fn i32(&mut self, value: i32) -> &mut Self {
         self.bytes.extend_from_slice(&value.to_be_bytes());
         self
     }
 
+    /// Writes a big-endian 64-bit integer.
     pub fn i64(&mut self, value: i64) -> &mut Self {
         self.bytes.extend_from_slice(&value.to_be_bytes());
         self
     }
 
-    /// A length or a count.
+    /// Writes a length or a count.
     pub fn length(&mut self, length: usize) -> &mut Self {
         self.i32(as_length(length))
     }
 
+    /// Writes a buffer with its length.
     pub fn buffer(&mut self, value: &[u8]) -> &mut Self {
         self.length(value.len());
         self.bytes.extend_from_slice(value);
         self
     }
 
-    /// The data of a znode: a buffer, or the length -1 for null.
+    /// Writes the data of a znode: a buffer, or the length -1 for null.
     pub fn data<'a>(&mut self, value: impl Into<DataRef<'a>>) -> &mut Self {
         match value.into() {
             DataRef::Null => self.i32(-1),
@@ -313,15 +403,17 @@ impl Writer {
         }
     }
 
-    /// A string or a buffer that is not there.
+    /// Writes a null string or buffer.
     pub fn null(&mut self) -> &mut Self {
         self.i32(-1)
     }
 
+    /// Writes a string with its length in bytes.
     pub fn string(&mut self, value: &str) -> &mut Self {
         self.buffer(value.as_bytes())
     }
 
+    /// Writes the number of elements, and then calls `item` for each element.
     pub fn vector<T>(&mut self, items: &[T], mut item: impl FnMut(&mut Self, &T)) -> &mut Self {
         self.length(items.len());
         for value in items {
@@ -330,11 +422,12 @@ impl Writer {
         self
     }
 
+    /// Writes a vector of strings.
     pub fn strings(&mut self, items: &[String]) -> &mut Self {
         self.buffers(items.iter().map(String::as_bytes))
     }
 
-    /// A vector of buffers or strings, which are counted while they are written.
+    /// Writes a vector of buffers or strings whose number is not known in advance.
     pub fn buffers<'a>(&mut self, items: impl Iterator<Item = &'a [u8]>) -> &mut Self {
         let start = self.bytes.len();
         self.length(0);
@@ -346,19 +439,22 @@ impl Writer {
         self
     }
 
+    /// Writes a zxid.
     pub fn zxid(&mut self, zxid: Zxid) -> &mut Self {
         self.i64(zxid.0 as i64)
     }
 
+    /// Writes a session id.
     pub fn session(&mut self, session: SessionId) -> &mut Self {
         self.i64(session.0)
     }
 
-    /// An error's number; `None` is 0, ok.
+    /// Writes an error code, or 0 (success) for `None`.
     pub fn error(&mut self, error: Option<ErrorCode>) -> &mut Self {
         self.i32(error.map_or(0, ErrorCode::code))
     }
 
+    /// Writes an access control list.
     pub fn acl(&mut self, acl: &[Acl]) -> &mut Self {
         self.vector(acl, |writer, entry| {
             writer
@@ -368,6 +464,7 @@ impl Writer {
         })
     }
 
+    /// Writes the stat of a znode.
     pub fn stat(&mut self, stat: &Stat) -> &mut Self {
         self.zxid(stat.czxid)
             .zxid(stat.mzxid)
@@ -383,13 +480,14 @@ impl Writer {
     }
 }
 
-/// Bytes as text, with a replacement character for what is none. To find that all is text takes a fraction of the time to mend it.
+/// Converts bytes to text and replaces invalid UTF-8 with U+FFFD. It validates first, because that
+/// is much faster than a lossy conversion.
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
-/// A length for the wire. Requests are bounded to a few megabytes before they are stored, so what
-/// is written stays far below the 2 GiB that the encoding can say.
+/// Converts a length for the wire. The server limits requests to a few megabytes, so records stay
+/// far below the encoding's limit of 2 GiB.
 fn as_length(length: usize) -> i32 {
     i32::try_from(length).expect("a record of less than 2 GiB")
 }

@@ -1,7 +1,9 @@
-//! What ClickHouse Keeper has beside ZooKeeper's requests: the records, and their bytes.
+//! The records and encodings of the operations that ClickHouse Keeper adds to ZooKeeper's protocol.
 //!
-//! Spec: `spec/5-service.md`, "ClickHouse Keeper's operations". What it must never do: be understood where nobody has asked for it. For
-//! a server of ZooKeeper these opcodes do not exist, and most servers are to be one.
+//! The server decodes these operations only if they are enabled. By default it behaves like
+//! ZooKeeper, for which these opcodes do not exist.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::opcode;
@@ -9,74 +11,111 @@ use super::records::CreateMode;
 use serde::{Deserialize, Serialize};
 use znode::{Acl, Data, Stat};
 
-/// A request that changes something, or stands among such in a multi.
+/// A ClickHouse Keeper operation that writes, or that may appear among the writes of a multi.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeeperWrite {
-    /// There is no znode of this version; -1 is any.
-    CheckNotExists { path: String, version: i32 },
-    /// A create that is content with a znode that is there.
-    CreateIfNotExists {
+    /// Checks that no znode with the given version exists.
+    CheckNotExists {
+        /// The path of the znode.
         path: String,
+        /// The data version, or -1 for any version.
+        version: i32,
+    },
+    /// Creates a znode, and also succeeds if the znode already exists.
+    CreateIfNotExists {
+        /// The path of the znode.
+        path: String,
+        /// The initial data.
         data: Data,
+        /// The requested ACL.
         acl: Vec<Acl>,
+        /// The kind of znode to create.
         mode: CreateMode,
     },
-    /// Deletes a znode and all below it, or nothing if these are more than `limit`.
-    RemoveRecursive { path: String, limit: u32 },
-    /// A check of the whole stat. What is -1 may be anything.
-    CheckStat {
+    /// Deletes a znode and all of its descendants.
+    RemoveRecursive {
+        /// The root of the subtree.
         path: String,
+        /// The maximum number of znodes. If the subtree is larger, nothing is deleted.
+        limit: u32,
+    },
+    /// Checks the whole stat of a znode.
+    CheckStat {
+        /// The path of the znode.
+        path: String,
+        /// The expected data version, or -1 for any version.
         version: i32,
+        /// The expected stat. A field with the value -1 matches any value.
         stat: Stat,
     },
-    /// A delete that is content if it cannot be.
-    TryRemove { path: String, version: i32 },
+    /// Deletes a znode, and also succeeds if the znode cannot be deleted.
+    TryRemove {
+        /// The path of the znode.
+        path: String,
+        /// The expected data version, or -1 for any version.
+        version: i32,
+    },
 }
 
-/// A list of znodes.
+/// A ClickHouse Keeper operation that lists znodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeeperRead {
+    /// The path of the parent znode.
     pub path: String,
+    /// Whether to set a child watch.
     pub watch: bool,
+    /// The kind of listing.
     pub list: KeeperList,
 }
 
-/// Which znodes are listed, and what is told of them.
+/// The znodes that a [`KeeperRead`] lists, and the details that it returns for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeeperList {
-    /// The children of one kind.
+    /// Lists the names of the children that match a filter.
     Filtered(Kinds),
-    /// The same, each with its stat and its data if that is asked for.
+    /// Lists the children that match a filter, optionally with their stats and data.
     WithStatsAndData {
+        /// The filter.
         kinds: Kinds,
+        /// Whether to return the stat of each child.
         stats: bool,
+        /// Whether to return the data of each child.
         data: bool,
     },
-    /// The paths of what is below, at any depth: so many at most, those that are nearest.
-    Recursive { limit: u32 },
+    /// Lists the paths of descendants at any depth, nearest first.
+    Recursive {
+        /// The maximum number of paths.
+        limit: u32,
+    },
 }
 
-/// Which children are listed.
+/// A filter for the children that a [`KeeperRead`] lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Kinds {
+    /// All children.
     All,
+    /// Only children that are not ephemeral.
     Persistent,
+    /// Only ephemeral children.
     Ephemeral,
 }
 
-/// The answer to a list with stats and data: both are as long as the names, or empty if nobody has asked for them.
+/// The response to [`KeeperList::WithStatsAndData`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Listed {
+    /// The names of the children.
     pub names: Vec<String>,
-    /// Of the znode whose children these are.
+    /// The stat of the parent.
     pub stat: Stat,
+    /// One stat for each name, or an empty list if the client did not request stats.
     pub stats: Vec<Stat>,
+    /// The data for each name, or an empty list if the client did not request data.
     pub data: Vec<Data>,
 }
 
 impl KeeperWrite {
-    /// Its opcode, which an answer in a multi has, too.
+    /// Returns the opcode, which the operation's result in a multi also carries.
     pub fn opcode(&self) -> i32 {
         match self {
             Self::CheckNotExists { .. } => opcode::CHECK_NOT_EXISTS,
@@ -87,7 +126,7 @@ impl KeeperWrite {
         }
     }
 
-    /// Decodes the body of a request with this opcode; `None` if it is that of no such request.
+    /// Decodes the body of a request. Returns `None` if the opcode is not a Keeper write.
     pub(super) fn decode(
         opcode: i32,
         reader: &mut Reader<'_>,
@@ -152,7 +191,7 @@ impl KeeperWrite {
     }
 }
 
-/// What a create makes, by its flags.
+/// The create modes, indexed by their flags.
 const MODES: [CreateMode; 4] = [
     CreateMode::Persistent,
     CreateMode::Ephemeral,
@@ -166,7 +205,7 @@ fn mode(flags: i32) -> CreateMode {
 }
 
 impl KeeperRead {
-    /// Its opcode.
+    /// Returns the opcode of the request.
     pub fn opcode(&self) -> i32 {
         match self.list {
             KeeperList::Filtered(_) => opcode::FILTERED_LIST,
@@ -175,7 +214,7 @@ impl KeeperRead {
         }
     }
 
-    /// Decodes the body of a request with this opcode; `None` if it is that of no such request.
+    /// Decodes the body of a request. Returns `None` if the opcode is not a Keeper read.
     pub(super) fn decode(
         opcode: i32,
         reader: &mut Reader<'_>,

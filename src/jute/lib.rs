@@ -1,9 +1,12 @@
-//! ZooKeeper's client protocol and files: the records, and their bytes.
+//! The records of ZooKeeper's client protocol, transaction logs and snapshots, with their
+//! encodings.
 //!
-//! Spec: `spec/5-service.md` and `spec/6-server.md`. Pure functions between types and bytes. What they
-//! must never do: open a socket or a file, or panic on any input.
+//! The functions in this crate only convert between types and bytes. They open no sockets or files,
+//! and no input makes them panic.
+//!
+//! Spec: `spec/5-service.md` and `spec/6-server.md`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 pub mod codec;
 pub mod keeper;
@@ -16,8 +19,6 @@ pub mod txnlog;
 
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod vectors;
 
 pub use codec::DecodeError;
 pub use keeper::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed};
@@ -28,7 +29,7 @@ pub use reply::{
 };
 pub use request::{
     Dialect, decode_connect, decode_request, decode_request_header, decode_request_in,
-    encode_connect, encode_request, glimpse, opcode_of,
+    encode_connect, encode_request, opcode_of, peek_operation,
 };
 pub use snapshot::{SnapshotError, read_snapshot, read_snapshot_by, write_snapshot};
 pub use txnlog::{append_txn, decode_txn, encode_txn};

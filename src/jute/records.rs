@@ -1,7 +1,7 @@
-//! The records of the client protocol as types. Their bytes are in [`super::request`] and
-//! [`super::reply`].
+//! The records of the client protocol. [`super::request`] and [`super::reply`] encode and decode
+//! them.
 //!
-//! Spec: `spec/5-service.md`, "Requests" and "Replies". What it must never do: know how it is encoded.
+//! Spec: `spec/5-service.md`.
 
 use super::keeper::{KeeperRead, KeeperWrite, Listed};
 use bytes::Bytes;
@@ -9,269 +9,366 @@ use serde::{Deserialize, Serialize};
 use types::{ServerId, Zxid};
 use znode::{Acl, Data, ErrorCode, SessionId, Stat};
 
-/// The first message of a connection.
+/// The first message of a connection, which opens or resumes a session.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConnectRequest {
+    /// The version of the client protocol, which is always 0.
     pub protocol_version: i32,
-    /// The last zxid that the client has seen: a server that is behind it must refuse.
+    /// The last zxid that the client has seen. A server that is behind it must reject the
+    /// connection.
     pub last_zxid_seen: Zxid,
+    /// The requested session timeout in milliseconds.
     pub timeout_ms: i32,
-    /// 0 asks for a new session.
+    /// The session to resume, or 0 to open a new session.
     pub session: SessionId,
+    /// The password of the session to resume.
     pub password: Bytes,
-    /// Old clients do not send the flag.
+    /// Whether the client accepts a read-only server. Old clients omit this flag.
     pub read_only: Option<bool>,
 }
 
-/// The answer to a [`ConnectRequest`]. A timeout and session of 0 say that the session has expired.
+/// The response to a [`ConnectRequest`]. A timeout and session id of 0 mean that the session has
+/// expired.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConnectResponse {
+    /// The negotiated session timeout in milliseconds.
     pub timeout_ms: i32,
+    /// The id of the session.
     pub session: SessionId,
+    /// The password that the client needs to resume the session.
     pub password: Bytes,
-    /// Sent only to clients that sent theirs.
+    /// Whether the server is read-only. The server sends this flag only if the client sent one.
     pub read_only: Option<bool>,
 }
 
-/// What create makes.
+/// The kind of znode that a create request makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CreateMode {
+    /// A znode that exists until a client deletes it.
     Persistent,
+    /// A znode that is deleted when its session ends.
     Ephemeral,
+    /// A persistent znode with a sequence number appended to its name.
     PersistentSequential,
+    /// An ephemeral znode with a sequence number appended to its name.
     EphemeralSequential,
+    /// A znode that is deleted some time after its last child.
     Container,
-    /// With the time in milliseconds that it lives without a change.
+    /// A znode with a time to live in milliseconds.
     Ttl(i64),
+    /// A znode with a sequence number and a time to live in milliseconds.
     SequentialTtl(i64),
-    /// A number that is no mode, or not one of the request that it stands in.
+    /// Flags that are unknown, or invalid for the request's opcode.
     Other(i32),
-    /// A container whose name gets a number.
+    /// A container with a sequence number appended to its name.
     SequentialContainer,
 }
 
-/// The watches that a client sets again on a new connection, by their kinds.
+/// The watches that a client restores on a new connection, as lists of paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SetWatches {
-    /// The last zxid that the client has seen: what happened since then it is told.
+    /// The last zxid that the client has seen. Changes after it trigger the watches immediately.
     pub relative_zxid: Zxid,
+    /// Data watches on existing znodes.
     pub data: Vec<String>,
+    /// Watches for the creation of znodes.
     pub exists: Vec<String>,
+    /// Child watches.
     pub children: Vec<String>,
+    /// Persistent watches.
     pub persistent: Vec<String>,
+    /// Persistent recursive watches.
     pub recursive: Vec<String>,
 }
 
 impl SetWatches {
-    /// Whether it takes a setWatches2.
+    /// Returns whether there are persistent watches, which require the opcode `setWatches2`.
     pub fn has_persistent(&self) -> bool {
         !self.persistent.is_empty() || !self.recursive.is_empty()
     }
 }
 
-/// Another membership for the ensemble: a list of all, or what changes in the one that there is.
+/// A request to change the members of the ensemble, either incrementally or with a complete list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Reconfiguration {
-    /** Lines `server.N=...`, parted by commas. */
+    /// The `server.N=...` lines to add, separated by commas.
     pub joining: String,
-    /** Numbers of servers, parted by commas. */
+    /// The ids of the servers to remove, separated by commas.
     pub leaving: String,
-    /** All lines; then the others do not count. Empty if the list is to be changed. */
+    /// The complete new list, which overrides `joining` and `leaving`. It is empty for an
+    /// incremental change.
     pub members: String,
-    /** The version of the list that is to be replaced; -1 is any. */
+    /// The expected version of the current list, or -1 for any version.
     pub version: i64,
 }
 
-/// A request of an open session, with the client's number (xid) beside it.
+/// A request of an open session. The client's request number (xid) is passed separately.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
+    /// Creates a znode.
     Create {
+        /// The path, without any sequence number.
         path: String,
+        /// The initial data.
         data: Data,
+        /// The requested ACL.
         acl: Vec<Acl>,
+        /// The kind of znode to create.
         mode: CreateMode,
-        /** create2, createContainer and createTTL: answer with the stat as well. */
+        /// Whether the response includes the stat (`create2`, `createContainer`, `createTTL`).
         with_stat: bool,
     },
+    /// Deletes a znode that has no children.
     Delete {
+        /// The path of the znode.
         path: String,
+        /// The expected data version, or -1 for any version.
         version: i32,
     },
+    /// Returns the stat of a znode.
     Exists {
+        /// The path of the znode.
         path: String,
+        /// Whether to set a data watch, even if the znode does not exist.
         watch: bool,
     },
+    /// Returns the data and stat of a znode.
     GetData {
+        /// The path of the znode.
         path: String,
+        /// Whether to set a data watch.
         watch: bool,
     },
+    /// Sets the data of a znode.
     SetData {
+        /// The path of the znode.
         path: String,
+        /// The new data.
         data: Data,
+        /// The expected data version, or -1 for any version.
         version: i32,
     },
+    /// Returns the ACL and stat of a znode.
     GetAcl {
+        /// The path of the znode.
         path: String,
     },
+    /// Sets the ACL of a znode.
     SetAcl {
+        /// The path of the znode.
         path: String,
+        /// The new ACL.
         acl: Vec<Acl>,
+        /// The expected ACL version, or -1 for any version.
         version: i32,
     },
+    /// Lists the children of a znode.
     GetChildren {
+        /// The path of the parent.
         path: String,
+        /// Whether to set a child watch.
         watch: bool,
-        /** getChildren2: answer with the stat as well. */
+        /// Whether the response includes the parent's stat (`getChildren2`).
         with_stat: bool,
     },
-    /// Without a path the answer has none.
+    /// Waits until the server has applied all writes that were committed before this request.
     Sync {
+        /// A path that the response echoes. It may be null.
         path: Option<String>,
     },
+    /// Keeps the session alive.
     Ping,
-    /// Only inside a multi.
+    /// Checks the version of a znode. It is valid only inside a multi.
     Check {
+        /// The path of the znode.
         path: String,
+        /// The expected data version, or -1 for any version.
         version: i32,
     },
+    /// Applies several operations atomically.
     Multi(#[serde(deserialize_with = "types::nesting::flat")] Vec<Request>),
+    /// Changes the members of the ensemble.
     Reconfig(Reconfiguration),
-    /// The data may be null, which proves nothing.
+    /// Adds credentials to the connection.
     Auth {
+        /// The authentication scheme, such as `digest`.
         scheme: String,
+        /// The credentials. Null data does not authenticate the client.
         auth: Data,
     },
-    /// A token of SASL: one step of the client's.
+    /// Performs one step of SASL authentication.
     Sasl {
+        /// The client's SASL token.
         token: Bytes,
     },
-    /// setWatches, or setWatches2 if there are persistent watches among them.
+    /// Restores watches after a reconnect (`setWatches` or `setWatches2`).
     SetWatches(SetWatches),
+    /// Adds a persistent watch.
     AddWatch {
+        /// The path to watch.
         path: String,
-        /** 0 persistent, 1 persistent and recursive. */
+        /// 0 for a persistent watch, or 1 for a persistent recursive watch.
         mode: i32,
     },
-    /// Whether the connection has a watch.
+    /// Checks whether the connection has a watch.
     CheckWatches {
+        /// The watched path.
         path: String,
-        /** 1 children, 2 data, 3 any, 4 persistent, 5 persistent and recursive. */
+        /// The watch type: 1 children, 2 data, 3 any, 4 persistent, 5 persistent recursive.
         kind: i32,
     },
+    /// Removes watches of the connection.
     RemoveWatches {
+        /// The watched path.
         path: String,
-        /** As in `CheckWatches`. */
+        /// The watch type, as in [`Self::CheckWatches`].
         kind: i32,
     },
-    /// getData and getChildren, each with an answer of its own.
+    /// Performs several `getData` and `getChildren` reads. Each has its own result.
     MultiRead(#[serde(deserialize_with = "types::nesting::flat")] Vec<Request>),
-    /// The ephemerals of the session whose paths begin with this.
+    /// Lists the ephemeral znodes of the session.
     GetEphemerals {
+        /// The prefix that the returned paths must have.
         prefix: String,
     },
-    /// How many znodes are below this one.
+    /// Counts the descendants of a znode.
     GetAllChildrenNumber {
+        /// The path of the znode.
         path: String,
     },
+    /// Lists the identities of the connection.
     WhoAmI,
+    /// Closes the session and deletes its ephemeral znodes.
     CloseSession,
-    /// An opcode that this server does not serve.
+    /// A request whose opcode the server does not support.
     Unimplemented(i32),
-    /// A request with this opcode whose body cannot be read.
+    /// A request with the given opcode whose body could not be decoded.
     Malformed(i32),
-    /// ClickHouse Keeper's.
+    /// A write operation of ClickHouse Keeper.
     KeeperWrite(KeeperWrite),
+    /// A list operation of ClickHouse Keeper.
     KeeperRead(KeeperRead),
-    /// keepright's own: another server is to lead, this one or any.
+    /// Transfers leadership to another server. Only keepright has this request.
     MoveLeader {
+        /// The new leader, or `None` for any eligible server.
         to: Option<ServerId>,
     },
 }
 
-/// The successful answer to a request.
+/// The body of a successful reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Response {
-    /// An answer that is a header alone: delete, check, ping, auth, setWatches, checkWatches,
-    /// removeWatches, closeSession, moveLeader.
+    /// No body: `delete`, `check`, `ping`, `auth`, `setWatches`, `checkWatches`, `removeWatches`,
+    /// `closeSession` and `moveLeader`.
     Empty,
+    /// The path of a created znode, or the path of a `sync`.
     Path(String),
-    /// The answer to a sync that has none.
+    /// The response to a `sync` with a null path.
     NoPath,
+    /// The path and stat of a created znode.
     PathAndStat(String, Stat),
+    /// The stat of a znode: `exists`, `setData` and `setACL`.
     Stat(Stat),
+    /// The data and stat of a znode: `getData` and `reconfig`.
     Data(Data, Stat),
+    /// The ACL and stat of a znode.
     Acl(Vec<Acl>, Stat),
+    /// The names of the children of a znode.
     Children(Vec<String>),
+    /// The names of the children of a znode, and its stat.
     ChildrenAndStat(Vec<String>, Stat),
+    /// One result for each operation of a multi or multiRead.
     Multi(Vec<MultiResult>),
-    /// A token of SASL: one step of the server's; null if it has nothing to say.
+    /// The server's SASL token, which is null if the server has none to send.
     Sasl(Data),
-    /// addWatch: the number 0, which stands for no error.
+    /// The response to `addWatch`, which is encoded as the error code 0.
     WatchAdded,
-    /// The paths of ephemerals.
+    /// The paths of the session's ephemeral znodes.
     Ephemerals(Vec<String>),
+    /// The number of descendants of a znode.
     Count(i32),
+    /// The identities of the connection.
     WhoAmI(Vec<ClientInfo>),
-    /// Children with their stats and data.
+    /// Children with their stats and data (ClickHouse Keeper).
     Listed(Box<Listed>),
 }
 
-/// Who a client has proved to be, without secrets.
+/// One authenticated identity of a client, without its credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClientInfo {
+    /// The authentication scheme.
     pub scheme: String,
+    /// The user name or address within that scheme.
     pub user: String,
 }
 
-/// The answer to one operation of a multi or a multiRead.
+/// The result of one operation of a multi or a multiRead.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MultiResult {
+    /// The path of a created znode.
     Create(String),
+    /// The path and stat of a created znode.
     Create2(String, Stat),
+    /// A successful delete.
     Delete,
+    /// The stat after a `setData`.
     SetData(Stat),
+    /// A successful version check.
     Check,
+    /// The data and stat of a znode.
     Data(Data, Stat),
+    /// The names of the children of a znode.
     Children(Vec<String>),
-    /// `RuntimeInconsistency` for the operations after the one that failed, `None` (0, ok) before it.
+    /// An error. In a failed multi, operations before the failed one have `None` (success), and
+    /// operations after it have `RuntimeInconsistency`.
     Error(Option<ErrorCode>),
-    /// The rest is of ClickHouse Keeper: exists and getChildren2 in a multiRead ...
+    /// The result of `exists` in a multiRead (ClickHouse Keeper).
     Stat(Stat),
+    /// The result of `getChildren2` in a multiRead (ClickHouse Keeper).
     ChildrenAndStat(Vec<String>, Stat),
+    /// Children with their stats and data (ClickHouse Keeper).
     Listed(Box<Listed>),
-    /** ... the path of a znode that is there now ... */
+    /// The path of a znode that was created or already existed (ClickHouse Keeper).
     CreateIfNotExists(String),
-    /** ... what has no more to say than its opcode ... */
+    /// The opcode of a successful operation that has no result body (ClickHouse Keeper).
     Done(i32),
-    /** ... and a read in a multiRead that failed, with its opcode: there the opcode of an error would not be understood. */
+    /// A failed read in a multiRead, with its own opcode. ClickHouse's client does not accept the
+    /// error opcode there.
     Failed(i32, ErrorCode),
 }
 
-/// A reply to a request: the header's fields and the body.
+/// A reply to a request: the fields of the header, and the body.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Reply {
-    /// The xid of the request; -2 for pings, -4 for auth, -8 for setWatches, as the client sent it.
+    /// The xid of the request. Clients use -2 for pings, -4 for `auth` and -8 for `setWatches`.
     pub xid: i32,
-    /// The zxid of the transaction for a write, the last applied zxid for a read.
+    /// The zxid of the transaction for a write, or the last applied zxid for a read.
     pub zxid: Zxid,
+    /// The response, or the reason why the request failed.
     pub result: Result<Response, ErrorCode>,
 }
 
-/// What happened to a watched znode.
+/// The change that triggered a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(i32)]
 pub enum EventType {
+    /// The znode was created.
     Created = 1,
+    /// The znode was deleted.
     Deleted = 2,
+    /// The data of the znode was set.
     DataChanged = 3,
+    /// A child of the znode was created or deleted.
     ChildrenChanged = 4,
 }
 
-/// A watch event as it is sent to a client (header xid -1, state SyncConnected 3).
+/// A watch event for a client. It is sent with the xid -1 and the state `SyncConnected` (3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct WatchEvent {
+    /// The kind of change.
     pub kind: EventType,
+    /// The path of the affected znode.
     pub path: String,
-    /// The zxid of the transaction: in the header (ZooKeeper 3.9).
+    /// The zxid of the transaction, which is sent in the header as in ZooKeeper 3.9.
     pub zxid: Zxid,
 }

@@ -1,10 +1,10 @@
-//! The bytes of what servers send.
+//! Encodes and decodes the messages that a server sends to a client.
 //!
-//! Spec: `spec/5-service.md`, "Replies". What it must never do: write a body after an error's header;
-//! clients read the next reply where the header ends.
+//! The encoders add the length prefix. The decoders, which clients and tests use, take a message
+//! without it. An error reply has no body, because clients expect the next reply directly after its
+//! header.
 //!
-//! The encoders write messages with their length prefix, ready for the socket; the decoders, for
-//! clients and tests, take messages without it.
+//! Spec: `spec/5-service.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::keeper::{KeeperList, KeeperRead, KeeperWrite, Listed};
@@ -17,14 +17,14 @@ use znode::Stat;
 
 /// The xid of a watch event.
 const EVENT_XID: i32 = -1;
-/// The state of the client that a watch event carries.
+/// The connection state that every watch event carries.
 const SYNC_CONNECTED: i32 = 3;
 
-/// Encodes the answer to a connection's first message.
+/// Encodes the response to a connect request.
 pub fn encode_connect_response(response: &ConnectResponse) -> Vec<u8> {
     let mut writer = Writer::message();
     writer
-        // The protocol version: there is only 0.
+        // The protocol version is always 0.
         .i32(0)
         .i32(response.timeout_ms)
         .session(response.session)
@@ -35,7 +35,10 @@ pub fn encode_connect_response(response: &ConnectResponse) -> Vec<u8> {
     writer.into_message()
 }
 
-/// Decodes the answer to a connection's first message.
+/// Decodes the response to a connect request.
+///
+/// # Errors
+/// Fails if the message is truncated or has an invalid length.
 pub fn decode_connect_response(message: &[u8]) -> Result<ConnectResponse, DecodeError> {
     let mut reader = Reader::new(message);
     reader.i32()?;
@@ -50,8 +53,8 @@ pub fn decode_connect_response(message: &[u8]) -> Result<ConnectResponse, Decode
     })
 }
 
-/// Encodes the reply to a request. A multi that failed is a success here, whose results are errors:
-/// so ZooKeeper sends it, with 0 in the header.
+/// Encodes the reply to a request. As in ZooKeeper, a failed multi has the error code 0 in its
+/// header, and its results contain the errors.
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     let mut writer = Writer::message();
     writer.i32(reply.xid).zxid(reply.zxid);
@@ -64,8 +67,8 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     writer.into_message()
 }
 
-/// Encodes a reply with [`Response::Children`], or with [`Response::ChildrenAndStat`] if there is a stat, from names wherever they lie. It
-/// will have about `size` bytes.
+/// Encodes [`Response::Children`] from borrowed names, or [`Response::ChildrenAndStat`] if `stat`
+/// is given. `size` is the expected size of the message in bytes.
 pub fn encode_children<'a>(
     (xid, zxid): (i32, Zxid),
     names: impl Iterator<Item = &'a [u8]>,
@@ -183,14 +186,20 @@ fn encode_result(result: &MultiResult, writer: &mut Writer) {
     }
 }
 
-/// The header of a reply: its xid, its zxid, and the number of its error (0 is ok). A watch event has
-/// such a header too, with xid -1.
+/// Decodes the xid, zxid and error code (0 for success) of a reply. A watch event has the same
+/// header, with the xid -1.
+///
+/// # Errors
+/// Fails if the message is shorter than a header.
 pub fn decode_reply_header(message: &[u8]) -> Result<(i32, Zxid, i32), DecodeError> {
     let mut reader = Reader::new(message);
     Ok((reader.i32()?, reader.zxid()?, reader.i32()?))
 }
 
 /// Decodes the reply to `request`.
+///
+/// # Errors
+/// Fails if the message is truncated, or has an invalid length or an unknown code.
 pub fn decode_reply(message: &[u8], request: &Request) -> Result<Reply, DecodeError> {
     let mut reader = Reader::new(message);
     Ok(Reply {
@@ -307,8 +316,8 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
     }
 }
 
-/// Encodes a watch event. Its header carries the zxid of the change, as ZooKeeper 3.9 has it; before,
-/// it was -1.
+/// Encodes a watch event. As in ZooKeeper 3.9, the header has the zxid of the change. Earlier
+/// releases send -1.
 pub fn encode_event(event: &WatchEvent) -> Vec<u8> {
     let mut writer = Writer::message();
     writer
@@ -321,7 +330,10 @@ pub fn encode_event(event: &WatchEvent) -> Vec<u8> {
     writer.into_message()
 }
 
-/// Decodes a watch event, the message whose xid is -1.
+/// Decodes a watch event.
+///
+/// # Errors
+/// Fails if the xid is not -1, the event type is unknown, or the message is truncated.
 pub fn decode_event(message: &[u8]) -> Result<WatchEvent, DecodeError> {
     let mut reader = Reader::new(message);
     match reader.i32()? {

@@ -1,11 +1,13 @@
-//! The bytes of what clients send.
+//! Encodes and decodes the messages that a client sends to a server.
 //!
-//! Spec: `spec/5-service.md`, "Requests". What it must never do: fail for an opcode that it does not
-//! know, or for a body that makes no sense; such a request is [`Request::Unimplemented`] or
-//! [`Request::Malformed`], and the connection lives on.
+//! The decoders take a message without its length prefix. The encoders, which clients and tests
+//! use, add the prefix. Like ZooKeeper, the decoders ignore bytes after a record, because newer
+//! clients may send more fields.
 //!
-//! The decoders take a message without its length prefix; the encoders, for clients and tests, write
-//! the prefix. Bytes after a record are ignored, as ZooKeeper does: newer clients may say more.
+//! An unknown opcode becomes [`Request::Unimplemented`], and an invalid body becomes
+//! [`Request::Malformed`], so the server can reply and keep the connection open.
+//!
+//! Spec: `spec/5-service.md`.
 //!
 //! Departs from ZooKeeper: D37 in `spec/deviations.toml`.
 
@@ -16,7 +18,10 @@ use super::records::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWa
 use types::ServerId;
 use znode::{Acl, AuthId, Perms};
 
-/// Decodes the first message of a connection, with or without the flag `readOnly`.
+/// Decodes the first message of a connection, with or without the `readOnly` flag.
+///
+/// # Errors
+/// Fails if the message is truncated or has an invalid length.
 pub fn decode_connect(message: &[u8]) -> Result<ConnectRequest, DecodeError> {
     let mut reader = Reader::new(message);
     Ok(ConnectRequest {
@@ -47,46 +52,50 @@ pub fn encode_connect(request: &ConnectRequest) -> Vec<u8> {
     writer.into_message()
 }
 
-/// Decodes the header of a request: its xid and its opcode. They are of use when the rest of the
-/// message is malformed, to answer `MarshallingError`.
+/// Decodes the xid and opcode of a request. The server needs them to reply with `MarshallingError`
+/// if the body is malformed.
+///
+/// # Errors
+/// Fails if the message is shorter than a header.
 pub fn decode_request_header(message: &[u8]) -> Result<(i32, i32), DecodeError> {
     let mut reader = Reader::new(message);
     Ok((reader.i32()?, reader.i32()?))
 }
 
-/// Decodes a request of an open session: its xid and what it asks for. One whose body cannot be read is
-/// [`Request::Malformed`]: it is answered in its turn, and the connection lives on.
+/// Decodes a request of an open session and returns it with its xid. A request with an invalid body
+/// is returned as [`Request::Malformed`].
 ///
 /// # Errors
-/// If the header is not whole, or the client cannot say who it is.
+/// Fails if the header is truncated, or if an `auth` or `sasl` request is malformed.
 pub fn decode_request(message: &[u8]) -> Result<(i32, Request), DecodeError> {
     decode_request_in(Dialect::ZooKeeper, message)
 }
 
-/// Which opcodes there are.
+/// The set of opcodes that a server accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
+    /// The opcodes of ZooKeeper.
     ZooKeeper,
-    /// ClickHouse Keeper's, too.
+    /// The opcodes of ZooKeeper and of ClickHouse Keeper.
     Keeper,
 }
 
-/// The same, in a dialect.
+/// Like [`decode_request`], but accepts the opcodes of the given dialect.
 ///
 /// # Errors
-/// As [`decode_request`].
+/// Fails in the same cases as [`decode_request`].
 pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Request), DecodeError> {
     let mut reader = Reader::new(message);
     let (xid, opcode) = (reader.i32()?, reader.i32()?);
     let request = match (
         opcode,
-        decode_body(opcode, Place::Alone, dialect, &mut reader),
+        decode_body(opcode, Nesting::Alone, dialect, &mut reader),
     ) {
         (_, Ok(request)) => request,
         (opcode::AUTH | opcode::SASL, Err(error)) => return Err(error),
         (_, Err(_)) => Request::Malformed(opcode),
     };
-    // Whatever number a client gives to its ping, the answer has the one that libraries look for.
+    // Client libraries recognize a ping reply by its fixed xid, whichever xid the request had.
     let xid = if opcode == opcode::PING {
         PING_XID
     } else {
@@ -95,25 +104,26 @@ pub fn decode_request_in(dialect: Dialect, message: &[u8]) -> Result<(i32, Reque
     Ok((xid, request))
 }
 
-/// A list of members with nobody in it.
-const NOBODY: &str = ",";
+/// The representation of an empty member list, which is different from a null list.
+const EMPTY_LIST: &str = ",";
 
-/// In place of a server's id: whichever can.
+/// The server id in `moveLeader` that selects any eligible server.
 const ANY_SERVER: i32 = -1;
 
-/// The xid of every answer to a ping.
+/// The xid of every reply to a ping.
 pub const PING_XID: i32 = -2;
 
-/// Where a request stands: in some things ZooKeeper goes by the opcode outside a multi, and by the flags in one.
+/// Whether a request is part of a multi. ZooKeeper interprets some requests by their opcode when
+/// they are alone, and by their flags inside a multi.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Nesting {
     Alone,
     InMulti,
 }
 
-/// What a request asks for and of which znode, from its first bytes: for a request that is too large to be
-/// taken. Of a multi it is the first operation.
-pub fn glimpse(start: &[u8]) -> Option<(&'static str, String)> {
+/// Returns the operation name and path from the first bytes of a write request. The server uses
+/// them to log a request that is too large. For a multi, the path is that of the first operation.
+pub fn peek_operation(start: &[u8]) -> Option<(&'static str, String)> {
     let mut reader = Reader::new(start);
     let (_xid, opcode) = (reader.i32().ok()?, reader.i32().ok()?);
     let name = match opcode {
@@ -123,7 +133,7 @@ pub fn glimpse(start: &[u8]) -> Option<(&'static str, String)> {
         opcode::SET_DATA => "setData",
         opcode::SET_ACL => "setACL",
         opcode::MULTI => {
-            // The header of the first operation: its opcode, the mark of the end, an error.
+            // Skip the first operation's header: its opcode, the end marker and an error code.
             reader.take(9).ok()?;
             "multi"
         }
@@ -136,7 +146,7 @@ pub fn glimpse(start: &[u8]) -> Option<(&'static str, String)> {
 
 fn decode_body(
     opcode: i32,
-    place: Place,
+    nesting: Nesting,
     dialect: Dialect,
     reader: &mut Reader<'_>,
 ) -> Result<Request, DecodeError> {
@@ -151,13 +161,13 @@ fn decode_body(
     Ok(match opcode {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
             let (path, data, acl) = (reader.some_string()?, reader.data()?, decode_acl(reader)?);
-            let mode = decode_mode(opcode, place, reader)?;
+            let mode = decode_mode(opcode, nesting, reader)?;
             Request::Create {
                 path,
                 data,
                 acl,
                 mode,
-                with_stat: has_stat(opcode, place, mode),
+                with_stat: has_stat(opcode, nesting, mode),
             }
         }
         opcode::DELETE => Request::Delete {
@@ -170,10 +180,10 @@ fn decode_body(
         },
         opcode::GET_DATA => Request::GetData {
             path: reader.some_string()?,
-            watch: watch_of(place, dialect, reader)?,
+            watch: watch_of(nesting, dialect, reader)?,
         },
         opcode::SET_DATA => Request::SetData {
-            path: path_of(place, reader)?,
+            path: path_of(nesting, reader)?,
             data: reader.data()?,
             version: reader.i32()?,
         },
@@ -187,7 +197,7 @@ fn decode_body(
         },
         opcode::GET_CHILDREN | opcode::GET_CHILDREN2 => Request::GetChildren {
             path: reader.some_string()?,
-            watch: watch_of(place, dialect, reader)?,
+            watch: watch_of(nesting, dialect, reader)?,
             with_stat: opcode == opcode::GET_CHILDREN2,
         },
         opcode::SYNC => Request::Sync {
@@ -195,29 +205,33 @@ fn decode_body(
         },
         opcode::PING => Request::Ping,
         opcode::CHECK => Request::Check {
-            path: path_of(place, reader)?,
+            path: path_of(nesting, reader)?,
             version: reader.i32()?,
         },
         opcode::MULTI => {
             let others = &opcode::KEEPER_WRITES;
-            Request::Multi(decode_operations((&OF_MULTI, others), dialect, reader)?)
+            Request::Multi(decode_operations(
+                (&MULTI_OPCODES, others),
+                dialect,
+                reader,
+            )?)
         }
         opcode::MULTI_READ => {
-            let served = (&OF_MULTI_READ[..], &OF_KEEPER_MULTI_READ[..]);
+            let served = (&MULTI_READ_OPCODES[..], &KEEPER_MULTI_READ_OPCODES[..]);
             Request::MultiRead(decode_operations(served, dialect, reader)?)
         }
         opcode::RECONFIG => Request::Reconfig(Reconfiguration {
             joining: reader.string()?,
             leaving: reader.string()?,
-            // Nobody is not the same as no list.
+            // An empty list is different from a null list.
             members: match reader.string_or_null()? {
-                Some(members) if members.is_empty() => NOBODY.to_owned(),
+                Some(members) if members.is_empty() => EMPTY_LIST.to_owned(),
                 members => members.unwrap_or_default(),
             },
             version: reader.i64()?,
         }),
         opcode::AUTH => {
-            // A type that every client sends as 0 and no server reads.
+            // Skip the auth type, which all clients send as 0 and no server uses.
             reader.i32()?;
             Request::Auth {
                 scheme: reader.string()?,
@@ -273,51 +287,58 @@ fn decode_body(
     })
 }
 
-/// Decodes the path of a request that is refused without one. In a multi such a request spoils the others.
-fn path_of(place: Place, reader: &mut Reader<'_>) -> Result<String, DecodeError> {
-    match place {
-        Place::Alone => reader.string(),
-        Place::InMulti => reader.some_string(),
+/// Decodes a required path. Outside a multi, null becomes an empty path, which the server rejects
+/// later. Inside a multi, null makes the whole request malformed.
+fn path_of(nesting: Nesting, reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+    match nesting {
+        Nesting::Alone => reader.string(),
+        Nesting::InMulti => reader.some_string(),
     }
 }
 
-/// Decodes whether a read is to set a watch. ZooKeeper's multiRead sets none, whatever is asked.
-fn watch_of(place: Place, dialect: Dialect, reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
+/// Decodes the watch flag of a read. ZooKeeper ignores the flag inside a multiRead.
+fn watch_of(
+    nesting: Nesting,
+    dialect: Dialect,
+    reader: &mut Reader<'_>,
+) -> Result<bool, DecodeError> {
     let is_asked = reader.bool()?;
-    Ok(is_asked && (place == Place::Alone || dialect == Dialect::Keeper))
+    Ok(is_asked && (nesting == Nesting::Alone || dialect == Dialect::Keeper))
 }
 
-/// Decodes the flags of a create, and what follows them.
+/// Decodes the flags of a create request, and the TTL if one follows.
 fn decode_mode(
     opcode: i32,
-    place: Place,
+    nesting: Nesting,
     reader: &mut Reader<'_>,
 ) -> Result<CreateMode, DecodeError> {
     let flags = reader.i32()?;
-    let unknown = reader.unknown(flags, "a mode that this operation may have");
+    let unknown = reader.unknown(flags, "a valid mode for this operation");
     let mode = match (opcode, flags) {
-        // The opcode says that it is a container, and the flags whether its name gets a number.
+        // The opcode selects a container, and the flags select whether it is sequential.
         (opcode::CREATE_CONTAINER, 0 | 1 | 4) => CreateMode::Container,
         (opcode::CREATE_CONTAINER, 2 | 3) => CreateMode::SequentialContainer,
         (opcode::CREATE_TTL, 5) => return Ok(CreateMode::Ttl(reader.i64()?)),
         (opcode::CREATE_TTL, 6) => return Ok(CreateMode::SequentialTtl(reader.i64()?)),
-        // Without a TTL of its own a create asks for one that cannot be.
-        (_, 5) if place == Place::Alone => CreateMode::Ttl(-1),
-        (_, 6) if place == Place::Alone => CreateMode::SequentialTtl(-1),
-        (opcode::CREATE | opcode::CREATE2, 4) if place == Place::Alone => CreateMode::Persistent,
+        // TTL flags without a TTL field result in an invalid TTL, which the server rejects.
+        (_, 5) if nesting == Nesting::Alone => CreateMode::Ttl(-1),
+        (_, 6) if nesting == Nesting::Alone => CreateMode::SequentialTtl(-1),
+        (opcode::CREATE | opcode::CREATE2, 4) if nesting == Nesting::Alone => {
+            CreateMode::Persistent
+        }
         (opcode::CREATE | opcode::CREATE2, 0..=4) => plain_mode(flags),
-        (opcode::CREATE_TTL, 0..=4) if place == Place::InMulti => plain_mode(flags),
+        (opcode::CREATE_TTL, 0..=4) if nesting == Nesting::InMulti => plain_mode(flags),
         _ => CreateMode::Other(flags),
     };
     if opcode == opcode::CREATE_TTL {
-        reader.i64()?; // The TTL of what has none.
-    } else if place == Place::InMulti && matches!(mode, CreateMode::Other(_)) {
+        reader.i64()?; // Skip the TTL, which this mode does not use.
+    } else if nesting == Nesting::InMulti && matches!(mode, CreateMode::Other(_)) {
         return Err(unknown);
     }
     Ok(mode)
 }
 
-/// The mode that flags name without regard to the opcode.
+/// Returns the mode for the given flags, regardless of the opcode.
 fn plain_mode(flags: i32) -> CreateMode {
     match flags {
         0 => CreateMode::Persistent,
@@ -329,8 +350,9 @@ fn plain_mode(flags: i32) -> CreateMode {
     }
 }
 
-/// Whether the answer to a create has the stat. In a multi that depends on what is made, but for create2.
-fn has_stat(opcode: i32, place: Place, mode: CreateMode) -> bool {
+/// Returns whether the response to a create includes the stat. Inside a multi, this depends on the
+/// mode, except for `create2`.
+fn has_stat(opcode: i32, nesting: Nesting, mode: CreateMode) -> bool {
     let is_plain = matches!(
         mode,
         CreateMode::Persistent
@@ -338,13 +360,13 @@ fn has_stat(opcode: i32, place: Place, mode: CreateMode) -> bool {
             | CreateMode::PersistentSequential
             | CreateMode::EphemeralSequential
     );
-    match place {
-        Place::Alone => opcode != opcode::CREATE,
-        Place::InMulti => opcode == opcode::CREATE2 || !is_plain,
+    match nesting {
+        Nesting::Alone => opcode != opcode::CREATE,
+        Nesting::InMulti => opcode == opcode::CREATE2 || !is_plain,
     }
 }
 
-/// Decodes the access control list that a client asks for. Only `auth` has no need of an id.
+/// Decodes the ACL of a request. The schemes `world`, `digest` and `ip` require a non-null id.
 fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
     reader.vector(|reader| {
         let (perms, scheme) = (Perms(reader.i32()?), reader.string()?);
@@ -357,8 +379,8 @@ fn decode_acl(reader: &mut Reader<'_>) -> Result<Vec<Acl>, DecodeError> {
     })
 }
 
-/// What a multi may hold.
-const OF_MULTI: [i32; 7] = [
+/// The operations that a multi may contain.
+const MULTI_OPCODES: [i32; 7] = [
     opcode::CREATE,
     opcode::CREATE2,
     opcode::CREATE_CONTAINER,
@@ -368,11 +390,11 @@ const OF_MULTI: [i32; 7] = [
     opcode::CHECK,
 ];
 
-/// What a multiRead may hold.
-const OF_MULTI_READ: [i32; 2] = [opcode::GET_DATA, opcode::GET_CHILDREN];
+/// The operations that a multiRead may contain.
+const MULTI_READ_OPCODES: [i32; 2] = [opcode::GET_DATA, opcode::GET_CHILDREN];
 
-/// What a multiRead of ClickHouse Keeper may hold beside that.
-const OF_KEEPER_MULTI_READ: [i32; 5] = [
+/// The additional operations that a multiRead may contain in ClickHouse Keeper.
+const KEEPER_MULTI_READ_OPCODES: [i32; 5] = [
     opcode::EXISTS,
     opcode::GET_CHILDREN2,
     opcode::FILTERED_LIST,
@@ -380,8 +402,8 @@ const OF_KEEPER_MULTI_READ: [i32; 5] = [
     opcode::LIST_RECURSIVE,
 ];
 
-/// Decodes the operations of a multi. One that is not among those `served` spoils them all: the second ones are for
-/// ClickHouse Keeper's clients.
+/// Decodes the operations of a multi. `served` has the allowed ZooKeeper opcodes and the allowed
+/// Keeper opcodes. Any other opcode makes the whole request malformed.
 fn decode_operations(
     served: (&[i32], &[i32]),
     dialect: Dialect,
@@ -393,7 +415,7 @@ fn decode_operations(
     let mut requests = Vec::new();
     loop {
         let opcode = reader.i32()?;
-        let unserved = reader.unknown(opcode, "an operation that may stand here");
+        let unserved = reader.unknown(opcode, "an operation that is allowed here");
         let (done, _error) = (reader.bool()?, reader.i32()?);
         if done {
             return Ok(requests);
@@ -401,7 +423,7 @@ fn decode_operations(
         if !is_served(opcode) {
             return Err(unserved);
         }
-        requests.push(decode_body(opcode, Place::InMulti, dialect, reader)?);
+        requests.push(decode_body(opcode, Nesting::InMulti, dialect, reader)?);
     }
 }
 
@@ -413,7 +435,7 @@ pub fn encode_request(xid: i32, request: &Request) -> Vec<u8> {
     writer.into_message()
 }
 
-/// The opcode of a request.
+/// Returns the opcode of a request.
 pub fn opcode_of(request: &Request) -> i32 {
     match request {
         Request::Create {
@@ -432,10 +454,12 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::SetData { .. } => opcode::SET_DATA,
         Request::GetAcl { .. } => opcode::GET_ACL,
         Request::SetAcl { .. } => opcode::SET_ACL,
-        Request::GetChildren { with_stat, .. } => match with_stat {
-            false => opcode::GET_CHILDREN,
-            true => opcode::GET_CHILDREN2,
-        },
+        Request::GetChildren {
+            with_stat: false, ..
+        } => opcode::GET_CHILDREN,
+        Request::GetChildren {
+            with_stat: true, ..
+        } => opcode::GET_CHILDREN2,
         Request::Sync { .. } => opcode::SYNC,
         Request::Ping => opcode::PING,
         Request::Check { .. } => opcode::CHECK,
@@ -443,10 +467,8 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::Reconfig(_) => opcode::RECONFIG,
         Request::Auth { .. } => opcode::AUTH,
         Request::Sasl { .. } => opcode::SASL,
-        Request::SetWatches(watches) => match watches.has_persistent() {
-            false => opcode::SET_WATCHES,
-            true => opcode::SET_WATCHES2,
-        },
+        Request::SetWatches(watches) if watches.has_persistent() => opcode::SET_WATCHES2,
+        Request::SetWatches(_) => opcode::SET_WATCHES,
         Request::AddWatch { .. } => opcode::ADD_WATCH,
         Request::CheckWatches { .. } => opcode::CHECK_WATCHES,
         Request::RemoveWatches { .. } => opcode::REMOVE_WATCHES,
@@ -529,11 +551,12 @@ fn encode_body(request: &Request, writer: &mut Writer) {
         }
         Request::Reconfig(asked) => {
             for list in [&asked.joining, &asked.leaving, &asked.members] {
-                match list.is_empty() {
-                    // For ZooKeeper an empty list of members is one, and a wrong one.
-                    true => writer.null(),
-                    false => writer.string(list),
-                };
+                // ZooKeeper rejects an empty list, so an unused list must be null.
+                if list.is_empty() {
+                    writer.null();
+                } else {
+                    writer.string(list);
+                }
             }
             writer.i64(asked.version);
         }
@@ -575,7 +598,7 @@ fn flags_of(mode: CreateMode) -> i32 {
         CreateMode::PersistentSequential => 2,
         CreateMode::EphemeralSequential => 3,
         CreateMode::Container => 4,
-        // The opcode says that it is a container.
+        // The opcode already identifies the znode as a container.
         CreateMode::SequentialContainer => 2,
         CreateMode::Ttl(_) => 5,
         CreateMode::SequentialTtl(_) => 6,

@@ -1,18 +1,25 @@
-//! Snapshots as ZooKeeper's files hold them (`snapshot.<zxid>`).
+//! Reads and writes ZooKeeper's snapshot files (`snapshot.<zxid>`).
 //!
-//! Spec: `spec/6-server.md`, "Snapshots". What it must never do: return a tree whose checksum did not
-//! match, or hold more than some parts of the file in memory beside the tree.
+//! A snapshot contains, in order:
 //!
-//! In order: a header (`ZKSN`, version, database id); the sessions; every ACL with a number; every
-//! znode with its path, parents first, the root's path being empty; the path `/` as the end; the
-//! Adler-32 checksum of all that, and `/` once more. Then, since 3.6, a zxid, the version of the digest, and the digest of
-//! the tree at that zxid, with such an end; and 3.9 appends the zxid once more. The zxid is in the file's name as well.
+//! 1. A header: `ZKSN`, the format version and the database id.
+//! 2. The sessions.
+//! 3. The ACLs, each with a number.
+//! 4. The znodes with their paths, parents first. The root's path is empty, and the path `/` ends
+//!    the list.
+//! 5. A trailer: the Adler-32 checksum of all previous bytes, followed by the string `/`.
+//! 6. Since ZooKeeper 3.6: a zxid, the digest version and the tree's digest at that zxid, with
+//!    another trailer. ZooKeeper 3.9 then appends the zxid again.
 //!
-//! The digest of a tree that was written while transactions went on is that of a later zxid. One of the zxid
-//! in the name is compared with the tree.
+//! The reader never returns a tree whose checksum does not match, and it holds only a few chunks of
+//! the file in memory. It verifies the digest if the digest's zxid is the one in the file name. A
+//! fuzzy snapshot has the digest of a later zxid, which cannot be verified here.
 //!
-//! ZooKeeper writes the ACLs first and the znodes while transactions go on. So a znode may have an ACL that came
-//! later and is not in the list: it gets [`acl::nobody`], and the transaction that gave it the ACL follows in the log.
+//! ZooKeeper writes the ACLs before the znodes while it keeps applying transactions, so a znode may
+//! refer to an ACL that is not in the list. Such a znode gets [`acl::deny_all`] until recovery
+//! replays the transaction that set its ACL.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::codec::{DecodeError, Reader, Writer, text};
 use simd_adler32::Adler32;
@@ -23,75 +30,115 @@ use std::ops::Range;
 use thiserror::Error;
 use types::Zxid;
 use znode::{
-    AclList, BuildError, DataRef, Node, Numbers, SessionId, Tree, TreeBuilder, acl, digest,
+    AclList, BuildError, DataRef, Metadata, Node, SessionId, Tree, TreeBuilder, acl, digest,
 };
 
 const MAGIC: i32 = i32::from_be_bytes(*b"ZKSN");
 const VERSION: i32 = 2;
-/// What ZooKeeper writes as the id of its database.
+/// The database id that ZooKeeper writes.
 const DATABASE: i64 = -1;
-/// What stands there in a snapshot of ours with a digest. ZooKeeper does not look at it.
+/// The database id in a keepright snapshot that has a digest. ZooKeeper ignores this field.
 const OWN_DATABASE: i64 = 0;
-/// The number that stands for `OPEN_ACL_UNSAFE` without being in the list of ACLs.
+/// The ACL number of `OPEN_ACL_UNSAFE`, which does not appear in the list of ACLs.
 const OPEN_ACL: i64 = -1;
 
-/// A checksum and the mark after it.
+/// The size of a trailer: a checksum and the end marker.
 const END_BYTES: usize = 13;
-/// A zxid, a version and a digest with an end (3.8), a zxid with an end (3.9).
-const LONGEST_APPENDIX: u64 = 33 + 21;
-/// How many bytes are read, written and summed at a time.
-const CHUNK: usize = 64 << 10;
-/// The znodes that are read as one part have so many bytes, or a little more.
-const PART: usize = 512 << 10;
+/// The maximum size of the appendix: a zxid, version and digest with a trailer (3.8), and a zxid
+/// with a trailer (3.9).
+const MAX_APPENDIX_BYTES: u64 = 33 + 21;
+/// The number of bytes that are read, written and checksummed at a time.
+const BUFFER_BYTES: usize = 64 << 10;
+/// The approximate size of a chunk of znodes that one thread decodes.
+const CHUNK_BYTES: usize = 512 << 10;
 
-/// Why a snapshot could not be read.
+/// The reason why a snapshot could not be read.
 #[derive(Debug, Error)]
 pub enum SnapshotError {
-    /// The file could not be read, or ends within the field that starts at `at`.
+    /// Reading the file failed, or the file is truncated.
     #[error("the snapshot cannot be read at byte {at}: {source}")]
     Io {
+        /// The byte offset of the field that was being read.
         at: u64,
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// The first bytes are not those of a snapshot.
+    /// The file does not start with a snapshot header.
     #[error("not a snapshot: it starts with {magic:#010x} and version {version}, not ZKSN and 2")]
-    Header { magic: i32, version: i32 },
-    /// A length or a count is below -1.
+    Header {
+        /// The first four bytes of the file.
+        magic: i32,
+        /// The format version in the file.
+        version: i32,
+    },
+    /// A length or a count is less than -1.
     #[error("the length {length} before byte {at} of the snapshot is negative")]
-    NegativeLength { at: u64, length: i32 },
+    NegativeLength {
+        /// The byte offset after the length.
+        at: u64,
+        /// The invalid length.
+        length: i32,
+    },
     /// A record is malformed.
     #[error("the record before byte {at} of the snapshot is malformed: {source}")]
     Record {
+        /// The byte offset at which decoding stopped.
         at: u64,
+        /// The decoding error.
         #[source]
         source: DecodeError,
     },
-    /// The znodes do not make a tree.
+    /// The znodes do not form a tree.
     #[error("the snapshot is not a tree: {0}")]
     Tree(#[from] BuildError),
-    /// The bytes were changed since they were written.
-    #[error("the snapshot is damaged: its checksum is {found:#010x}, and it says {expected:#010x}")]
-    Checksum { expected: i64, found: u32 },
-    /// The checksum is not followed by the mark of the end.
-    #[error("the snapshot does not end with its mark after the checksum at byte {at}")]
-    NoEnd { at: u64 },
-    /// The znodes are not those that were written.
+    /// The checksum does not match, so the file has changed since it was written.
     #[error(
-        "the znodes of the snapshot have the digest {found:#x}, and it says {expected:#x}: they are not those of the \
-         server that wrote it"
+        "the snapshot is corrupt: its checksum is {found:#010x}, but the stored checksum is {expected:#010x}"
     )]
-    Digest { expected: u64, found: u64 },
-    /// It is not the one that its name says.
-    #[error("the snapshot is that of zxid 0x{:x}, and its name says 0x{:x}", last.0, name.0)]
-    Older { name: Zxid, last: Zxid },
-    /// There is more, and it is not a digest or a zxid that ZooKeeper appends, with a checksum that fits.
-    #[error("the snapshot goes on after its end at byte {at}, with nothing that ZooKeeper appends")]
-    Appendix { at: u64 },
+    Checksum {
+        /// The checksum that is stored in the file.
+        expected: i64,
+        /// The checksum of the file's content.
+        found: u32,
+    },
+    /// The end marker after the checksum is missing.
+    #[error("the snapshot has no end marker after the checksum at byte {at}")]
+    NoEnd {
+        /// The byte offset at which the marker should start.
+        at: u64,
+    },
+    /// The znodes differ from the tree of the server that wrote the snapshot.
+    #[error(
+        "the znodes of the snapshot have the digest {found:#x}, but the stored digest is {expected:#x}"
+    )]
+    Digest {
+        /// The digest that is stored in the file.
+        expected: u64,
+        /// The digest of the znodes in the file.
+        found: u64,
+    },
+    /// The snapshot is older than its file name claims.
+    #[error("the snapshot ends at zxid 0x{:x}, but its file name has zxid 0x{:x}", last.0, name.0)]
+    Older {
+        /// The zxid in the file name.
+        name: Zxid,
+        /// The zxid that is stored in the file.
+        last: Zxid,
+    },
+    /// The bytes after the first trailer are not a digest or zxid with a valid checksum.
+    #[error("the snapshot has unexpected data after its end at byte {at}")]
+    Appendix {
+        /// The byte offset of the unexpected data.
+        at: u64,
+    },
 }
 
-/// Writes a tree as a snapshot, about 64 KiB at a time: `out` needs no buffer. The zxid to put in the
-/// file's name is [`Tree::last_zxid`]. With the digest or without it.
+/// Writes a tree as a snapshot, optionally with its digest. The file name must contain
+/// [`Tree::last_zxid`]. The function writes about 64 KiB at a time, so `out` needs no buffer.
+///
+/// # Errors
+/// Returns any error from writing to or flushing `out`.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
     let mut stream = Output::new(out);
     let writer = &mut stream.writer;
@@ -142,21 +189,29 @@ fn write_node(node: &Node<'_>, acl: i64, writer: &mut Writer) {
         .zxid(node.pzxid);
 }
 
-/// Reads a snapshot whose last transaction is at `zxid`: the number in the file's name. It is read
-/// about 64 KiB at a time: `input` needs no buffer.
+/// Reads a snapshot. `zxid` is the number in its file name. The function reads about 64 KiB at a
+/// time, so `input` needs no buffer.
+///
+/// # Errors
+/// Fails if the file cannot be read, is corrupt, or does not describe a valid tree.
 pub fn read_snapshot(input: impl Read, zxid: Zxid) -> Result<Tree, SnapshotError> {
     read_snapshot_by(input, zxid, |parts, read| parts.map(read).collect())
 }
 
-/// The same where many work on it: `share_out` gets the parts of the snapshot with the function that reads one, and returns what comes of
-/// them, in any order. The parts are found one after the other, and that takes a small part of the time.
+/// Like [`read_snapshot`], but lets the caller decode in parallel.
+///
+/// `distribute` receives the chunks of the snapshot and the function that decodes one chunk. It
+/// returns the results in any order. Finding the chunk boundaries is sequential but fast.
+///
+/// # Errors
+/// Fails in the same cases as [`read_snapshot`].
 pub fn read_snapshot_by(
     input: impl Read,
     zxid: Zxid,
-    share_out: impl FnOnce(
-        &mut dyn Iterator<Item = Part>,
-        &(dyn Fn(Part) -> PartRead + Sync),
-    ) -> Vec<PartRead>,
+    distribute: impl FnOnce(
+        &mut dyn Iterator<Item = SnapshotChunk>,
+        &(dyn Fn(SnapshotChunk) -> ChunkResult + Sync),
+    ) -> Vec<ChunkResult>,
 ) -> Result<Tree, SnapshotError> {
     let mut input = Input::new(input);
     let (magic, version) = (input.i32()?, input.i32()?);
@@ -182,7 +237,7 @@ pub fn read_snapshot_by(
         let part = input.part().transpose()?;
         part.map_err(|error| failure = Some(error)).ok()
     });
-    let read = share_out(&mut parts, &|part| part.read(&acls));
+    let read = distribute(&mut parts, &|part| part.read(&acls));
     if let Some(error) = failure {
         return Err(error);
     }
@@ -202,14 +257,14 @@ pub fn read_snapshot_by(
         return Err(SnapshotError::Digest { expected, found });
     }
     tree.add_config();
-    // ZooKeeper's servers count each for itself.
+    // Each ZooKeeper server counts quota usage on its own, so the stored usage may be wrong.
     if !appendix.is_empty() && !is_own {
-        tree.count_quotas_anew();
+        tree.recount_quotas();
     }
     Ok(tree)
 }
 
-/// Writes records through the checksum.
+/// Writes records and computes their checksum.
 struct Output<W> {
     out: W,
     writer: Writer,
@@ -227,7 +282,7 @@ impl<W: Write> Output<W> {
 
     fn flush_if_full(&mut self) -> io::Result<()> {
         match self.writer.as_bytes().len() {
-            0..CHUNK => Ok(()),
+            0..BUFFER_BYTES => Ok(()),
             _ => self.flush(),
         }
     }
@@ -239,7 +294,7 @@ impl<W: Write> Output<W> {
         Ok(())
     }
 
-    /// The checksum of all that was written, and the mark after it.
+    /// Writes a trailer: the checksum of all previous bytes and the end marker.
     fn end(&mut self) -> io::Result<()> {
         self.flush()?;
         let checksum = i64::from(self.checksum.finish());
@@ -248,16 +303,16 @@ impl<W: Write> Output<W> {
     }
 }
 
-/// Reads records through the checksum.
+/// Reads records and computes their checksum.
 struct Input<R> {
     input: R,
-    /// Where the next byte stands in the file.
+    /// The file offset of the next byte.
     at: u64,
     checksum: Adler32,
-    /// What was read: first what was taken and the checksum does not have yet, then what is ahead.
+    /// The read buffer. The first `taken` bytes are consumed but not yet checksummed.
     bytes: Vec<u8>,
     taken: usize,
-    /// Whether the last znode was found.
+    /// Whether the end of the znodes has been reached.
     at_end: bool,
 }
 
@@ -273,18 +328,18 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// Takes the next `len` bytes.
+    /// Consumes the next `len` bytes.
     fn take(&mut self, len: usize) -> Result<&[u8], SnapshotError> {
         self.sum_if_full();
         let bytes = self.find(len)?;
         Ok(&self.bytes[bytes])
     }
 
-    /// Takes the next `len` bytes, and says where they are until the next sum.
+    /// Consumes the next `len` bytes and returns their range, which is valid until [`Self::sum`].
     fn find(&mut self, len: usize) -> Result<Range<usize>, SnapshotError> {
         let (start, end) = (self.taken, self.taken.saturating_add(len));
         if end > self.bytes.len() {
-            self.read((end - self.bytes.len()).max(CHUNK))?;
+            self.read((end - self.bytes.len()).max(BUFFER_BYTES))?;
         }
         if end > self.bytes.len() {
             return Err(SnapshotError::Io {
@@ -297,7 +352,7 @@ impl<R: Read> Input<R> {
         Ok(start..end)
     }
 
-    /// Reads `len` bytes more, or all that there are: a false length allocates no more than the file has.
+    /// Reads up to `len` more bytes. A corrupt length cannot allocate more than the file contains.
     fn read(&mut self, len: usize) -> Result<(), SnapshotError> {
         let read = (&mut self.input)
             .take(len as u64)
@@ -307,9 +362,9 @@ impl<R: Read> Input<R> {
             .map_err(|source| SnapshotError::Io { at, source })
     }
 
-    /// The checksum of a field at a time would take longer than all the rest.
+    /// Updates the checksum in chunks, because updating it for each field would dominate the time.
     fn sum_if_full(&mut self) {
-        if self.taken >= CHUNK {
+        if self.taken >= BUFFER_BYTES {
             self.sum();
         }
     }
@@ -344,7 +399,7 @@ impl<R: Read> Input<R> {
         Ok(self.length_or_null(length)?.unwrap_or(0))
     }
 
-    /// A length; `None` is -1, which stands for null.
+    /// Validates a length. Null (-1) is returned as `None`.
     fn length_or_null(&self, length: i32) -> Result<Option<usize>, SnapshotError> {
         match length {
             -1 => Ok(None),
@@ -358,7 +413,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// Reads a length and so many bytes, and says where they are until the next sum; `None` if they are null.
+    /// Consumes a length-prefixed field. Returns its range, or `None` if it is null.
     fn field(&mut self) -> Result<Option<Range<usize>>, SnapshotError> {
         let length = self.find(size_of::<i32>())?;
         let length = Reader::new(&self.bytes[length]).i32();
@@ -385,11 +440,11 @@ impl<R: Read> Input<R> {
         Ok(acl.into())
     }
 
-    /// The next znodes; `None` after the last one.
-    fn part(&mut self) -> Result<Option<Part>, SnapshotError> {
+    /// Returns the next chunk of znodes, or `None` after the last one.
+    fn part(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
         self.sum();
         let (at, mut end, mut count) = (self.at, 0, 0);
-        while end < PART && !self.at_end {
+        while end < CHUNK_BYTES && !self.at_end {
             let path = self.field()?.unwrap_or_default();
             self.at_end = self.bytes[path] == *b"/";
             if !self.at_end {
@@ -404,33 +459,34 @@ impl<R: Read> Input<R> {
         }
         self.checksum.write(&self.bytes[..end]);
         self.taken -= end;
-        let mut ahead = Vec::with_capacity(PART + 2 * CHUNK);
+        let mut ahead = Vec::with_capacity(CHUNK_BYTES + 2 * BUFFER_BYTES);
         ahead.extend_from_slice(&self.bytes[end..]);
         let mut bytes = std::mem::replace(&mut self.bytes, ahead);
         bytes.truncate(end);
-        Ok(Some(Part { at, count, bytes }))
+        Ok(Some(SnapshotChunk { at, count, bytes }))
     }
 
-    /// Reads the checksum and the mark of the end, and what is appended. The last checksum is of everything before it.
+    /// Verifies the trailer and returns the appendix, whose checksum covers the whole file.
     fn finish(mut self) -> Result<Vec<u8>, SnapshotError> {
         self.end()?;
         self.sum();
-        self.read(LONGEST_APPENDIX as usize + 1)?;
+        self.read(MAX_APPENDIX_BYTES as usize + 1)?;
         let rest = std::mem::take(&mut self.bytes);
         match rest.split_last_chunk::<END_BYTES>() {
             None if rest.is_empty() => Ok(rest),
-            Some((appendix, end)) if rest.len() as u64 <= LONGEST_APPENDIX => {
+            Some((appendix, end)) if rest.len() as u64 <= MAX_APPENDIX_BYTES => {
                 self.checksum.write(appendix);
-                match *end == end_of(&self.checksum) {
-                    true => Ok(appendix.to_vec()),
-                    false => Err(SnapshotError::Appendix { at: self.at }),
+                if *end == end_of(&self.checksum) {
+                    Ok(appendix.to_vec())
+                } else {
+                    Err(SnapshotError::Appendix { at: self.at })
                 }
             }
             None | Some(_) => Err(SnapshotError::Appendix { at: self.at }),
         }
     }
 
-    /// Reads a checksum, and the mark after it.
+    /// Reads and verifies a trailer.
     fn end(&mut self) -> Result<(), SnapshotError> {
         self.sum();
         let found = self.checksum.finish();
@@ -446,23 +502,23 @@ impl<R: Read> Input<R> {
     }
 }
 
-/// Some znodes of a snapshot as they were written, each of them whole.
+/// A chunk of a snapshot that contains whole encoded znodes.
 #[derive(Debug)]
-pub struct Part {
-    /// Where they stand in the file.
+pub struct SnapshotChunk {
+    /// The file offset of the chunk.
     at: u64,
     count: usize,
     bytes: Vec<u8>,
 }
 
-/// What came of a part.
-pub type PartRead = Result<TreeBuilder, SnapshotError>;
+/// The result of decoding one chunk.
+pub type ChunkResult = Result<TreeBuilder, SnapshotError>;
 
-impl Part {
-    /// A znode lies where it was read until the tree has it: most are small, and to allocate something for each would take longer than to
-    /// read it.
-    fn read(self, acls: &BTreeMap<i64, AclList>) -> PartRead {
-        let nobody = acl::nobody();
+impl SnapshotChunk {
+    /// Decodes the chunk. Znodes are borrowed from the buffer, because an allocation for each small
+    /// znode would take longer than decoding it.
+    fn read(self, acls: &BTreeMap<i64, AclList>) -> ChunkResult {
+        let deny_all = acl::deny_all();
         let mut tree = TreeBuilder::new(Zxid::ZERO);
         tree.reserve(self.count);
         let mut reader = Reader::new(&self.bytes);
@@ -474,7 +530,7 @@ impl Part {
             })?;
             let node = Node {
                 data,
-                acl: acls.get(&number).unwrap_or(&nobody),
+                acl: acls.get(&number).unwrap_or(&deny_all),
                 numbers,
             };
             tree.node(&path, node)?;
@@ -484,13 +540,13 @@ impl Part {
     }
 }
 
-/// The bytes of a znode's stat, with the number of its ACL before.
+/// The size of a znode's ACL number and persisted stat.
 const NODE_BYTES: usize = 68;
 
-/// A znode's path and data, the number of its ACL, and what is kept of its stat.
+/// Reads a znode's path, data, ACL number and persisted stat.
 fn read_znode<'a>(
     reader: &mut Reader<'a>,
-) -> Result<(Cow<'a, str>, DataRef<'a>, i64, Numbers), DecodeError> {
+) -> Result<(Cow<'a, str>, DataRef<'a>, i64, Metadata), DecodeError> {
     let length = reader.length()?;
     let path = match reader.take(length)? {
         [] => "/".into(),
@@ -504,11 +560,11 @@ fn read_znode<'a>(
     Ok((path, data, number, numbers))
 }
 
-/// The number of a znode's ACL, and what is kept of its stat.
-fn stat_of(bytes: &[u8]) -> Result<(i64, Numbers), DecodeError> {
+/// Decodes a znode's ACL number and persisted stat.
+fn stat_of(bytes: &[u8]) -> Result<(i64, Metadata), DecodeError> {
     let mut reader = Reader::new(bytes);
     let acl = reader.i64()?;
-    let numbers = Numbers {
+    let numbers = Metadata {
         czxid: reader.zxid()?,
         mzxid: reader.zxid()?,
         ctime: reader.i64()?,
@@ -523,8 +579,8 @@ fn stat_of(bytes: &[u8]) -> Result<(i64, Numbers), DecodeError> {
     Ok((acl, numbers))
 }
 
-/// The last transaction that the znodes may show. ZooKeeper goes on while it writes: so that may be later than the name says,
-/// and never earlier. Releases before 3.9 do not say it.
+/// Returns the last zxid that the snapshot may reflect. For a fuzzy snapshot it can be later than
+/// the zxid in the file name, but never earlier. ZooKeeper records it only since 3.9.
 fn last_in(appendix: &[u8], is_own: bool) -> Option<Zxid> {
     let bytes = match appendix.len() {
         8 | 41 => appendix.last_chunk(),
@@ -534,8 +590,8 @@ fn last_in(appendix: &[u8], is_own: bool) -> Option<Zxid> {
     bytes.map(|bytes| Zxid(u64::from_be_bytes(*bytes)))
 }
 
-/// The zxid and the digest that an appendix begins with, unless it was computed in another way. At zxid 0 ZooKeeper has none
-/// yet, and writes 0.
+/// Returns the zxid and digest at the start of the appendix. Returns `None` for another digest
+/// version, and for zxid 0, where ZooKeeper writes 0 instead of a digest.
 fn digest_in(appendix: &[u8]) -> Option<(Zxid, u64)> {
     let mut reader = Reader::new(appendix);
     let zxid = reader.zxid().ok()?;
@@ -544,7 +600,7 @@ fn digest_in(appendix: &[u8]) -> Option<(Zxid, u64)> {
     (version == digest::VERSION && zxid != Zxid::ZERO).then_some((zxid, digest))
 }
 
-/// A checksum and the mark after it.
+/// Returns the trailer for a checksum.
 fn end_of(checksum: &Adler32) -> [u8; END_BYTES] {
     let mut end = *b"........\0\0\0\x01/";
     end[..8].copy_from_slice(&i64::from(checksum.finish()).to_be_bytes());

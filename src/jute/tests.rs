@@ -1,7 +1,8 @@
-//! The bytes of records: there and back, and against nonsense.
+//! Tests that records survive a round trip and that invalid input is rejected without a panic.
 
 mod odd_requests;
 mod strategies;
+mod vectors;
 
 use super::codec::{Reader, Writer};
 use super::request::{PING_XID, opcode_of};
@@ -11,7 +12,7 @@ use proptest::prelude::*;
 use strategies::*;
 use types::Zxid;
 use znode::{
-    Acl, AuthId, Data, DataRef, ErrorCode, Lifetime, Node, Numbers, Perms, SessionId, Stat, Tree,
+    Acl, AuthId, Data, DataRef, ErrorCode, Lifetime, Metadata, Node, Perms, SessionId, Stat, Tree,
     TreeBuilder, Ttl,
 };
 use znode::{Txn, TxnBody, acl};
@@ -21,7 +22,7 @@ pub(super) fn unhex(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(digit).collect()
 }
 
-/// A message without its length prefix, which must be right.
+/// Checks and removes the length prefix of a message.
 fn body(message: &[u8]) -> &[u8] {
     let mut reader = Reader::new(message);
     assert_eq!(reader.length().unwrap(), message.len() - 4);
@@ -37,20 +38,20 @@ fn tree() -> Tree {
     let node = Node {
         data: b"some data".as_slice().into(),
         acl: &acl::read_unsafe(),
-        numbers: Numbers::new(Zxid(9), 77, owner),
+        numbers: Metadata::new(Zxid(9), 77, owner),
     };
     builder.node("/a", Node::initial()).unwrap();
     builder.node("/a/b", node).unwrap();
     let null = Node {
         data: DataRef::Null,
-        numbers: Numbers::new(Zxid(10), 78, owner),
+        numbers: Metadata::new(Zxid(10), 78, owner),
         ..Node::initial()
     };
     builder.node("/a/null", null).unwrap();
     builder.finish().unwrap()
 }
 
-/// Paths that are above one another, so that some creations succeed.
+/// These paths are ancestors of each other, so some random creations succeed.
 const PATHS: [&str; 7] = ["/a", "/a/a", "/a/b", "/a/a/a", "/b", "/b/a", "/ab"];
 
 fn file() -> Vec<u8> {
@@ -138,7 +139,7 @@ proptest! {
     fn a_transaction_is_read_as_it_was_written(zxid in zxids(), txn in txns()) {
         let record = encode_txn(zxid, &txn);
         prop_assert_eq!(decode_txn(&record), Ok((zxid, txn.clone())));
-        // A digest that is computed in another way is skipped.
+        // A digest of another version is skipped.
         let mut with_other = encode_txn(zxid, &Txn { digest: None, ..txn.clone() });
         with_other.extend([0, 0, 0, 1, 1, 2, 3, 4, 5, 6, 7, 8]);
         prop_assert_eq!(decode_txn(&with_other), Ok((zxid, Txn { digest: None, ..txn })));
@@ -158,7 +159,7 @@ proptest! {
         let _ = decode_txn(&bytes);
         let _ = read_snapshot(&bytes[..], Zxid(1));
 
-        // With headers that name a record, and nonsense after them.
+        // Try valid headers followed by random bytes.
         let mut message = [[0; 4], opcode.to_be_bytes()].concat();
         message.extend(&bytes);
         let _ = decode_request(&message);
@@ -174,7 +175,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_that_is_cut_or_changed_makes_no_decoder_panic(
+    fn truncated_or_modified_records_never_panic(
         (request, response) in exchanges(),
         txn in txns(),
         at in any::<prop::sample::Index>(),
@@ -212,9 +213,10 @@ proptest! {
         let mut tree = Tree::default();
         for (counter, (path, is_delete, data, acl, lifetime)) in (1..).zip(changes) {
             let path = PATHS[path].to_owned();
-            let body = match is_delete {
-                true => TxnBody::Delete { path },
-                false => TxnBody::Create { path, data, acl: acl.into(), lifetime, parent_cversion: counter },
+            let body = if is_delete {
+                TxnBody::Delete { path }
+            } else {
+                TxnBody::Create { path, data, acl: acl.into(), lifetime, parent_cversion: counter }
             };
             let txn = Txn { session: SessionId(7), cxid: counter, time: 1_000, body, digest: None };
             tree.apply(Zxid(u64::from(counter.unsigned_abs())), &txn);
@@ -228,7 +230,7 @@ proptest! {
     fn a_snapshot_with_a_changed_bit_is_refused(at in any::<prop::sample::Index>(), bit in 0..8u8) {
         let mut file = file();
         let at = at.index(file.len());
-        // The database's id means nothing, and the checksum covers it all the same.
+        // The checksum also covers the database id, which is otherwise unused.
         file[at] ^= 1 << bit;
         prop_assert!(read_snapshot(&file[..], Zxid(1)).is_err());
     }
@@ -248,23 +250,26 @@ fn a_snapshot_is_read_as_it_was_written_and_refused_when_cut() {
 fn what_zookeeper_appends_to_a_snapshot_is_compared_with_its_checksum() {
     let zxid = tree().last_zxid();
     let mut longer = file();
-    // The zxid, the version and the digest of 3.8; then the zxid of 3.9.
+    // Append the zxid, version and digest of 3.8, and then the zxid of 3.9.
     for appendix in [20, 8] {
         append(&mut longer, appendix);
         assert_eq!(read_snapshot(&longer[..], zxid).unwrap(), tree());
         for at in file().len()..longer.len() {
-            let mut damaged = longer.clone();
-            damaged[at] ^= 4;
-            assert!(read_snapshot(&damaged[..], zxid).is_err(), "at {at}");
+            let mut corrupt = longer.clone();
+            corrupt[at] ^= 4;
+            assert!(read_snapshot(&corrupt[..], zxid).is_err(), "at {at}");
         }
     }
     longer.push(0);
-    let refusal = read_snapshot(&longer[..], zxid).unwrap_err().to_string();
-    assert!(refusal.contains("goes on after its end"), "{refusal}");
+    let error_text = read_snapshot(&longer[..], zxid).unwrap_err().to_string();
+    assert!(
+        error_text.contains("unexpected data after its end"),
+        "{error_text}"
+    );
 }
 
 #[test]
-fn quotas_are_counted_anew_in_a_snapshot_of_zookeeper_and_not_in_one_of_ours() {
+fn quotas_are_recounted_only_in_zookeeper_snapshots() {
     let stats = "/zookeeper/quota/a/zookeeper_stats";
     let mut builder = TreeBuilder::new(Zxid(1));
     for (path, data) in [
@@ -305,10 +310,10 @@ fn quotas_are_counted_anew_in_a_snapshot_of_zookeeper_and_not_in_one_of_ours() {
     };
     assert!(read.apply(Zxid(2), &txn).outcome.is_ok());
     let after = read.node(stats).unwrap();
-    assert_eq!(&after.data[..], b"count=1,bytes=2", "it is counted on");
+    assert_eq!(&after.data[..], b"count=1,bytes=2", "counting continues");
 }
 
-/// Appends what ZooKeeper does: so many bytes, and the checksum of all with its mark.
+/// Appends filler bytes and a trailer, as ZooKeeper does for an appendix.
 fn append(file: &mut Vec<u8>, bytes: usize) {
     file.extend(vec![7; bytes]);
     let sum = simd_adler32::adler32(&file.as_slice());
@@ -329,7 +334,7 @@ fn null_data_is_the_length_minus_1_and_empty_data_is_0_in_a_snapshot() {
         let mut file = Vec::new();
         write_snapshot(&tree, false, &mut file).unwrap();
         assert_eq!(read_snapshot(&file[..], Zxid(1)).unwrap(), tree);
-        // From the end: the mark, the checksum, the mark, the stat.
+        // Skip backwards over the marker, the checksum, the end of the list and the stat.
         let end = file.len() - 5 - 8 - 5 - 68;
         file[end - 4..end].to_vec()
     };
@@ -338,19 +343,20 @@ fn null_data_is_the_length_minus_1_and_empty_data_is_0_in_a_snapshot() {
 }
 
 #[test]
-fn a_snapshot_says_what_is_wrong_with_it() {
-    let refusal = |file: &[u8]| read_snapshot(file, Zxid(1)).unwrap_err().to_string();
-    let mut damaged = file();
+fn snapshot_errors_name_the_cause() {
+    let error_text = |file: &[u8]| read_snapshot(file, Zxid(1)).unwrap_err().to_string();
+    let mut corrupt = file();
     assert_eq!(
-        refusal(&damaged[..20]),
+        error_text(&corrupt[..20]),
         "the snapshot cannot be read at byte 20: unexpected end of file"
     );
     assert!(
-        refusal(b"ZKLG\0\0\0\x02........").starts_with("not a snapshot: it starts with 0x5a4b4c47")
+        error_text(b"ZKLG\0\0\0\x02........")
+            .starts_with("not a snapshot: it starts with 0x5a4b4c47")
     );
-    let at = damaged.len() - 20;
-    damaged[at] ^= 1;
-    assert!(refusal(&damaged).starts_with("the snapshot is damaged"));
+    let at = corrupt.len() - 20;
+    corrupt[at] ^= 1;
+    assert!(error_text(&corrupt).starts_with("the snapshot is corrupt"));
 }
 
 #[test]
@@ -360,7 +366,7 @@ fn an_unknown_opcode_is_a_request_that_is_not_implemented() {
         decode_request(&message),
         Ok((9, Request::Unimplemented(108)))
     );
-    // A multi with an operation that no multi may have is malformed: deleteContainer.
+    // A multi must not contain `deleteContainer`.
     let multi = unhex(
         "00000009 0000000e 00000014 00 ffffffff 1234"
             .replace(' ', "")
@@ -390,7 +396,7 @@ fn a_false_length_is_an_error_and_allocates_nothing() {
             missing: i32::MAX as usize - 3
         })
     );
-    // A vector of two billion strings, of which there is none.
+    // This vector claims two billion strings and contains none.
     let watches = unhex(
         "00000001000000650000000000000000 7fffffff"
             .replace(' ', "")
@@ -412,7 +418,7 @@ fn the_reply_to_a_request_that_failed_is_a_header_alone() {
 }
 
 #[test]
-fn the_beginning_of_a_request_tells_what_it_asks_for_and_of_which_znode() {
+fn operation_and_path_are_read_from_a_truncated_request() {
     let create = Request::Create {
         path: "/large".into(),
         data: vec![0; 100].into(),
@@ -420,34 +426,34 @@ fn the_beginning_of_a_request_tells_what_it_asks_for_and_of_which_znode() {
         mode: CreateMode::Persistent,
         with_stat: true,
     };
-    let glimpse = |request: &Request, length: usize| {
+    let peek_operation = |request: &Request, length: usize| {
         let message = encode_request(1, request);
-        super::glimpse(&message[4..4 + length])
+        super::peek_operation(&message[4..4 + length])
     };
-    let told = |name, path: &str| Some((name, path.to_owned()));
-    assert_eq!(glimpse(&create, 60), told("create", "/large"));
-    assert_eq!(glimpse(&create, 14), told("create", "/l"));
-    assert_eq!(glimpse(&create, 7), None);
+    let expected = |name, path: &str| Some((name, path.to_owned()));
+    assert_eq!(peek_operation(&create, 60), expected("create", "/large"));
+    assert_eq!(peek_operation(&create, 14), expected("create", "/l"));
+    assert_eq!(peek_operation(&create, 7), None);
     let multi = Request::Multi(vec![create.clone()]);
-    assert_eq!(glimpse(&multi, 60), told("multi", "/large"));
-    assert_eq!(glimpse(&Request::Ping, 8), None);
+    assert_eq!(peek_operation(&multi, 60), expected("multi", "/large"));
+    assert_eq!(peek_operation(&Request::Ping, 8), None);
 }
 
 #[test]
-fn a_snapshot_of_other_znodes_than_its_digest_says_is_refused() {
+fn snapshot_with_a_wrong_digest_is_rejected() {
     let mut file = Vec::new();
     write_snapshot(&tree(), true, &mut file).unwrap();
     let zxid = tree().last_zxid();
     assert_eq!(read_snapshot(&file[..], zxid).unwrap(), tree());
-    // Written with sound checksums by one that has other data: as a mistake in memory does.
+    // The checksums are valid but the data differs, as after memory corruption on the writer.
     let mut forged = super::tests::file();
     append_digest(&mut forged, zxid, tree().digest() ^ 1);
-    let refusal = read_snapshot(&forged[..], zxid).unwrap_err().to_string();
-    assert!(refusal.contains("digest"), "{refusal}");
-    // Of a tree that was written while transactions went on the digest is that of a later one.
-    let mut blurred = super::tests::file();
-    append_digest(&mut blurred, Zxid(zxid.0 + 1), 7);
-    assert_eq!(read_snapshot(&blurred[..], zxid).unwrap(), tree());
+    let error_text = read_snapshot(&forged[..], zxid).unwrap_err().to_string();
+    assert!(error_text.contains("digest"), "{error_text}");
+    // A fuzzy snapshot has the digest of a later zxid, which is not verified.
+    let mut fuzzy = super::tests::file();
+    append_digest(&mut fuzzy, Zxid(zxid.0 + 1), 7);
+    assert_eq!(read_snapshot(&fuzzy[..], zxid).unwrap(), tree());
 }
 
 #[test]
@@ -455,7 +461,7 @@ fn an_older_snapshot_under_a_later_name_is_refused() {
     let last = tree().last_zxid();
     let mut ours = Vec::new();
     write_snapshot(&tree(), true, &mut ours).unwrap();
-    // As 3.9 writes it, with a digest and without.
+    // Build the files as ZooKeeper 3.9 writes them, with and without a digest.
     let (mut theirs, mut plain) = (super::tests::file(), super::tests::file());
     append_digest(&mut theirs, Zxid(last.0 + 1), 7);
     for file in [&mut theirs, &mut plain] {
@@ -467,8 +473,8 @@ fn an_older_snapshot_under_a_later_name_is_refused() {
     for file in [ours, theirs, plain] {
         assert_eq!(read_snapshot(&file[..], last).unwrap(), tree());
         let later = read_snapshot(&file[..], Zxid(last.0 + 1));
-        let refusal = later.unwrap_err().to_string();
-        assert!(refusal.contains("its name says"), "{refusal}");
+        let error_text = later.unwrap_err().to_string();
+        assert!(error_text.contains("its file name has"), "{error_text}");
     }
 }
 
@@ -481,7 +487,7 @@ fn the_first_snapshot_of_zookeeper_has_no_digest_yet() {
     assert_eq!(read, Tree::default());
 }
 
-/// What ZooKeeper appends: a zxid, the version 2, the digest, and an end.
+/// Appends a zxid, the version 2, the digest and a trailer, as ZooKeeper does.
 fn append_digest(file: &mut Vec<u8>, zxid: Zxid, digest: u64) {
     file.extend(zxid.0.to_be_bytes());
     file.extend(2_i32.to_be_bytes());

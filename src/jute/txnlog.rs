@@ -1,36 +1,38 @@
-//! Transactions as ZooKeeper's log holds them: a header, and a record that the header names.
+//! Encodes and decodes the transactions in ZooKeeper's log: a header followed by a typed record.
 //!
-//! Spec: `spec/6-server.md`, "The log". What it must never do: write a transaction that it reads back
-//! as another one.
+//! Every transaction decodes to the value that was encoded. Three of keepright's transactions have
+//! no record type in ZooKeeper:
 //!
-//! Three of our transactions have no name of their own in ZooKeeper: a `sync` is written as an error
-//! with the number 0, the end of a reconfiguration as one with [`IN_FORCE`], and a multi that failed as a multi
-//! of errors.
+//! * A `sync` is written as an error with the code 0.
+//! * The activation of a member list is written as an error with the code [`ACTIVATE_CODE`].
+//! * A failed multi is written as a multi of errors.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::codec::{DecodeError, Reader, Writer};
 use super::opcode;
 use types::Zxid;
 use znode::{CONFIG, ErrorCode, Lifetime, Ttl, Txn, TxnBody, digest};
 
-/// The bytes of the digest of the tree that may follow a transaction: its version and itself.
+/// The size of the optional digest after a transaction, including its version.
 const DIGEST_BYTES: usize = 12;
-/// The bytes of an error: its number.
+/// The size of an error record.
 const ERROR_BYTES: usize = 4;
-/// The only version that any release has written.
+/// The only digest version that any ZooKeeper release has written.
 const DIGEST_VERSION: i32 = 2;
 
-/// No number of an error: with it stands the transaction that puts the members in force that were proposed.
-/// ZooKeeper does nothing at an error.
-pub const IN_FORCE: i32 = 1;
+/// The pseudo error code that encodes [`TxnBody::Activate`]. ZooKeeper ignores error transactions,
+/// so it can still read the log.
+pub const ACTIVATE_CODE: i32 = 1;
 
-/// Encodes a transaction and its zxid, without a length.
+/// Encodes a transaction and its zxid, without a length prefix.
 pub fn encode_txn(zxid: Zxid, txn: &Txn) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_txn(zxid, txn, &mut bytes);
     bytes
 }
 
-/// The same behind what the bytes hold already.
+/// Like [`encode_txn`], but appends to `bytes`.
 pub fn append_txn(zxid: Zxid, txn: &Txn, bytes: &mut Vec<u8>) {
     let mut writer = Writer::after(std::mem::take(bytes));
     writer
@@ -96,7 +98,7 @@ fn encode_body(body: &TxnBody, writer: &mut Writer) {
             writer.string(CONFIG).data(data).i32(-1);
         }
         TxnBody::Activate => {
-            writer.i32(IN_FORCE);
+            writer.i32(ACTIVATE_CODE);
         }
         TxnBody::SetAcl { path, acl, version } => {
             writer.string(path).acl(acl).i32(*version);
@@ -132,11 +134,16 @@ fn encode_body(body: &TxnBody, writer: &mut Writer) {
 
 /// Decodes a transaction and its zxid.
 ///
-/// Reads what [`encode_txn`] writes, and what ZooKeeper writes for the transactions that it shares
-/// with us: create2 and deleteContainer, which are a create and a delete; a create
-/// without the parent's version, of old servers; a close without paths, of old servers and of those with
-/// `closeSessionTxn.enabled=false`; an error that we have no name for; a digest at the end that is computed in
-/// another way, which is skipped.
+/// Besides the output of [`encode_txn`], the function accepts these forms that ZooKeeper writes:
+///
+/// * `create2` and `deleteContainer`, which are read as a create and a delete.
+/// * A create without the parent's version, from old releases.
+/// * A session close without paths, from old releases or with `closeSessionTxn.enabled=false`.
+/// * An unknown error code, which is read as `SystemError`.
+/// * A digest of another version, which is skipped.
+///
+/// # Errors
+/// Fails if the record is truncated, has trailing bytes, or has an unknown type.
 pub fn decode_txn(bytes: &[u8]) -> Result<(Zxid, Txn), DecodeError> {
     let mut reader = Reader::new(bytes);
     let session = reader.session()?;
@@ -163,16 +170,17 @@ pub fn decode_txn(bytes: &[u8]) -> Result<(Zxid, Txn), DecodeError> {
     Ok((zxid, txn))
 }
 
-/// Decodes any body but a multi's, whose type was just read.
+/// Decodes the body of any transaction except a multi. `kind` is the type from its header.
 fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
     Ok(match kind {
         opcode::CREATE | opcode::CREATE2 => TxnBody::Create {
             path: reader.string()?,
             data: reader.data()?,
             acl: reader.acl()?.into(),
-            lifetime: match reader.bool()? {
-                false => Lifetime::Persistent,
-                true => Lifetime::Ephemeral,
+            lifetime: if reader.bool()? {
+                Lifetime::Ephemeral
+            } else {
+                Lifetime::Persistent
             },
             parent_cversion: match reader.remaining() {
                 0 => -1,
@@ -193,7 +201,7 @@ fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeErro
             parent_cversion: reader.i32()?,
             lifetime: {
                 let ms = reader.i64()?;
-                let unknown = reader.unknown(ms, "a time that a znode may live");
+                let unknown = reader.unknown(ms, "a valid TTL");
                 Lifetime::Ttl(Ttl::new(ms).ok_or(unknown)?)
             },
         },
@@ -231,23 +239,24 @@ fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeErro
             },
         },
         opcode::ERROR => match reader.clone().i32()? {
-            IN_FORCE => {
+            ACTIVATE_CODE => {
                 reader.i32()?;
                 TxnBody::Activate
             }
             _ => TxnBody::Error(failure(reader)?),
         },
-        other => return Err(reader.unknown(other, "the type of a transaction that we serve")),
+        other => return Err(reader.unknown(other, "a supported transaction type")),
     })
 }
 
-/// Whether the digest is all that follows. Two paths in as many bytes would both be empty, which no path is.
+/// Returns whether only a digest remains. The same bytes could encode two empty paths, but paths
+/// are never empty.
 fn is_digest(reader: &Reader<'_>) -> Result<bool, DecodeError> {
     Ok(reader.remaining() == DIGEST_BYTES && reader.clone().i32()? == DIGEST_VERSION)
 }
 
-/// Why a request failed. Whatever the reason, it changed nothing: a number that only a later release knows
-/// must not make the log unreadable.
+/// Reads the error code of a failed request. The request changed nothing, so a code from a later
+/// release does not make the log unreadable.
 fn failure(reader: &mut Reader<'_>) -> Result<Option<ErrorCode>, DecodeError> {
     Ok(match reader.i32()? {
         0 => None,
@@ -255,9 +264,11 @@ fn failure(reader: &mut Reader<'_>) -> Result<Option<ErrorCode>, DecodeError> {
     })
 }
 
-/// Decodes a multi. If one of its operations is an error, it failed: ZooKeeper leaves the operations
-/// before that one as they were, and none of them takes effect. A server of ZooKeeper that applies the multi before it
-/// has logged it, as observers do, calls those operations errors as well, and leaves what they hold.
+/// Decodes a multi. If any operation is an error, the multi failed and no operation takes effect.
+///
+/// ZooKeeper logs the operations before the failed one unchanged. A ZooKeeper server that applies
+/// the multi before it logs it, such as an observer, marks those operations as errors but keeps
+/// their original bodies.
 fn decode_multi(reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
     let bodies = reader.vector(|reader| {
         let kind = reader.i32()?;

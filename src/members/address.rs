@@ -1,66 +1,72 @@
-//! The value of a `server.N` line: where a server listens and whether it votes.
+//! The value of a `server.N` line: the addresses of a server and whether it votes.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". What it must never do: guess. A value that does not
-//! have the form is an error that says which part is wrong.
+//! The parser does not guess. It rejects a malformed value with an error that names the bad part.
+//!
+//! Spec: `spec/6-server.md`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// How ZooKeeper writes that clients are served at all addresses.
+/// The host that ZooKeeper writes for a client port that listens on all addresses.
 const ALL: &str = "0.0.0.0";
 
-/// A host (a name or an address, without brackets) and a port.
+/// A host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Endpoint {
+    /// A host name or an IP address, without brackets.
     pub host: String,
+    /// The port number.
     pub port: u16,
 }
 
-/// A host with the two ports that a server has there.
+/// One host of a server, with its quorum port and its election port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Place {
-    /// Where it speaks UDP with its peers: the host and the first port.
+pub struct QuorumAddress {
+    /// The host and the first port. The server exchanges UDP datagrams with its peers here.
     pub peer: Endpoint,
-    /// The second port, for elections in ZooKeeper. It is not used here: one port serves all.
+    /// The second port, which ZooKeeper uses for elections. keepright does not use it.
     pub election_port: u16,
 }
 
 /// The addresses of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeerAddress {
-    /// Where its peers find it, each in a network of its own; one at least.
-    pub places: Vec<Place>,
-    /// An observer learns what is committed, and does not vote.
+    /// The addresses at which peers reach the server, one for each network. The list is not empty.
+    pub addresses: Vec<QuorumAddress>,
+    /// Whether the server is an observer, which receives committed transactions and does not vote.
     pub observer: bool,
-    /// Where it serves clients, if the line says so; an empty host stands for all addresses.
+    /// The client address, if the line has one. An empty host means all addresses.
     pub client: Option<Endpoint>,
 }
 
 impl PeerAddress {
-    /// Where its peers look for it first.
+    /// Returns the endpoint that peers try first.
     pub fn peer(&self) -> &Endpoint {
-        &self.places[0].peer
+        &self.addresses[0].peer
     }
 
-    /// A place that it and another server would both listen at.
+    /// Returns an endpoint on which both servers would listen, if there is one.
     pub fn shared_with(&self, other: &Self) -> Option<Endpoint> {
         let theirs = other.endpoints();
         self.endpoints()
             .into_iter()
-            .find(|place| theirs.contains(place))
+            .find(|quorum_address| theirs.contains(quorum_address))
     }
 
-    /// Each host and port of its own. A host that stands for all addresses says nothing of where that is.
+    /// Lists the endpoints of this server. Wildcard hosts are omitted, because they do not identify
+    /// a machine.
     fn endpoints(&self) -> Vec<Endpoint> {
-        let of_peers = self.places.iter().flat_map(|place| {
+        let of_peers = self.addresses.iter().flat_map(|quorum_address| {
             let election = Endpoint {
-                host: place.peer.host.clone(),
-                port: place.election_port,
+                host: quorum_address.peer.host.clone(),
+                port: quorum_address.election_port,
             };
-            [place.peer.clone(), election]
+            [quorum_address.peer.clone(), election]
         });
-        let is_one = |place: &Endpoint| !["", "0.0.0.0", "::"].contains(&place.host.as_str());
+        let is_one = |quorum_address: &Endpoint| {
+            !["", "0.0.0.0", "::"].contains(&quorum_address.host.as_str())
+        };
         of_peers.chain(self.client.clone()).filter(is_one).collect()
     }
 }
@@ -82,9 +88,13 @@ impl fmt::Display for PeerAddress {
         } else {
             "participant"
         };
-        for (number, place) in self.places.iter().enumerate() {
+        for (number, quorum_address) in self.addresses.iter().enumerate() {
             let before = if number > 0 { "|" } else { "" };
-            write!(f, "{before}{}:{}", place.peer, place.election_port)?;
+            write!(
+                f,
+                "{before}{}:{}",
+                quorum_address.peer, quorum_address.election_port
+            )?;
         }
         write!(f, ":{role}")?;
         match &self.client {
@@ -95,76 +105,105 @@ impl fmt::Display for PeerAddress {
     }
 }
 
-impl FromStr for PeerAddress {
-    type Err = String;
+/// The reason why the value of a `server.N` line is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    /// The text after the second port is not a known role.
+    #[error("`{0}` is neither participant nor observer")]
+    Role(String),
+    /// There is more text after the role.
+    #[error("`{0}` is unexpected after the role")]
+    Trailing(String),
+    /// An IPv6 address lacks its closing bracket.
+    #[error("`{0}` has no `]:` after the address")]
+    Bracket(String),
+    /// The host is not followed by a port.
+    #[error("`{0}` has no port")]
+    NoPort(String),
+    /// The host is empty or contains white space.
+    #[error("`{0}` has no host")]
+    NoHost(String),
+    /// The host contains a comma, which separates the lines of a member list.
+    #[error("`{0}` is not a valid host: it has a comma")]
+    Comma(String),
+    /// The election port is missing.
+    #[error("there must be two ports")]
+    OnePort,
+    /// A port is not a number from 1 to 65535.
+    #[error("`{0}` is not a port")]
+    Port(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        // ZooKeeper takes a line that ends with its marks for one without them.
+impl FromStr for PeerAddress {
+    type Err = AddressError;
+
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        // ZooKeeper ignores a trailing semicolon.
         let text = text.trim().trim_end_matches(';');
         let (servers, client) = match text.split_once(';') {
             Some((servers, client)) => (servers.trim(), Some(parse_client(client.trim())?)),
             None => (text.trim(), None),
         };
-        let (mut places, mut observer) = (Vec::new(), false);
-        for place in servers.split('|') {
-            let (place, role) = parse_place(place.trim())?;
-            if !places.contains(&place) {
-                places.push(place);
+        let (mut addresses, mut observer) = (Vec::new(), false);
+        for quorum_address in servers.split('|') {
+            let (quorum_address, role) = parse_quorum_address(quorum_address.trim())?;
+            if !addresses.contains(&quorum_address) {
+                addresses.push(quorum_address);
             }
             observer |= match role {
                 None => false,
                 Some(role) if role.eq_ignore_ascii_case("participant") => false,
                 Some(role) if role.eq_ignore_ascii_case("observer") => true,
-                Some(role) => return Err(format!("`{role}` is neither participant nor observer")),
+                Some(role) => return Err(AddressError::Role(role.to_owned())),
             };
         }
         Ok(Self {
-            places,
+            addresses,
             observer,
             client,
         })
     }
 }
 
-/// `host:port:port`, perhaps with what follows another colon.
-fn parse_place(text: &str) -> Result<(Place, Option<&str>), String> {
+/// Parses `host:port:port[:role]` and returns the role unparsed.
+fn parse_quorum_address(text: &str) -> Result<(QuorumAddress, Option<&str>), AddressError> {
     let (host, rest) = split_host(text)?;
     let mut parts = rest.split(':');
     let port = parse_port(parts.next())?;
     let election_port = parse_port(parts.next())?;
     let role = parts.next().filter(|role| !role.is_empty());
     if let Some(more) = parts.find(|part| !part.is_empty()) {
-        return Err(format!("`{more}` is too much"));
+        return Err(AddressError::Trailing(more.to_owned()));
     }
     let peer = Endpoint { host, port };
-    let place = Place {
+    let quorum_address = QuorumAddress {
         peer,
         election_port,
     };
-    Ok((place, role))
+    Ok((quorum_address, role))
 }
 
 /// Splits `host:rest` or `[v6]:rest`.
-fn split_host(text: &str) -> Result<(String, &str), String> {
+fn split_host(text: &str) -> Result<(String, &str), AddressError> {
     let (host, rest) = match text.strip_prefix('[') {
         Some(bracketed) => bracketed
             .split_once("]:")
-            .ok_or_else(|| format!("`{text}` has no `]:` after the address"))?,
+            .ok_or_else(|| AddressError::Bracket(text.to_owned()))?,
         None => text
             .split_once(':')
-            .ok_or_else(|| format!("`{text}` has no port"))?,
+            .ok_or_else(|| AddressError::NoPort(text.to_owned()))?,
     };
     if host.is_empty() || host.contains(char::is_whitespace) {
-        return Err(format!("`{text}` has no host"));
+        return Err(AddressError::NoHost(text.to_owned()));
     }
-    // In a list of members a comma ends a line: no server could read that list again.
+    // A comma separates the lines of a member list, so no server could parse the list again.
     if host.contains(',') {
-        return Err(format!("`{host}` is no host: it has a comma"));
+        return Err(AddressError::Comma(host.to_owned()));
     }
     Ok((host.to_owned(), rest))
 }
 
-fn parse_client(text: &str) -> Result<Endpoint, String> {
+fn parse_client(text: &str) -> Result<Endpoint, AddressError> {
     if !text.contains(':') {
         return Ok(Endpoint {
             host: String::new(),
@@ -178,10 +217,10 @@ fn parse_client(text: &str) -> Result<Endpoint, String> {
     })
 }
 
-fn parse_port(text: Option<&str>) -> Result<u16, String> {
-    let text = text.ok_or("there must be two ports")?.trim();
+fn parse_port(text: Option<&str>) -> Result<u16, AddressError> {
+    let text = text.ok_or(AddressError::OnePort)?.trim();
     match text.parse() {
         Ok(port) if port > 0 => Ok(port),
-        _ => Err(format!("`{text}` is not a port")),
+        _ => Err(AddressError::Port(text.to_owned())),
     }
 }

@@ -1,7 +1,8 @@
-//! The lines `group.G` and `weight.N`: what each vote counts.
+//! The `group.G` and `weight.N` lines, which configure ZooKeeper's hierarchical quorums.
 //!
-//! Spec: `spec/0-assumptions.md`, "Quorums"; ZooKeeper's hierarchical quorums. What it must never do:
-//! leave out a voter, or count one twice.
+//! If a list uses groups or weights, each participant must be in exactly one group.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use super::PeerAddress;
 use serde::{Deserialize, Serialize};
@@ -10,46 +11,64 @@ use std::fmt;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet, Weight};
 
-/// What the lines say, in ZooKeeper's words.
+/// The groups and weights of a member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Groups {
-    /// The group that each server is in; empty if there are none.
+    /// The group of each server. The map is empty if the list has no groups.
     group_of: BTreeMap<ServerId, u64>,
-    /// What a server counts if that is not 1.
+    /// The configured weights. The default weight is 1.
     weights: BTreeMap<ServerId, Weight>,
 }
 
+/// The reason why groups or weights are invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum GroupError {
+    #[error("`{0}` is not the number of a server")]
+    InvalidId(String),
+    #[error("server {0} is listed twice")]
+    Duplicate(ServerId),
+    #[error("server {0} is in group {1} as well")]
+    TwoGroups(ServerId, u64),
+    #[error("a group or a weight names server {0}, and there is no server.{0}")]
+    UnknownServer(ServerId),
+    #[error("server {0} votes and is in no group, while there are groups or weights")]
+    NoGroup(ServerId),
+    #[error("no server has a weight above 0")]
+    NoWeight,
+}
+
 impl Groups {
-    /// Takes in a line `group.G=1:2:3`. The error says what is wrong with it.
-    pub(super) fn on_group(&mut self, group: u64, members: &str) -> Result<(), String> {
-        // As in lines of servers, a colon at the end does no harm.
+    /// Adds the line `group.G=1:2:3`.
+    pub(super) fn on_group(&mut self, group: u64, members: &str) -> Result<(), GroupError> {
+        // A trailing colon is allowed, as in `server.N` lines.
         for member in members.trim_end_matches(':').split(':') {
             let sid = server(member.trim())?;
             if let Some(other) = self.group_of.insert(sid, group) {
-                return Err(match other == group {
-                    true => format!("server {sid} stands there twice"),
-                    false => format!("server {sid} is in group {other} as well"),
+                return Err(if other == group {
+                    GroupError::Duplicate(sid)
+                } else {
+                    GroupError::TwoGroups(sid, other)
                 });
             }
         }
         Ok(())
     }
 
-    /// Takes in a line `weight.N=2`.
+    /// Adds the line `weight.N=2`.
     pub(super) fn on_weight(&mut self, sid: ServerId, weight: Weight) {
         self.weights.insert(sid, weight);
     }
 
-    /// Whether each vote counts the same.
+    /// Returns whether there are neither groups nor weights.
     pub(super) fn is_empty(&self) -> bool {
         self.group_of.is_empty() && self.weights.is_empty()
     }
 
-    /// Who votes with what weight among these servers. The error says what does not fit.
+    /// Computes the voters, observers and quorum rule for `servers`.
     pub(super) fn membership(
         &self,
         servers: &BTreeMap<ServerId, PeerAddress>,
-    ) -> Result<Membership, String> {
+    ) -> Result<Membership, GroupError> {
         let select = |observer: bool| -> ServerSet {
             let selected = servers.iter().filter(|(_, s)| s.observer == observer);
             selected.map(|(sid, _)| *sid).collect()
@@ -57,9 +76,7 @@ impl Groups {
         let (participants, observers) = (select(false), select(true));
         let mut named = self.group_of.keys().chain(self.weights.keys());
         if let Some(sid) = named.find(|sid| !servers.contains_key(sid)) {
-            return Err(format!(
-                "a group or a weight names server {sid}, and there is no server.{sid}"
-            ));
+            return Err(GroupError::UnknownServer(*sid));
         }
         if self.is_empty() {
             return Ok(Membership::majority(participants).with_observers(observers));
@@ -67,21 +84,19 @@ impl Groups {
         let mut groups: BTreeMap<u64, Vec<(ServerId, Weight)>> = BTreeMap::new();
         for sid in participants.iter() {
             let group = self.group_of.get(&sid);
-            let group = group.ok_or_else(|| {
-                format!("server {sid} votes and is in no group, while there are groups or weights")
-            })?;
+            let group = group.ok_or(GroupError::NoGroup(sid))?;
             let weight = self.weights.get(&sid).copied().unwrap_or(1);
             groups.entry(*group).or_default().push((sid, weight));
         }
         let membership = Membership::weighted(groups.into_values()).with_observers(observers);
-        match membership.voters.is_empty() {
-            true => Err("no server has a weight above 0".to_owned()),
-            false => Ok(membership),
+        if membership.voters.is_empty() {
+            return Err(GroupError::NoWeight);
         }
+        Ok(membership)
     }
 }
 
-/// The lines, as they can be read again.
+/// Formats the groups and weights as configuration lines.
 impl fmt::Display for Groups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut groups: BTreeMap<u64, Vec<String>> = BTreeMap::new();
@@ -98,9 +113,9 @@ impl fmt::Display for Groups {
     }
 }
 
-fn server(text: &str) -> Result<ServerId, String> {
+fn server(text: &str) -> Result<ServerId, GroupError> {
     match text.parse::<u8>() {
         Ok(id) => Ok(ServerId(id)),
-        Err(_) => Err(format!("`{text}` is not the number of a server")),
+        Err(_) => Err(GroupError::InvalidId(text.to_owned())),
     }
 }

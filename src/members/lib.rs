@@ -1,17 +1,19 @@
-//! The members of an ensemble, as ZooKeeper writes them: who they are, where they are, and what their votes count.
+//! The member list of an ensemble in ZooKeeper's format: server ids, addresses, roles, groups and
+//! weights.
 //!
-//! Spec: `spec/9-reconfiguration.md`, "The request". The same lines stand in a configuration file, in a request for
-//! another membership, and in `/zookeeper/config`. What this must never do: make a list of which it cannot be
-//! said what a quorum is.
+//! The same lines appear in a configuration file, in a `reconfig` request and in the znode
+//! `/zookeeper/config`. Every list that this crate accepts has a well-defined quorum.
+//!
+//! Spec: `spec/9-reconfiguration.md`.
 //!
 //! Departs from ZooKeeper: D47 and D49 in `spec/deviations.toml`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 mod address;
 mod groups;
 
-pub use address::{Endpoint, PeerAddress, Place};
+pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
 
 use serde::{Deserialize, Serialize};
@@ -20,8 +22,9 @@ use std::fmt;
 use types::quorum::{Membership, Weight};
 use types::{ServerId, Zxid};
 
-/// How many digits a version has that a transaction of this ensemble has made. ZooKeeper writes no zeros
-/// in front, so what it left in `/zookeeper/config` is not taken for a list that was agreed on here.
+/// The number of hexadecimal digits in the version of a list that keepright has committed.
+/// ZooKeeper writes no leading zeros, so the length distinguishes these lists from a list that
+/// ZooKeeper left in `/zookeeper/config`.
 const VERSION_DIGITS: usize = 16;
 
 /// The members of an ensemble.
@@ -30,51 +33,52 @@ pub struct Members {
     servers: BTreeMap<ServerId, PeerAddress>,
     groups: Groups,
     membership: Membership,
-    /// The transaction that proposed this list; `None` for that of a configuration file.
+    /// The transaction that proposed this list, or `None` if the list is from a configuration file.
     version: Option<Zxid>,
 }
 
-/// Lines that are about members, as far as they have been read.
+/// A member list under construction, which is filled one line at a time.
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     servers: BTreeMap<ServerId, PeerAddress>,
     groups: Groups,
 }
 
-/// Why lines make no list of members.
+/// The reason why configuration lines do not form a valid member list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{problem}; {remedy}")]
+#[error("{problem}; {hint}")]
 pub struct MembersError {
-    /// What is wrong.
+    /// A description of the error.
     pub problem: String,
-    /// What would mend it.
-    pub remedy: String,
-    /// Whether ZooKeeper would take it: then it is a bound of ours, and no mistake of form.
+    /// A suggestion for how to fix the error.
+    pub hint: String,
+    /// Whether ZooKeeper would accept the lines, which only exceed a limit of keepright.
     pub is_bound: bool,
 }
 
 impl MembersError {
-    /// A mistake of form.
-    pub fn new(problem: String, remedy: &str) -> Self {
+    /// Creates an error for a malformed line.
+    pub fn new(problem: String, hint: &str) -> Self {
         Self {
             problem,
-            remedy: remedy.to_owned(),
+            hint: hint.to_owned(),
             is_bound: false,
         }
     }
 }
 
 impl Draft {
-    /// Whether a key is about members.
+    /// Returns whether a configuration key belongs to the member list.
     pub fn knows(key: &str) -> bool {
         let prefixes = ["server.", "group.", "weight."];
         prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Takes in a line `server.N=...`, `group.G=...` or `weight.N=...`.
+    /// Adds a line `server.N=...`, `group.G=...` or `weight.N=...`.
     ///
     /// # Errors
-    /// If that is not what the line is.
+    /// Fails if the key is unknown, the value is malformed, or the line conflicts with an earlier
+    /// one.
     pub fn on_line(&mut self, key: &str, value: &str) -> Result<(), MembersError> {
         if let Some(id) = key.strip_prefix("server.") {
             let id = server(key, id)?;
@@ -109,20 +113,20 @@ impl Draft {
         Ok(())
     }
 
-    /// The servers that were named so far.
+    /// Returns the servers that have been added so far.
     pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
         &self.servers
     }
 
-    /// Whether votes have groups or weights.
+    /// Returns whether the list has groups or weights.
     pub fn has_groups(&self) -> bool {
         !self.groups.is_empty()
     }
 
-    /// The list that the lines are.
+    /// Validates the lines and returns the member list.
     ///
     /// # Errors
-    /// If nobody votes, or somebody's vote is not said to count.
+    /// Fails if no server votes, or if the groups and weights do not match the servers.
     pub fn finish(self) -> Result<Members, MembersError> {
         Members::new(self.servers, self.groups)
     }
@@ -138,8 +142,9 @@ impl Members {
             ));
         }
         let membership = groups.membership(&servers).map_err(|problem| {
-            let remedy = "name each participant in one group.G line, and nobody else";
-            MembersError::new(problem, remedy)
+            let hint =
+                "list each participant in exactly one group.G line, and list no other server";
+            MembersError::new(problem.to_string(), hint)
         })?;
         Ok(Self {
             servers,
@@ -149,11 +154,11 @@ impl Members {
         })
     }
 
-    /// Reads lines, which commas may part as well. A line `version` says nothing but whether the list is one
-    /// that this ensemble has agreed on.
+    /// Parses lines that are separated by newlines or commas. A `version` line is kept only if it
+    /// marks a list that keepright has committed.
     ///
     /// # Errors
-    /// If a line is about anything else, or the lines are no list.
+    /// Fails if a line has another key, or if the lines do not form a valid list.
     pub fn parse(text: &str) -> Result<Self, MembersError> {
         let mut draft = Draft::default();
         let mut version = None;
@@ -175,18 +180,18 @@ impl Members {
         Ok(Self { version, ..members })
     }
 
-    /// The same list, as this transaction proposes it.
+    /// Sets the version of the list to the zxid of the transaction that proposes it.
     pub fn proposed_at(self, zxid: Zxid) -> Self {
         let version = Some(zxid);
         Self { version, ..self }
     }
 
-    /// This list without some servers, and then with others, each a line `server.N=...`: ZooKeeper's incremental
-    /// change.
+    /// Applies an incremental reconfiguration. It first removes the ids in `leaving`, and then adds
+    /// the `server.N=...` lines in `joining`.
     ///
     /// # Errors
-    /// If votes have weights, a line makes no sense, a server would listen where another does, or nobody is left to
-    /// vote.
+    /// Fails if the list has groups or weights, a line is malformed, two servers would share an
+    /// address, or no voter remains.
     pub fn change(&self, leaving: &[&str], joining: &[&str]) -> Result<Self, MembersError> {
         if !self.groups.is_empty() {
             let problem = "votes have groups and weights".to_owned();
@@ -204,7 +209,10 @@ impl Members {
             let (key, value) = line.split_once('=').unwrap_or((line, ""));
             if !key.trim().starts_with("server.") {
                 let form = "write server.N=host:port:port;clientPort";
-                return Err(MembersError::new(format!("`{line}` is no server"), form));
+                return Err(MembersError::new(
+                    format!("`{line}` is not a server line"),
+                    form,
+                ));
             }
             one.on_line(key.trim(), value.trim())?;
             for (id, address) in one.servers {
@@ -214,8 +222,8 @@ impl Members {
                 }
                 let mut others = servers.iter().filter(|(other, _)| **other != id);
                 let taken = others.find_map(|(other, a)| Some((other, address.shared_with(a)?)));
-                if let Some((other, place)) = taken {
-                    let problem = format!("server.{id} and server.{other} share {place}");
+                if let Some((other, quorum_address)) = taken {
+                    let problem = format!("server.{id} and server.{other} share {quorum_address}");
                     return Err(MembersError::new(
                         problem,
                         "give each server its own addresses",
@@ -227,8 +235,10 @@ impl Members {
         Self::new(servers, Groups::default())
     }
 
-    /// The text of a configuration file's list, as the transaction that puts it into `/zookeeper/config` shows it: with that one for its
-    /// version, as in ZooKeeper. It has any number of digits but that of a list that was agreed on.
+    /// Formats the list of a configuration file as the content of `/zookeeper/config`.
+    ///
+    /// As in ZooKeeper, the version is `zxid`, the transaction that writes the znode. The version
+    /// never has 16 digits, because that length marks a committed list.
     pub fn shown_at(&self, zxid: Zxid) -> String {
         let digits = format!("{:x}", zxid.0);
         let zero = if digits.len() == VERSION_DIGITS {
@@ -239,7 +249,7 @@ impl Members {
         format!("{}version={zero}{digits}", self.lines())
     }
 
-    /// Everything but the version.
+    /// Formats all lines except the version.
     fn lines(&self) -> String {
         let servers = self.servers.iter();
         let servers: String = servers
@@ -248,23 +258,24 @@ impl Members {
         format!("{servers}{}", self.groups)
     }
 
-    /// The servers with their addresses.
+    /// Returns the servers with their addresses.
     pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
         &self.servers
     }
 
-    /// Who votes, and what a quorum is.
+    /// Returns the voters, the observers and the quorum rule.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The transaction that proposed this list; `None` for that of a configuration file.
+    /// Returns the transaction that proposed this list, or `None` if the list is from a
+    /// configuration file.
     pub fn version(&self) -> Option<Zxid> {
         self.version
     }
 }
 
-/// As files have them, and `/zookeeper/config` if they were agreed on.
+/// Formats the list for a configuration file or, if it is committed, for `/zookeeper/config`.
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.lines())?;
@@ -284,10 +295,10 @@ fn server(key: &str, id: &str) -> Result<ServerId, MembersError> {
     })
 }
 
-/// The number that is the value of a key, as Java reads it: hexadecimal too.
+/// Parses the value of `key` as a decimal number, or as a hexadecimal number with the prefix `0x`.
 ///
 /// # Errors
-/// If it is none, or out of its bounds.
+/// Fails if the value is not a number in the inclusive range from `least` to `most`.
 pub fn number(key: &str, value: &str, least: u64, most: u64) -> Result<u64, MembersError> {
     let parsed = match value.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16),

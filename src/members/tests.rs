@@ -1,4 +1,4 @@
-//! What lists of members there are, and what is said of lines that are none.
+//! Tests of valid member lists, and of the errors for invalid ones.
 
 use super::*;
 use proptest::prelude::*;
@@ -18,12 +18,12 @@ fn servers_leave_and_join_and_one_that_joins_again_has_its_new_line() {
     let four = three().change(&["2", " 9 "], &["server.4=d:1:2;9", "server.3=c:1:2;9"]);
     let four = four.unwrap();
     assert_eq!(ids(&four), [1, 3, 4]);
-    assert_eq!(four.membership().voters.len(), 3, "3 has a vote by now");
+    assert_eq!(four.membership().voters.len(), 3, "server 3 is now a voter");
     assert!(four.membership().observers.is_empty());
 }
 
 #[test]
-fn what_cannot_join_is_refused_in_words() {
+fn invalid_changes_are_rejected_with_a_description() {
     let problem = |leaving: &[&str], joining: &[&str]| {
         let error = three().change(leaving, joining).unwrap_err();
         error.to_string()
@@ -33,7 +33,7 @@ fn what_cannot_join_is_refused_in_words() {
     assert!(problem(&[], &["server.4=d:1:2"]).contains("server.4 has no port for clients"));
     assert!(problem(&[], &["server.256=d:1:2;9"]).contains("server.256: `256` cannot be used"));
     assert!(problem(&[], &["server.4=10.0,0.4:1:2;9"]).contains("it has a comma"));
-    assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is no server"));
+    assert!(problem(&[], &["weight.1=2"]).contains("`weight.1=2` is not a server line"));
     assert!(problem(&[], &["server.4=a:5:2;6"]).contains("server.4 and server.1 share a:2"));
     assert!(problem(&["1", "2"], &[]).contains("every server is an observer"));
 }
@@ -56,7 +56,7 @@ fn a_list_with_weights_is_replaced_whole() {
 }
 
 #[test]
-fn a_version_is_known_by_its_digits_and_what_zookeeper_wrote_is_none() {
+fn only_sixteen_digit_versions_mark_a_committed_list() {
     assert_eq!(three().version(), None);
     let agreed = three().proposed_at(Zxid(0x1_0000_0005));
     let shown = agreed.to_string();
@@ -87,17 +87,17 @@ fn a_list_may_stand_in_one_line_and_holds_nothing_else() {
 proptest! {
     #[test]
     fn an_address_is_read_back_as_it_is_shown(
-        places in prop::collection::vec(("[a-z][a-z0-9.-]{0,10}|::1|10\\.0\\.0\\.1", 1..=u16::MAX, 1..=u16::MAX), 1..4),
+        addresses in prop::collection::vec(("[a-z][a-z0-9.-]{0,10}|::1|10\\.0\\.0\\.1", 1..=u16::MAX, 1..=u16::MAX), 1..4),
         observer: bool,
         client in prop::option::of(("|[a-z]{1,5}|::", 1..=u16::MAX)),
     ) {
-        let mut places: Vec<_> = places
+        let mut addresses: Vec<_> = addresses
             .into_iter()
-            .map(|(host, port, election_port)| Place { peer: Endpoint { host, port }, election_port })
+            .map(|(host, port, election_port)| QuorumAddress { peer: Endpoint { host, port }, election_port })
             .collect();
-        places.dedup();
+        addresses.dedup();
         let address = PeerAddress {
-            places,
+            addresses,
             observer,
             client: client.map(|(host, port)| Endpoint { host, port }),
         };

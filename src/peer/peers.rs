@@ -11,7 +11,7 @@ use crate::pulse::Pulse;
 use crate::sockets::{Senders, Sockets};
 use crate::transport::Greeting;
 use config::{Config, Proof};
-use members::{Members, PeerAddress, Place};
+use members::{Members, PeerAddress, QuorumAddress};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
@@ -41,7 +41,7 @@ pub enum PeerEvent {
     /// This server is to prove itself by other keys.
     Proof(Box<Identity>),
     /// This server listens at other places from now on.
-    Listens(Vec<Place>, Sockets),
+    Listens(Vec<QuorumAddress>, Sockets),
 }
 
 /// The sockets of a server, or nothing for one that stands alone.
@@ -51,7 +51,7 @@ pub struct PeerSockets {
     buffer: RefCell<Vec<u8>>,
     batch: Batch,
     /// Who looks for each peer, and where.
-    watches: BTreeMap<ServerId, (Vec<Place>, JoinHandle<()>)>,
+    watches: BTreeMap<ServerId, (Vec<QuorumAddress>, JoinHandle<()>)>,
     events: UnboundedSender<PeerEvent>,
     /// Who hears this server and is heard.
     reached: Rc<Cell<ServerSet>>,
@@ -63,7 +63,7 @@ pub struct PeerSockets {
 
 struct Own {
     /// Where it listens, or is about to.
-    places: Vec<Place>,
+    places: Vec<QuorumAddress>,
     /// Who tries to listen there.
     mover: Option<JoinHandle<()>>,
     sockets: Sockets,
@@ -102,7 +102,7 @@ impl PeerSockets {
             .map_err(mend)?;
         let pulse = peers.pulse(&sockets).map_err(|error| error.to_string())?;
         peers.own = Some(Own {
-            places: own.places.clone(),
+            places: own.addresses.clone(),
             mover: None,
             sockets,
             pulse,
@@ -118,23 +118,23 @@ impl PeerSockets {
     pub fn watch(&mut self, servers: &BTreeMap<ServerId, PeerAddress>) {
         let Some(own) = &mut self.own else { return };
         if let Some(line) = servers.get(&self.me)
-            && line.places != own.places
+            && line.addresses != own.places
         {
-            own.places.clone_from(&line.places);
+            own.places.clone_from(&line.addresses);
             let former = Arc::clone(&own.sockets.senders);
             let mover = move_to(line.clone(), self.everywhere, former, self.events.clone());
             let former = own.mover.replace(tokio::task::spawn_local(mover));
             former.inspect(JoinHandle::abort);
         }
         self.watches.retain(|peer, (places, task)| {
-            let stays = servers.get(peer).is_some_and(|at| at.places == *places);
+            let stays = servers.get(peer).is_some_and(|at| at.addresses == *places);
             if !stays {
                 task.abort();
             }
             stays
         });
         for (peer, server) in servers.iter().filter(|(id, _)| **id != self.me) {
-            let places = server.places.clone();
+            let places = server.addresses.clone();
             self.watches.entry(*peer).or_insert_with(|| {
                 let watch = Watch {
                     peer: *peer,
@@ -149,7 +149,7 @@ impl PeerSockets {
     }
 
     /// Uses other sockets from now on, which are those of these places.
-    pub fn listen(&mut self, places: Vec<Place>, sockets: Sockets) {
+    pub fn listen(&mut self, places: Vec<QuorumAddress>, sockets: Sockets) {
         match self.pulse(&sockets) {
             Ok(pulse) => {
                 // If it is to listen elsewhere by now, that begins anew: from these sockets.
@@ -232,7 +232,7 @@ async fn move_to(
     let mut complained = false;
     while !events.is_closed() {
         match Sockets::open(&line, everywhere, Some(&former)).await {
-            Ok(sockets) => return drop(events.send(PeerEvent::Listens(line.places, sockets))),
+            Ok(sockets) => return drop(events.send(PeerEvent::Listens(line.addresses, sockets))),
             Err(problem) if !complained => {
                 tracing::error!("{problem}; trying on, and the old address stays in use");
                 complained = true;
@@ -264,7 +264,7 @@ async fn watch_proof(proof: Proof, events: UnboundedSender<PeerEvent>) {
 /// Who looks for a peer.
 struct Watch {
     peer: ServerId,
-    places: Vec<Place>,
+    places: Vec<QuorumAddress>,
     senders: Arc<Senders>,
     events: UnboundedSender<PeerEvent>,
     reached: Rc<Cell<ServerSet>>,
@@ -309,7 +309,7 @@ impl Watch {
         }
     }
 
-    async fn resolve(&self, place: &Place) -> Result<SocketAddr, String> {
+    async fn resolve(&self, place: &QuorumAddress) -> Result<SocketAddr, String> {
         let (host, port) = (place.peer.host.as_str(), place.peer.port);
         let found = lookup_host((host, port)).await;
         let found = found.map_err(|error| format!("{host}: {error}"))?;

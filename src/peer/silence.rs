@@ -41,7 +41,7 @@ impl Silence {
 
 /// A line about a silent member.
 pub fn describe(peer: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) -> String {
-    let places = servers.get(&peer).map(|server| &server.places[..]);
+    let places = servers.get(&peer).map(|server| &server.addresses[..]);
     let places = places.unwrap_or_default().iter();
     let places: Vec<String> = places.map(|place| place.peer.to_string()).collect();
     format!(

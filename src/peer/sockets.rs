@@ -77,7 +77,7 @@ impl Sockets {
         // Who listens somewhere already can try again later.
         let tries = if former.is_some() { 1 } else { TRIES };
         let (mut sockets, mut senders) = (Vec::new(), Vec::new());
-        for place in &own.places {
+        for place in &own.addresses {
             let fail = |error: io::Error| {
                 format!(
                     "cannot use {} to speak with the other servers: {error}",

@@ -425,7 +425,7 @@ fn endpoint(host: &str, port: u16) -> String {
 
 /// Returns the quorum addresses and the election addresses of a server.
 fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
-    let places = || server.places.iter();
+    let places = || server.addresses.iter();
     let of_peers = places().map(|place| endpoint(&place.peer.host, place.peer.port));
     let of_elections = places().map(|place| endpoint(&place.peer.host, place.election_port));
     [of_peers.collect(), of_elections.collect()]

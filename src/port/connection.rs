@@ -475,9 +475,9 @@ async fn too_large(
     limit: usize,
 ) -> io::Error {
     let read = timeout(PREFIX_TIMEOUT, frames.take(length.min(PREFIX_BYTES))).await;
-    let glimpse = read.ok().and_then(Result::ok);
-    let glimpse = glimpse.and_then(|start| jute::glimpse(&start));
-    let what = match glimpse {
+    let peek_operation = read.ok().and_then(Result::ok);
+    let peek_operation = peek_operation.and_then(|start| jute::peek_operation(&start));
+    let what = match peek_operation {
         Some((name, path)) => format!("a {name} of {path}"),
         None => "a message".to_owned(),
     };

@@ -275,7 +275,7 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
              peerType={}\nmembership: \n",
             config.init_limit,
             config.sync_limit,
-            own.places[0].election_port,
+            own.addresses[0].election_port,
             own.peer().port,
             u8::from(own.observer),
         );

@@ -31,7 +31,7 @@ pub fn problems(config: &Config) -> Vec<String> {
 pub fn oddities(config: &Config) -> Vec<String> {
     let servers = config.members.iter().flat_map(|members| members.servers());
     let one_port = servers.filter(|(_, address)| {
-        let mut places = address.places.iter();
+        let mut places = address.addresses.iter();
         places.any(|place| place.peer.port == place.election_port)
     });
     one_port
@@ -61,7 +61,7 @@ pub fn places(config: &Config) -> Vec<String> {
     }
     let members = config.members.as_ref();
     let own = members.and_then(|members| members.servers().get(&config.my_id));
-    for place in own.into_iter().flat_map(|own| &own.places) {
+    for place in own.into_iter().flat_map(|own| &own.addresses) {
         let host = place.peer.host.as_str();
         let host = Some(host).filter(|_| !config.peers.everywhere);
         put("other servers", "UDP", host, place.peer.port);

@@ -152,7 +152,7 @@ impl Clock {
 }
 
 fn mortals(tree: &Tree) -> impl Iterator<Item = (&str, Node<'_>)> {
-    tree.mortals()
+    tree.containers_and_ttl_znodes()
         .filter_map(|path| Some((path, tree.node(path)?)))
 }
 

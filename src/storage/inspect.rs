@@ -195,7 +195,7 @@ fn snapshot_state(zxid: Zxid, file: &Path) -> FileState {
 }
 
 fn content(tree: &Tree) -> String {
-    let nobody = acl::nobody();
+    let nobody = acl::deny_all();
     let unlisted = tree.walk().filter(|(_, node)| *node.acl == nobody).count();
     let orphans = tree.owners_without_session().count();
     let mut words = format!(

@@ -1,12 +1,13 @@
-//! The identifiers of the protocol: server ids, epochs, rounds and zxids. Depends on nothing.
+//! The identifiers of the protocol: server ids, epochs, election rounds and zxids.
 //!
-//! Spec: `spec/0-assumptions.md`, "Names". What it must never do: let an epoch, a counter or a
-//! server id pass for one another, or wrap around silently.
+//! Each identifier has its own type, so the compiler rejects a mix-up. No identifier wraps around.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The id of a server in its ensemble (`myid`, the N of `server.N`): 1 to 255.
+/// The id of a server in its ensemble: the content of `myid`, and the N of `server.N`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerId(pub u8);
 
@@ -17,7 +18,7 @@ impl From<ServerId> for stateright::actor::Id {
 }
 
 impl ServerId {
-    /// The server behind a stateright actor id, or `None` if the id is not that of a server.
+    /// Converts a stateright actor id. Returns `None` if the id is too large for a server.
     pub fn from_actor(id: stateright::actor::Id) -> Option<Self> {
         u8::try_from(usize::from(id)).ok().map(Self)
     }
@@ -35,12 +36,13 @@ impl fmt::Debug for ServerId {
     }
 }
 
-/// The term of one leader: the high 32 bits of a [`Zxid`]. Epoch 0 has no leader.
+/// The number of one leader's period in office: the high 32 bits of a [`Zxid`]. Raft calls it a
+/// term. Epoch 0 has no leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Epoch(pub u32);
 
 impl Epoch {
-    /// The epoch after this one, or `None` after the last that fits in 32 bits.
+    /// Returns the next epoch, or `None` if it does not fit in 32 bits.
     pub fn next(self) -> Option<Self> {
         self.0.checked_add(1).map(Self)
     }
@@ -58,28 +60,30 @@ impl fmt::Debug for Epoch {
     }
 }
 
-/// Tells apart two epochs of one number: who began it, and a number that this server drew when it started.
+/// Distinguishes two epochs that have the same number. It consists of the id of the server that
+/// started the epoch and a random number that this server generated at startup.
 ///
-/// An epoch number is given out once by servers whose disks keep what they have promised. A disk that was replaced or
-/// restored, or a server that ran alone, may give a number out again; then the names differ. The epochs of directories that were written without
-/// names, as Apache ZooKeeper's are, have the name [`EpochId::NONE`].
+/// While disks keep their data, each epoch number is used once. A server with a replaced or
+/// restored disk, or a server that ran standalone, may use a number again. The two epochs then have
+/// different ids. Apache ZooKeeper does not write epoch ids, so the epochs in its data directories
+/// have the id [`Self::NONE`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EpochId {
-    /// The server that began the epoch; 0 if that is not known.
+    /// The server that started the epoch, or 0 if it is unknown.
     pub leader: ServerId,
-    /// What it drew at its start.
+    /// The random number that the leader's process generated at startup.
     pub incarnation: u64,
 }
 
 impl EpochId {
-    /// The name of an epoch that was begun without one.
+    /// The id of an epoch that was started without an id.
     pub const NONE: Self = Self {
         leader: ServerId(0),
         incarnation: 0,
     };
 }
 
-/// `3-1f` is an epoch that server 3 began in the life for which it drew 0x1f; `unnamed` has no name.
+/// Formats the id as `3-1f` (server 3, incarnation 0x1f), or as `unnamed` for [`Self::NONE`].
 impl fmt::Display for EpochId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
@@ -92,10 +96,15 @@ impl fmt::Display for EpochId {
     }
 }
 
-impl std::str::FromStr for EpochId {
-    type Err = String;
+/// The error for text that is not an epoch id. It contains the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not an epoch id")]
+pub struct ParseEpochIdError(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl std::str::FromStr for EpochId {
+    type Err = ParseEpochIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let name = || {
             let (leader, incarnation) = text.split_once('-')?;
             Some(Self {
@@ -105,7 +114,7 @@ impl std::str::FromStr for EpochId {
         };
         match text {
             "unnamed" => Ok(Self::NONE),
-            _ => name().ok_or_else(|| format!("`{text}` is no name of an epoch")),
+            _ => name().ok_or_else(|| ParseEpochIdError(text.to_owned())),
         }
     }
 }
@@ -116,9 +125,11 @@ impl fmt::Debug for EpochId {
     }
 }
 
-/// An election that servers hold: ZooKeeper's logical clock. Each server counts the elections that it has entered
-/// or heard of, from 1 on with each epoch that it accepts; so what was said before an epoch was accepted is
-/// of an earlier round, even to a server that has restarted since.
+/// An election round, which ZooKeeper calls the logical clock.
+///
+/// A server counts the elections that it has entered or learned about. The count restarts at 1
+/// whenever the server accepts a new epoch. The accepted epoch is durable, so a vote from before
+/// that epoch belongs to an earlier round even after a restart.
 ///
 /// ```
 /// use types::{Epoch, Round};
@@ -130,19 +141,19 @@ impl fmt::Debug for EpochId {
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Round {
-    /// The epoch that somebody had accepted when the count began.
+    /// The accepted epoch of the server that started the count.
     pub epoch: Epoch,
-    /// How many elections since then.
+    /// The number of elections since that epoch was accepted, starting at 1.
     pub count: u32,
 }
 
 impl Round {
-    /// The first round of a server that has accepted `epoch`.
+    /// Returns the first round of a server that has accepted `epoch`.
     pub fn first(epoch: Epoch) -> Self {
         Self { epoch, count: 1 }
     }
 
-    /// The round after this one, for a server that has accepted `epoch`.
+    /// Returns the next round of a server that has accepted `epoch`.
     pub fn next(self, epoch: Epoch) -> Self {
         let count = self.count.saturating_add(1);
         Self { count, ..self }.max(Self::first(epoch))
@@ -161,10 +172,11 @@ impl fmt::Debug for Round {
     }
 }
 
-/// The id of a transaction: the epoch of the leader that proposed it in the high 32 bits, a counter
-/// in the low 32. The counter starts at 0 with each epoch; the first transaction has counter 1.
+/// The id of a transaction. The high 32 bits are the epoch of the leader that proposed it, and the
+/// low 32 bits are a counter. The first transaction of each epoch has the counter 1.
 ///
-/// `Zxid::ZERO` stands for "nothing yet": the last zxid of an empty history.
+/// `Display` shows `epoch.counter`, as in the Zab paper. The server's output uses ZooKeeper's
+/// hexadecimal form instead.
 ///
 /// ```
 /// use types::{Epoch, Zxid};
@@ -181,23 +193,23 @@ impl Zxid {
     /// The last zxid of an empty history.
     pub const ZERO: Self = Self(0);
 
-    /// The zxid of `epoch` with the given counter.
+    /// Combines an epoch and a counter.
     pub const fn new(epoch: Epoch, counter: u32) -> Self {
         Self((epoch.0 as u64) << 32 | counter as u64)
     }
 
-    /// The epoch of the leader that proposed the transaction.
+    /// Returns the epoch of the leader that proposed the transaction.
     pub const fn epoch(self) -> Epoch {
         Epoch((self.0 >> 32) as u32)
     }
 
-    /// The place of the transaction among those of its epoch.
+    /// Returns the position of the transaction within its epoch.
     pub const fn counter(self) -> u32 {
         self.0 as u32
     }
 }
 
-/// `2.1` is the first transaction of epoch 2; an empty history ends at `0`.
+/// Formats the first transaction of epoch 2 as `2.1`, and [`Zxid::ZERO`] as `0`.
 impl fmt::Display for Zxid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {

@@ -1,6 +1,9 @@
-//! What every layer of keepright speaks of: server ids, epochs and zxids, who votes, and collections that are cheap to copy.
+//! Basic types for all layers of keepright: server ids, epochs, zxids, quorums, and collections
+//! that are cheap to clone.
 //!
-//! It depends on no other layer. Spec: `spec/0-assumptions.md`.
+//! This crate depends on no other keepright crate.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 pub mod nesting;
 pub mod persistent;
@@ -10,4 +13,4 @@ pub mod spelling;
 
 mod ids;
 
-pub use ids::{Epoch, EpochId, Round, ServerId, Zxid};
+pub use ids::{Epoch, EpochId, ParseEpochIdError, Round, ServerId, Zxid};

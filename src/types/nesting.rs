@@ -1,21 +1,24 @@
-//! Lists of operations that are no such lists themselves, though their type would allow it.
+//! A deserializer that rejects a multi nested inside another multi.
 //!
-//! Spec: `spec/5-service.md`, "Bytes". What it must never do: follow the bytes of another server or of a file into lists in lists: each
-//! takes two bytes there, and a part of a stack that has an end.
+//! The types of requests and transactions are recursive, but ZooKeeper allows only one level.
+//! Without this check, data from a peer or a file could make the deserializer overflow the stack.
+//!
+//! Spec: `spec/5-service.md`.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use std::cell::Cell;
 
 thread_local! {
-    /// Whether a list is being read.
+    /// Whether this thread is currently deserializing the operations of a multi.
     static INSIDE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Reads the operations of a multi: `#[serde(deserialize_with = "types::nesting::flat")]`.
+/// Deserializes the operations of a multi. Use it as
+/// `#[serde(deserialize_with = "types::nesting::flat")]`.
 ///
 /// # Errors
-/// If one of them is a multi, or what serde says.
+/// Fails if one of the operations is itself a multi, or if the deserializer fails.
 pub fn flat<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {

@@ -1,25 +1,27 @@
-//! Persistent collections: a clone costs O(1), and a changed clone shares what has not changed.
+//! Persistent collections. A clone costs O(1), and a modified clone shares its unchanged parts.
 //!
-//! They are those of `im`, but for one thing: their hash says how many elements there are. That of `im` does not, so
-//! the lists `[1]`, `[2]` side by side would hash like `[1, 2]`, `[]`; and the checker, which tells states apart by their
-//! hash, would take one state for the other and never see what follows from it.
+//! These types wrap the collections of `im` and add the length to the hash. Without the length, the
+//! adjacent lists `[1]`, `[2]` would have the same hash as `[1, 2]`, `[]`. The checker identifies
+//! states by their hash, so it would confuse two such states and skip the successors of one of
+//! them.
 //!
-//! Spec: `spec/0-assumptions.md`, "What a green run does not prove". Nothing else of this crate or of its models may name `im`: clippy
-//! and a test hold that.
+//! No other module may use `im` directly. Clippy and a test enforce this rule.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-#![allow(clippy::disallowed_types)] // This is the one place.
+#![allow(clippy::disallowed_types)] // This is the only module that may use `im`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 
-/// A list.
+/// A persistent list.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent, bound(deserialize = "T: Deserialize<'de> + Clone"))]
 pub struct Vector<T>(im::Vector<T>);
 
-/// A map in the order of its keys.
+/// A persistent map that is sorted by key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     transparent,
@@ -30,7 +32,7 @@ pub struct Vector<T>(im::Vector<T>);
 )]
 pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
 
-/// A set in the order of its elements.
+/// A persistent sorted set.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     transparent,
@@ -42,14 +44,14 @@ pub struct OrdMap<K: Ord, V>(im::OrdMap<K, V>);
 pub struct OrdSet<T: Ord>(im::OrdSet<T>);
 
 impl<T: Clone> Vector<T> {
-    /// A list of one element.
+    /// Creates a list with one element.
     pub fn unit(element: T) -> Self {
         Self(im::Vector::unit(element))
     }
 
-    /// Splits it before the element at `place`, of which the second part is returned.
-    pub fn split_off(&mut self, place: usize) -> Self {
-        Self(self.0.split_off(place))
+    /// Splits the list at `index` and returns the elements from `index` on.
+    pub fn split_off(&mut self, index: usize) -> Self {
+        Self(self.0.split_off(index))
     }
 
     /// Keeps the first `count` elements.
@@ -57,21 +59,21 @@ impl<T: Clone> Vector<T> {
         self.0.truncate(count);
     }
 
-    /// All but the first `count` elements.
+    /// Returns the list without its first `count` elements.
     pub fn skip(&self, count: usize) -> Self {
         Self(self.0.skip(count))
     }
 }
 
 impl<K: Ord + Clone, V: Clone> OrdMap<K, V> {
-    /// A map of one entry.
+    /// Creates a map with one entry.
     pub fn unit(key: K, value: V) -> Self {
         Self(im::OrdMap::unit(key, value))
     }
 }
 
 impl<T: Ord + Clone> OrdSet<T> {
-    /// A set of one element.
+    /// Creates a set with one element.
     pub fn unit(element: T) -> Self {
         Self(im::OrdSet::unit(element))
     }
@@ -89,11 +91,11 @@ impl<T: Clone, const N: usize> From<[T; N]> for Vector<T> {
     }
 }
 
-/// What the three have in common: they are collections of `im` in all but their hash.
+/// Implements the traits that the three wrappers share. All but `Hash` delegate to `im`.
 macro_rules! like_im {
     ($name:ident<$($of:ident $(: $order:ident)?),+>, $item:ty, $borrowed:ty) => {
         impl<$($of $(: $order)?),+> $name<$($of),+> {
-            /// An empty one.
+            /// Creates an empty collection.
             pub fn new() -> Self {
                 Self(im::$name::new())
             }
@@ -173,12 +175,12 @@ mod tests {
     use proptest::prelude::*;
     use std::hash::BuildHasher;
 
-    /// As the checker does it.
+    /// Hashes a value in the same way as the checker.
     fn fingerprint(value: &impl Hash) -> u64 {
         FixedState::with_seed(1).hash_one(value)
     }
 
-    /// The hashes of one sequence split into two collections, at every place.
+    /// Returns one hash for each way to split a sequence into two collections.
     fn split<C: FromIterator<T> + Hash, T: Clone>(all: &[T]) -> Vec<u64> {
         let halves = |at: usize| {
             let collect = |half: &[T]| half.iter().cloned().collect::<C>();
@@ -198,8 +200,8 @@ mod tests {
         #[test]
         fn collections_that_differ_only_in_where_one_ends_hash_differently(all in vec(0u8..3, 0..12)) {
             prop_assert!(all_differ(split::<Vector<u8>, u8>(&all)));
-            // Ascending, so that a set has the same elements in the same order.
-            let ascending: Vec<u16> = (0..).zip(&all).map(|(place, n)| 3 * place + u16::from(*n)).collect();
+            // The elements ascend, so a set keeps all of them in the same order.
+            let ascending: Vec<u16> = (0..).zip(&all).map(|(index, n)| 3 * index + u16::from(*n)).collect();
             prop_assert!(all_differ(split::<OrdSet<u16>, u16>(&ascending)));
             let entries: Vec<(u16, u8)> = ascending.iter().copied().zip(all.iter().copied()).collect();
             prop_assert!(all_differ(split::<OrdMap<u16, u8>, (u16, u8)>(&entries)));
@@ -228,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_what_im_writes() {
+    fn serialization_matches_im() {
         let list: Vector<u8> = (1..4).collect();
         let bytes = postcard::to_stdvec(&list).expect("it can be written");
         assert_eq!(

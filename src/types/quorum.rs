@@ -1,14 +1,16 @@
-//! Who votes, and how many of them decide.
+//! Voters, observers and quorums.
 //!
-//! Spec: `spec/0-assumptions.md`, "Quorums". What it must never do: count a server twice, count one
-//! that does not vote, or take two sets for quorums that share no server.
+//! Any two quorums of one membership share a voter. Each voter counts once, and a server that is
+//! not a voter never counts.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::ServerId;
 use crate::persistent::Vector;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The servers of an ensemble by what they have a say in, and which of them together are a quorum.
+/// The voters and observers of an ensemble, and the rule that defines a quorum.
 ///
 /// ```
 /// use types::quorum::{Membership, ServerSet};
@@ -25,23 +27,23 @@ use std::fmt;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
-    /// The participants whose vote counts: those of weight 0 are followers without a vote.
+    /// The participants whose vote counts. A participant with weight 0 is not a voter.
     pub voters: ServerSet,
-    /// The servers that learn what is committed, and nothing before.
+    /// The servers that receive only committed transactions.
     pub observers: ServerSet,
-    /// Empty if each voter counts the same.
+    /// The groups of a hierarchical quorum. The list is empty for a simple majority.
     groups: Vector<Group>,
 }
 
-/// Some of the voters, with what each of them counts within the group.
+/// One group of voters, each with its weight within the group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Group(Vector<(ServerId, Weight)>);
 
-/// What a voter counts beside the others of its group.
+/// The weight of a vote relative to the other votes of its group.
 pub type Weight = u32;
 
 impl Membership {
-    /// A quorum is more than half of `voters`; there are no observers.
+    /// Creates a membership without observers in which a quorum is more than half of `voters`.
     pub fn majority(voters: ServerSet) -> Self {
         Self {
             voters,
@@ -49,9 +51,11 @@ impl Membership {
         }
     }
 
-    /// A quorum has more than half of the weight in each of more than half of the groups: ZooKeeper's
-    /// hierarchical quorums. Each server stands in one group. Who has no weight does not vote, and a group
-    /// without weight does not count.
+    /// Creates a membership with ZooKeeper's hierarchical quorums. A quorum has more than half of
+    /// the weight in more than half of the groups.
+    ///
+    /// Each server must be in only one group. A server with weight 0 does not vote, and a group
+    /// with total weight 0 is ignored.
     pub fn weighted(groups: impl IntoIterator<Item = Vec<(ServerId, Weight)>>) -> Self {
         let with_weight = |group: Vec<(ServerId, Weight)>| {
             let voters = group.into_iter().filter(|(_, weight)| *weight > 0);
@@ -67,17 +71,17 @@ impl Membership {
         }
     }
 
-    /// The same with these observers.
+    /// Replaces the observers.
     pub fn with_observers(self, observers: ServerSet) -> Self {
         Self { observers, ..self }
     }
 
-    /// The voters of each group with their weights; no groups if each voter counts the same.
+    /// Returns the voters of each group with their weights. A simple majority has no groups.
     pub fn groups(&self) -> impl Iterator<Item = &Vector<(ServerId, Weight)>> {
         self.groups.iter().map(|Group(voters)| voters)
     }
 
-    /// Whether these servers are a quorum. Who is not a voter does not count.
+    /// Returns whether `servers` contains a quorum. Servers that are not voters are ignored.
     pub fn is_quorum(&self, servers: &ServerSet) -> bool {
         if self.groups.is_empty() {
             return servers.is_majority_of(&self.voters);
@@ -97,7 +101,7 @@ impl Group {
     }
 }
 
-/// A set of server ids: a bit for each of the 256 possible ids.
+/// A set of server ids, stored as one bit for each of the 256 possible ids.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerSet([u64; 4]);
 
@@ -105,14 +109,14 @@ impl ServerSet {
     /// The empty set.
     pub const EMPTY: Self = Self([0; 4]);
 
-    /// The set of one server.
+    /// Creates a set with one server.
     pub fn of(sid: ServerId) -> Self {
         let mut set = Self::EMPTY;
         set.insert(sid);
         set
     }
 
-    /// Adds a server; says whether it was new.
+    /// Adds a server. Returns `true` if the set did not contain it.
     pub fn insert(&mut self, sid: ServerId) -> bool {
         let word = &mut self.0[usize::from(sid.0 / 64)];
         let before = *word;
@@ -120,7 +124,7 @@ impl ServerSet {
         *word != before
     }
 
-    /// Removes a server; says whether it was there.
+    /// Removes a server. Returns `true` if the set contained it.
     pub fn remove(&mut self, sid: ServerId) -> bool {
         let word = &mut self.0[usize::from(sid.0 / 64)];
         let before = *word;
@@ -128,37 +132,37 @@ impl ServerSet {
         *word != before
     }
 
-    /// Whether the server is in the set.
+    /// Returns whether the set contains the server.
     pub fn contains(&self, sid: ServerId) -> bool {
         self.0[usize::from(sid.0 / 64)] & (1 << (sid.0 % 64)) != 0
     }
 
-    /// How many servers are in the set.
+    /// Returns the number of servers in the set.
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether the set is empty.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         *self == Self::EMPTY
     }
 
-    /// The servers in both sets.
+    /// Returns the servers that are in both sets.
     pub fn intersection(&self, other: &Self) -> Self {
         Self(std::array::from_fn(|i| self.0[i] & other.0[i]))
     }
 
-    /// The servers in either set.
+    /// Returns the servers that are in either set.
     pub fn union(&self, other: &Self) -> Self {
         Self(std::array::from_fn(|i| self.0[i] | other.0[i]))
     }
 
-    /// The servers in this set and not in the other.
+    /// Returns the servers that are in this set but not in `other`.
     pub fn difference(&self, other: &Self) -> Self {
         Self(std::array::from_fn(|i| self.0[i] & !other.0[i]))
     }
 
-    /// The servers, by ascending id.
+    /// Iterates over the servers in ascending order of id.
     pub fn iter(&self) -> impl Iterator<Item = ServerId> + use<> {
         let set = *self;
         (0..4u8).flat_map(move |i| {
@@ -173,18 +177,18 @@ impl ServerSet {
         })
     }
 
-    /// Whether the set holds more than half of `voters`. Members that are not voters do not count.
+    /// Returns whether the set contains more than half of `voters`. Other servers are ignored.
     pub fn is_majority_of(&self, voters: &Self) -> bool {
         2 * self.intersection(voters).len() > voters.len()
     }
 }
 
-/// What each server is called instead, in a state that is the same but for the names.
+/// A permutation of server ids. The checker applies permutations for symmetry reduction.
 pub trait Names: Fn(ServerId) -> ServerId {}
 impl<F: Fn(ServerId) -> ServerId> Names for F {}
 
 impl ServerSet {
-    /// The set with every server renamed.
+    /// Returns the set with each id replaced by its image under `names`.
     pub fn renamed(&self, names: &impl Names) -> Self {
         self.iter().map(names).collect()
     }
@@ -231,7 +235,7 @@ mod tests {
         assert!(is_quorum(&[1, 3], &[1, 2, 3]));
         assert!(!is_quorum(&[1, 3], &[1, 2, 3, 4]));
         assert!(is_quorum(&[7], &[7]));
-        assert!(!is_quorum(&[], &[]), "nobody decides nothing");
+        assert!(!is_quorum(&[], &[]), "an empty ensemble has no quorum");
     }
 
     #[test]
@@ -249,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_weight_has_no_vote() {
+    fn server_with_weight_zero_does_not_vote() {
         let two = weighted(&[&[(1, 1), (2, 1), (3, 0)]]);
         assert_eq!(two.voters, set(&[1, 2]));
         assert!(!two.is_quorum(&set(&[1, 3])));
@@ -275,7 +279,7 @@ mod tests {
         assert_eq!(servers, [3, 63, 64, 255]);
     }
 
-    /// Twelve servers, each in one of three groups with a weight.
+    /// Generates up to eleven servers, either as a simple majority or in three weighted groups.
     fn memberships() -> impl Strategy<Value = Membership> {
         let server = (0..3usize, prop_oneof![0..4u32, Just(u32::MAX)]);
         (prop::collection::vec(server, 1..12), any::<bool>()).prop_map(|(servers, grouped)| {
@@ -301,7 +305,7 @@ mod tests {
             let of = |bits: u16| -> ServerSet {
                 (0..16).filter(|i| bits >> i & 1 == 1).map(ServerId).collect()
             };
-            // A quorum and what it leaves over are the hardest pair.
+            // A set and its complement are the pair that is most likely to be disjoint.
             for (one, other) in [(of(one), of(other)), (of(one), of(!one))] {
                 let both = one.intersection(&other).intersection(&membership.voters);
                 let two_quorums = membership.is_quorum(&one) && membership.is_quorum(&other);
@@ -310,7 +314,7 @@ mod tests {
         }
 
         #[test]
-        fn who_joins_a_quorum_does_not_end_it(membership in memberships(), one in any::<u16>(), more in any::<u16>()) {
+        fn superset_of_a_quorum_is_a_quorum(membership in memberships(), one in any::<u16>(), more in any::<u16>()) {
             let of = |bits: u16| -> ServerSet {
                 (0..16).filter(|i| bits >> i & 1 == 1).map(ServerId).collect()
             };

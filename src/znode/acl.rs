@@ -1,7 +1,8 @@
-//! Access control lists: who may do what with a znode.
+//! Access control lists (ACLs), which define the operations that a client may perform on a znode.
 //!
-//! Spec: `spec/5-service.md`, "Access control". What it must never do: let a request pass because an
-//! entry could not be understood; such an entry matches nobody.
+//! An entry that the server cannot interpret matches no client.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::{ErrorCode, Identities};
 use base64::Engine;
@@ -19,29 +20,36 @@ use std::sync::Arc;
 pub struct Perms(pub i32);
 
 impl Perms {
+    /// Permits reading the data and listing the children.
     pub const READ: Self = Self(1);
+    /// Permits setting the data.
     pub const WRITE: Self = Self(2);
+    /// Permits creating a child.
     pub const CREATE: Self = Self(4);
+    /// Permits deleting a child.
     pub const DELETE: Self = Self(8);
+    /// Permits setting the ACL.
     pub const ADMIN: Self = Self(16);
+    /// All five permissions.
     pub const ALL: Self = Self(31);
 
-    /// Whether the two sets have a permission in common.
+    /// Returns whether the two sets have a permission in common.
     pub const fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 }
 
-/// An identity that a client has proved, or that an ACL names: a scheme and an id within it.
+/// An identity of an authenticated client or of an ACL entry: a scheme and an id within it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AuthId {
-    /// `world`, `auth`, `digest`, `ip`, ...
+    /// The authentication scheme, such as `world`, `auth`, `digest` or `ip`.
     pub scheme: String,
+    /// The id, whose format depends on the scheme.
     pub id: String,
 }
 
 impl AuthId {
-    /// An identity from its two parts.
+    /// Creates an identity from a scheme and an id.
     pub fn new(scheme: impl Into<String>, id: impl Into<String>) -> Self {
         Self {
             scheme: scheme.into(),
@@ -49,12 +57,13 @@ impl AuthId {
         }
     }
 
-    /// `world:anyone`: everybody.
+    /// Returns `world:anyone`, which matches every client.
     pub fn anyone() -> Self {
         Self::new("world", "anyone")
     }
 
-    /// The identity that a client has by its address: of IPv6 all eight groups, as Java writes them.
+    /// Returns the `ip` identity of a client address. An IPv6 address has all eight groups, as in
+    /// Java.
     pub fn ip(address: IpAddr) -> Self {
         let text = match address.to_canonical() {
             IpAddr::V4(address) => address.to_string(),
@@ -66,14 +75,15 @@ impl AuthId {
         Self::new("ip", text)
     }
 
-    /// The identity that a client has by the auth data `user:password` of the scheme `digest`.
-    /// ZooKeeper takes any bytes: what is not UTF-8 becomes U+FFFD, and data without a colon is its
-    /// own user.
+    /// Returns the `digest` identity for the credentials `user:password`.
+    ///
+    /// Like ZooKeeper, this function accepts any bytes. Invalid UTF-8 becomes U+FFFD, and
+    /// credentials without a colon are used whole as the user name.
     pub fn digest(auth: &[u8]) -> Self {
         Self::new("digest", digest_id(&String::from_utf8_lossy(auth)))
     }
 
-    /// The identity that may do everything.
+    /// Returns the superuser identity, which passes every ACL check.
     pub fn superuser() -> Self {
         Self::new("super", "")
     }
@@ -82,26 +92,28 @@ impl AuthId {
 /// One entry of an access control list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Acl {
+    /// The permissions that the entry grants.
     pub perms: Perms,
+    /// The identity that receives the permissions.
     pub who: AuthId,
 }
 
-/// A list as znodes hold it: shared, because most znodes have the same one.
+/// The ACL of a znode. It is reference-counted, because most znodes have the same ACL.
 pub type AclList = Arc<[Acl]>;
 
-/// `world:anyone` may do everything (`OPEN_ACL_UNSAFE`).
+/// Returns ZooKeeper's `OPEN_ACL_UNSAFE`, which grants all permissions to every client.
 pub fn open_unsafe() -> AclList {
     anyone(Perms::ALL)
 }
 
-/// `world:anyone` may read (`READ_ACL_UNSAFE`).
+/// Returns ZooKeeper's `READ_ACL_UNSAFE`, which grants read access to every client.
 pub fn read_unsafe() -> AclList {
     anyone(Perms::READ)
 }
 
-/// A list that lets nobody but a superuser do anything: of a znode whose own is not known. (An empty list would
-/// let everybody do everything.)
-pub fn nobody() -> AclList {
+/// Returns an ACL that grants nothing, so only a superuser has access. It is used for a znode whose
+/// real ACL is unknown. An empty list would instead grant all permissions to every client.
+pub fn deny_all() -> AclList {
     anyone(Perms::default())
 }
 
@@ -110,28 +122,34 @@ fn anyone(perms: Perms) -> AclList {
     Arc::new([Acl { perms, who }])
 }
 
-/// Whether a client with the identities `ids` may do with a znode what takes one of the permissions
-/// `perms`. An empty list lets everybody do everything, as in ZooKeeper.
+/// Returns whether `acl` grants at least one of `perms` to a client with the identities `ids`. An
+/// empty ACL grants everything, as in ZooKeeper.
 pub fn permits(acl: &[Acl], perms: Perms, ids: &Identities) -> bool {
     let mut entries = acl.iter().filter(|entry| entry.perms.intersects(perms));
-    acl.is_empty() || entries.any(|entry| ids.are_meant_by(&entry.who)) || ids.are_superuser()
+    acl.is_empty() || entries.any(|entry| ids.matches_entry(&entry.who)) || ids.is_superuser()
 }
 
-/// The schemes that lists may name beside `world`, `auth`, `digest` and `ip`: those that somebody can
-/// prove an identity of. An entry for any other would lock everybody out.
+/// The optional authentication schemes that are enabled. An ACL may name only enabled schemes,
+/// because no client could match an entry of any other scheme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Schemes {
+    /// Whether the scheme `sasl` is enabled.
     pub sasl: bool,
+    /// Whether the scheme `x509` is enabled.
     pub x509: bool,
-    /// Whether not even `digest` may be named.
+    /// Whether the scheme `digest`, which is enabled by default, is disabled.
     pub no_digest: bool,
 }
 
-/// The list to store for the list that a client asked for: without duplicates, and then with `auth` replaced
-/// by the identities that the client has proved. So one of these may be there twice, as in ZooKeeper.
+/// Converts the ACL in a request into the ACL to store.
 ///
-/// `InvalidAcl` if the list is empty, an entry is malformed or of an unknown scheme, or the client
-/// asks for `auth` and has proved nothing. An address is not a proof.
+/// The function removes duplicate entries, and then replaces each `auth` entry with the client's
+/// authenticated identities. An identity can therefore appear twice, as in ZooKeeper.
+///
+/// # Errors
+/// Returns [`ErrorCode::InvalidAcl`] if the list is empty, if an entry is malformed or has an
+/// unknown scheme, or if an unauthenticated client uses `auth`. An IP address does not count as
+/// authentication.
 pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList, ErrorCode> {
     let mut fixed: Vec<Acl> = Vec::with_capacity(acl.len());
     let mut seen = BTreeSet::new();
@@ -139,12 +157,12 @@ pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList,
         match (entry.who.scheme.as_str(), entry.who.id.as_str()) {
             ("world", "anyone") => fixed.push(entry.clone()),
             ("auth", _) => {
-                let proved = || ids.iter().filter(|id| id.is_proof());
-                if proved().next().is_none() {
+                let authenticated = || ids.iter().filter(|id| id.is_authenticated());
+                if authenticated().next().is_none() {
                     return Err(ErrorCode::InvalidAcl);
                 }
                 let perms = entry.perms;
-                fixed.extend(proved().cloned().map(|who| Acl { perms, who }));
+                fixed.extend(authenticated().cloned().map(|who| Acl { perms, who }));
             }
             ("digest", id) if !schemes.no_digest && is_digest_id(id) => fixed.push(entry.clone()),
             ("ip", range) if IpRange::parse(range).is_some() => fixed.push(entry.clone()),
@@ -160,29 +178,29 @@ pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList,
 }
 
 impl AuthId {
-    /// Whether the identity took a secret to have, so that `auth` means it.
-    fn is_proof(&self) -> bool {
+    /// Returns whether the identity required credentials. Only such identities replace `auth`.
+    fn is_authenticated(&self) -> bool {
         matches!(self.scheme.as_str(), "digest" | "sasl" | "x509")
     }
 }
 
-/// The id of the scheme `digest` for `user:password`: the user, a colon, and the SHA-1 of the whole
-/// in base64.
+/// Returns the `digest` id for `user:password`: the user name, a colon, and the base64-encoded
+/// SHA-1 hash of the whole input.
 pub fn digest_id(user_and_password: &str) -> String {
     let user = user_and_password.split(':').next().unwrap_or_default();
     let hash = Sha1::digest(user_and_password.as_bytes());
     format!("{user}:{}", BASE64.encode(hash))
 }
 
-/// ZooKeeper asks of a digest id only that it has two parts; neither what they look like, nor that
-/// the first is not empty.
+/// Checks that a `digest` id has two parts. ZooKeeper checks nothing else, so the first part may be
+/// empty.
 fn is_digest_id(id: &str) -> bool {
-    // Java's split, which ZooKeeper uses, drops empty parts at the end.
+    // ZooKeeper uses Java's `split`, which drops empty trailing parts.
     id.trim_end_matches(':').split(':').count() == 2
 }
 
-/// Whether an id of the scheme `sasl` has the form that ZooKeeper asks for: a name without `@`, or
-/// Kerberos's `name[/host]@realm`.
+/// Checks that a `sasl` id has a form that ZooKeeper accepts: a name without `@`, or the Kerberos
+/// form `name[/host]@realm`.
 fn is_sasl_id(id: &str) -> bool {
     match id.split_once('@') {
         None => true,
@@ -190,15 +208,15 @@ fn is_sasl_id(id: &str) -> bool {
     }
 }
 
-/// Whether an id of the scheme `x509` looks like the subject of a certificate: parts with an equals
-/// sign and commas between (RFC 2253). ZooKeeper also asks whether it knows each part's name.
+/// Checks that an `x509` id looks like a certificate subject: `name=value` pairs separated by
+/// commas (RFC 2253). ZooKeeper also checks that it knows each attribute name.
 fn is_subject(id: &str) -> bool {
     let mut parts = Vec::from([String::new()]);
     let (mut quoted, mut escaped) = (false, false);
     for c in id.chars() {
         match c {
             ',' | ';' if !quoted && !escaped => parts.push(String::new()),
-            c => parts.last_mut().expect("there is one").push(c),
+            c => parts.last_mut().expect("the list is not empty").push(c),
         }
         quoted ^= c == '"' && !escaped;
         escaped = c == '\\' && !escaped;
@@ -210,7 +228,7 @@ fn is_subject(id: &str) -> bool {
     !quoted && !escaped && parts.iter().all(named)
 }
 
-/// What an ACL's entry of the scheme `ip` means: `address` or `address/bits`.
+/// The addresses that an ACL entry of the scheme `ip` matches: `address` or `address/bits`.
 pub(super) struct IpRange {
     address: IpAddr,
     bits: u32,
@@ -229,7 +247,7 @@ impl IpRange {
     }
 
     pub(super) fn contains(&self, address: IpAddr) -> bool {
-        // A shift by the whole width, for 0 bits, is no shift in Rust: that range has everything.
+        // A prefix of 0 bits matches every address. `checked_shr` returns `None` for that shift.
         match (self.address, address) {
             (IpAddr::V4(own), IpAddr::V4(other)) => {
                 let differing = own.to_bits() ^ other.to_bits();
@@ -244,8 +262,8 @@ impl IpRange {
     }
 }
 
-/// An address as lists may name it. ZooKeeper reads four decimal numbers, with zeros before them or not, and IPv6
-/// without any.
+/// Parses the address of an ACL entry as ZooKeeper does. IPv4 has four decimal numbers, which may
+/// have leading zeros. IPv6 must not contain dots.
 fn address_of_entry(text: &str) -> Option<IpAddr> {
     if text.contains(':') {
         let address = text.parse().ok().filter(|_| !text.contains('.'));
@@ -271,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_digest_is_the_sha1_of_user_and_password() {
-        // The value that ZooKeeper's documentation and tools give for it.
+        // The expected value is from ZooKeeper's documentation and tools.
         assert_eq!(
             digest_id("super:test"),
             "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
@@ -283,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn the_world_may_do_what_its_entry_says_and_nothing_more() {
+    fn world_entry_grants_only_its_permissions() {
         let acl = [entry(Perms(5), "world", "anyone")];
         assert!(permits(&acl, Perms::READ, &[].into()));
         assert!(permits(&acl, Perms::CREATE, &[ip("10.0.0.1")].into()));
@@ -343,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_list_names_who_asked_instead_of_auth() {
+    fn auth_entry_expands_to_the_clients_identities() {
         let ann = AuthId::digest(b"ann:secret");
         let ids = [ip("10.0.0.1"), ann.clone()].into();
         let asked = [
@@ -357,8 +375,8 @@ mod tests {
             entry(Perms::ALL, "digest", &ann.id),
         ];
         assert_eq!(*stored, expected);
-        let nobody = fixup(&asked, &[ip("10.0.0.1")].into(), Schemes::default());
-        assert_eq!(nobody, Err(ErrorCode::InvalidAcl));
+        let deny_all = fixup(&asked, &[ip("10.0.0.1")].into(), Schemes::default());
+        assert_eq!(deny_all, Err(ErrorCode::InvalidAcl));
     }
 
     #[test]
@@ -398,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_names_sasl_users_and_certificates_only_where_somebody_can_prove_them() {
+    fn sasl_and_x509_entries_require_the_scheme_to_be_enabled() {
         let schemes = Schemes {
             sasl: true,
             no_digest: false,
@@ -434,16 +452,16 @@ mod tests {
     }
 
     #[test]
-    fn the_sasl_user_super_is_every_sasl_user_and_nobody_else() {
+    fn sasl_user_super_matches_only_sasl_entries() {
         let superuser = [AuthId::new("sasl", "super")].into();
         let permitted =
             |scheme| permits(&[entry(Perms::ALL, scheme, "ann")], Perms::READ, &superuser);
         assert!(permitted("sasl") && !permitted("x509") && !permitted("digest"));
     }
 
-    /// As 3.9.5 stores them.
+    /// The expected lists are the ones that ZooKeeper 3.9.5 stores.
     #[test]
-    fn equal_entries_are_one_before_auth_is_replaced_and_may_be_two_after() {
+    fn duplicates_are_removed_before_auth_is_expanded() {
         let ann = AuthId::digest(b"ann:secret");
         let ids = [ann.clone()].into();
         let named = entry(Perms::ALL, "digest", &ann.id);
@@ -456,7 +474,7 @@ mod tests {
         assert_eq!(stored(&[named.clone(), named.clone(), auth("")]), twice);
     }
 
-    /// What 3.9.5 takes for an address, and which clients it lets in by it.
+    /// The expected results are those of ZooKeeper 3.9.5.
     #[test]
     fn an_address_is_read_as_java_reads_it() {
         let one = Identities::from([ip("::1")]);
@@ -475,8 +493,8 @@ mod tests {
         ] {
             let acl = [entry(Perms::ALL, "ip", range)];
             let stored = fixup(&acl, &[].into(), Schemes::default());
-            let let_in = stored.map(|acl| permits(&acl, Perms::READ, &[ip(client)].into()));
-            assert_eq!(let_in.ok(), meant, "{range}");
+            let permitted = stored.map(|acl| permits(&acl, Perms::READ, &[ip(client)].into()));
+            assert_eq!(permitted.ok(), meant, "{range}");
         }
     }
 }

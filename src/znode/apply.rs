@@ -1,79 +1,90 @@
-//! What transactions do to the tree.
+//! Applies transactions to the tree.
 //!
-//! Spec: `spec/5-service.md`, "Transactions". What it must never do: panic on a transaction that cannot be
-//! (the leader has validated every one, but a log may come from anywhere); or look at anything but the
-//! tree and the transaction.
+//! The result depends only on the tree and the transaction. The leader validates every transaction,
+//! but a log can come from anywhere, so an invalid transaction returns an error and never panics.
 //!
-//! One kind of tree is not that of any transaction: ZooKeeper writes a snapshot while transactions go on,
-//! so it holds some of the effects of those after it. They are applied to it once more, and what they
-//! find done must come to the same: "blurred snapshot" below.
+//! ZooKeeper writes *fuzzy snapshots*: it keeps applying transactions while it writes, so a
+//! snapshot contains some effects of later transactions. Recovery applies those transactions again,
+//! and the result must be the same as if they had been applied once.
+//!
+//! Spec: `spec/5-service.md`.
 //!
 //! Departs from ZooKeeper: D39 in `spec/deviations.toml`.
 
-use super::node::{Node, Numbers};
+use super::node::{Metadata, Node};
 use super::quota::Growth;
 use super::tree::CONFIG;
 use super::{AclList, Data, ErrorCode, SessionId, Stat, Tree, Txn, TxnBody, acl, path};
 use smallvec::SmallVec;
 use types::Zxid;
 
-/// What came of a transaction.
+/// The result of applying a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Applied {
-    /// What the client is answered. `Err` for a request that failed when it was prepared: nothing has
-    /// changed but the last zxid. And for a transaction that cannot be.
+    /// The result for the client. It is `Err` if the request failed on the leader, in which case
+    /// only the tree's last zxid changes, or if the transaction is invalid for this tree.
     pub outcome: Result<Outcome, ErrorCode>,
-    /// What changed, in the order in which watches fire.
+    /// The changes to the tree, in the order in which they trigger watches.
     pub events: Events,
 }
 
-/// Most transactions change one thing.
+/// Most transactions cause one event, which is stored inline.
 type Events = SmallVec<[TreeEvent; 1]>;
 
-/// The success of a transaction, with what an answer needs.
+/// A successful transaction, with the values that the response to the client needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The path of the new znode, and its stat.
+    /// A znode was created. The fields are its path and its stat.
     Created(String, Stat),
+    /// A znode was deleted.
     Deleted,
+    /// The data of a znode was set. The field is its new stat.
     DataSet(Stat),
-    /// The members as they are shown now.
+    /// A new member list was proposed. The fields are the data and stat of `/zookeeper/config`.
     Reconfigured(Data, Stat),
+    /// The proposed member list became active.
     Activated,
+    /// The ACL of a znode was set. The field is its new stat.
     AclSet(Stat),
+    /// A version check succeeded.
     Checked,
+    /// A session was opened.
     SessionCreated,
+    /// A session was closed, and its ephemeral znodes were deleted.
     SessionClosed,
-    /// A `sync` took its place in the order.
+    /// A `sync` request reached its position in the transaction order.
     Synced,
-    /// Each operation's own outcome.
+    /// A multi succeeded. The field has the outcome of each operation.
     Multi(Vec<Outcome>),
-    /// Nothing changed: `None` for the operations before the one that failed, its error, and
-    /// `RuntimeInconsistency` for those after it.
+    /// A multi failed and changed nothing. The list has `None` for each operation before the failed
+    /// one, then the error, then `RuntimeInconsistency` for each remaining operation.
     FailedMulti(Vec<Option<ErrorCode>>),
 }
 
-/// A change that fires watches.
+/// A change to the tree that can trigger watches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TreeEvent {
+    /// The kind of change.
     pub kind: TreeEventKind,
+    /// The path of the affected znode.
     pub path: String,
-    /// Who may know of it: those who may read the znode.
+    /// The ACL of the znode. Only clients that may read the znode receive the event.
     pub acl: AclList,
 }
 
-/// Which watches a [`TreeEvent`] fires.
+/// The kind of a [`TreeEvent`], which determines the watches that it triggers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TreeEventKind {
-    /// Data (exists) watches of the path.
+    /// The znode was created. This triggers its data (`exists`) watches.
     Created,
-    /// Data watches and child watches of the path.
+    /// The znode was deleted. This triggers its data watches and child watches.
     Deleted,
-    /// Data watches of the path.
+    /// The data of the znode was set. This triggers its data watches.
     DataChanged,
-    /// Child watches of the path.
+    /// A child was created or deleted. This triggers the znode's child watches.
     ChildrenChanged,
-    /// Those watches of the path that wait for the data of its children. No transaction says so of its own.
+    /// The data of a child was set. This triggers watches on the children's data. The tree never
+    /// produces this event; the service derives it from the child's event.
     ChildSet,
 }
 
@@ -86,7 +97,7 @@ struct Header {
 }
 
 impl Tree {
-    /// Applies one transaction; the zxid must be above [`Self::last_zxid`].
+    /// Applies one transaction. `zxid` must be greater than [`Self::last_zxid`].
     pub fn apply(&mut self, zxid: Zxid, txn: &Txn) -> Applied {
         let header = Header {
             zxid,
@@ -117,7 +128,7 @@ impl Tree {
                 let node = Node {
                     data: data.into(),
                     acl,
-                    numbers: Numbers::new(header.zxid, header.time, owner),
+                    numbers: Metadata::new(header.zxid, header.time, owner),
                 };
                 self.create(path, &node, *parent_cversion, events)
             }
@@ -131,17 +142,16 @@ impl Tree {
                 version,
             } => self.set_data(header, path, data, *version, events),
             TxnBody::Reconfigure { data } => {
-                // The version of the list is in the list. That of the znode is never any other in ZooKeeper.
+                // The list contains its own version. In ZooKeeper, the znode's version is always
+                // -1.
                 self.set_data(header, CONFIG, data, -1, events)?;
                 let stat = self.stat(CONFIG).ok_or(ErrorCode::NoNode)?;
                 Ok(Outcome::Reconfigured(data.clone(), stat))
             }
             TxnBody::Activate => Ok(Outcome::Activated),
             TxnBody::SetAcl { path, acl, version } => self.set_acl(path, acl, *version),
-            TxnBody::Check { path, .. } => match self.contains(path) {
-                true => Ok(Outcome::Checked),
-                false => Err(ErrorCode::NoNode),
-            },
+            TxnBody::Check { path, .. } if self.contains(path) => Ok(Outcome::Checked),
+            TxnBody::Check { .. } => Err(ErrorCode::NoNode),
             TxnBody::CreateSession { timeout_ms } => {
                 self.sessions.insert(header.session, *timeout_ms);
                 Ok(Outcome::SessionCreated)
@@ -169,8 +179,9 @@ impl Tree {
             return Err(ErrorCode::BadArguments);
         }
         if let Some(there) = self.node(path) {
-            // A blurred snapshot has the parent from before its child, and may lack the child's ACL.
-            if *there.acl == acl::nobody() {
+            // A fuzzy snapshot may contain the child together with an older version of the parent,
+            // and it may lack the child's ACL.
+            if *there.acl == acl::deny_all() {
                 self.replace_acl(path, node.acl);
             }
             self.edit(above, |parent| {
@@ -197,7 +208,8 @@ impl Tree {
     fn delete(&mut self, zxid: Zxid, path: &str, events: &mut Events) -> Result<(), ErrorCode> {
         let above = path::parent(path).ok_or(ErrorCode::BadArguments)?;
         let Some(node) = self.node(path) else {
-            // A blurred snapshot may lack the child, and have the parent from before that.
+            // A fuzzy snapshot may already lack the child but contain an older version of the
+            // parent.
             self.edit(above, |parent| parent.pzxid = parent.pzxid.max(zxid));
             return Err(ErrorCode::NoNode);
         };
@@ -246,27 +258,29 @@ impl Tree {
         Ok(Outcome::AclSet(stat.ok_or(ErrorCode::NoNode)?))
     }
 
-    /// Ends a session. The ephemerals that the leader listed go first, in its order; then any that
-    /// it did not list, as with logs of old servers, which listed none.
+    /// Closes a session. It first deletes the ephemeral znodes that the leader listed, in that
+    /// order, and then any others. Logs of old ZooKeeper versions list none.
     fn close_session(&mut self, header: Header, listed: &[String], events: &mut Events) {
         self.sessions.remove(&header.session);
         self.delete_ephemerals(header, listed, events);
         self.delete_ephemerals(header, &self.ephemerals(header.session), events);
     }
 
-    /// Deletes those of these znodes that the session of the transaction owns.
+    /// Deletes each znode in `paths` that belongs to the transaction's session.
     fn delete_ephemerals(&mut self, header: Header, paths: &[String], events: &mut Events) {
         let is_own = |node: Node<'_>| node.is_ephemeral() && node.ephemeral_owner == header.session;
         for path in paths {
             if self.node(path).is_some_and(is_own) {
-                // It is there and an ephemeral has no children, so this cannot fail.
+                // This cannot fail, because the znode exists and an ephemeral znode has no
+                // children.
                 let _ = self.delete(header.zxid, path, events);
             }
         }
     }
 
-    /// Applies the operations. The leader has found that all of them can be; where one cannot, the tree comes
-    /// from a blurred snapshot, which has that effect already. The others it may lack.
+    /// Applies the operations of a multi, which the leader has already validated. An operation can
+    /// fail only if the tree is from a fuzzy snapshot that already has its effect. The snapshot may
+    /// lack the effects of the other operations, so they are still applied.
     fn multi(
         &mut self,
         header: Header,
@@ -285,8 +299,8 @@ impl Tree {
     }
 }
 
-/// Counts a child that was created at `zxid`. -1 is what logs of old servers hold, which did not write
-/// the number.
+/// Updates a parent for a child that was created at `zxid`. A `parent_cversion` of -1 comes from
+/// logs of old ZooKeeper versions, which did not record the number.
 fn count_child(parent: &mut Node<'_>, parent_cversion: i32, zxid: Zxid) {
     let cversion = match parent_cversion {
         -1 => parent.cversion.wrapping_add(1),

@@ -1,23 +1,25 @@
 //! The data of a znode.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: take null for empty. ZooKeeper tells a
-//! client which of the two it had stored.
+//! Null data and empty data are different values, because ZooKeeper returns whichever of the two
+//! the client stored.
+//!
+//! Spec: `spec/5-service.md`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 use std::ops::Deref;
 
-/// Bytes, or null, which a client may store as well. Null is not equal to empty, but as a slice it has
-/// no bytes and its length is 0. The default is empty, as the data of ZooKeeper's own znodes is.
+/// The data of a znode: bytes or null. Null is not equal to empty data, but it dereferences to an
+/// empty slice. The default is empty data, which ZooKeeper's built-in znodes have.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Data(Option<Bytes>);
 
 impl Data {
-    /// No data, not even empty data.
+    /// Null data, which is different from empty data.
     pub const NULL: Self = Self(None);
 
-    /// Whether this is null; empty data is not.
+    /// Returns whether the data is null. Empty data is not null.
     pub fn is_null(&self) -> bool {
         self.0.is_none()
     }
@@ -64,23 +66,24 @@ impl From<&'static [u8]> for Data {
     }
 }
 
-/// Data that somebody else holds: a znode of the tree, or a transaction. The default is empty.
+/// Data that is borrowed from a znode or a transaction. The default is empty data.
 #[derive(Clone, Copy)]
 pub enum DataRef<'a> {
+    /// Null data.
     Null,
-    /// They are copied by whoever wants to keep them.
+    /// A plain slice. Converting it to [`Data`] copies the bytes.
     Bytes(&'a [u8]),
-    /// They can be kept without a copy.
+    /// A reference-counted buffer. Converting it to [`Data`] does not copy the bytes.
     Shared(&'a Bytes),
 }
 
 impl<'a> DataRef<'a> {
-    /// Whether this is null; empty data is not.
+    /// Returns whether the data is null. Empty data is not null.
     pub fn is_null(self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// The bytes, for as long as they are held.
+    /// Returns the bytes. Null data yields an empty slice.
     pub fn bytes(self) -> &'a [u8] {
         match self {
             Self::Null => &[],
@@ -118,7 +121,7 @@ impl fmt::Debug for DataRef<'_> {
     }
 }
 
-/// As the data that it is.
+/// Serializes in the same format as [`Data`].
 impl Serialize for DataRef<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Data::from(*self).serialize(serializer)

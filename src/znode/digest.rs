@@ -1,18 +1,21 @@
-//! The digest of a tree: a number that two trees share if they are equal, and hardly ever else. It is ZooKeeper's
-//! (since 3.6; version 2), which stands after each transaction of a log and at the end of a snapshot.
+//! The digest of a tree, which servers compare to detect diverged data.
 //!
-//! Spec: `spec/6-server.md`, "Digests". What it must never do: depend on how a tree came to be.
+//! This is version 2 of the digest that ZooKeeper has written since 3.6, after each transaction in
+//! a log and at the end of a snapshot. Equal trees have equal digests, regardless of their history.
 //!
-//! It is the sum of one number for each znode, so a change costs what it touches. What is below `/zookeeper` does not
-//! count, as in ZooKeeper, whose servers count quotas each for itself; nor do ACLs but for their versions, nor sessions.
+//! The digest is the sum of one checksum per znode, so an update costs time only for the znodes
+//! that change. As in ZooKeeper, it excludes sessions, ACL entries (but not ACL versions), and the
+//! znodes below `/zookeeper`, where each ZooKeeper server counts quota usage on its own.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::packed::SHORT;
+use super::packed::MAX_INLINE_BYTES;
 use super::{Node, pieces};
 
-/// The version of the computation, which is written beside each digest.
+/// The version of the digest algorithm, which files store next to each digest.
 pub const VERSION: i32 = 2;
 
-/// The part of the sum that is the znode at `path`.
+/// Returns the contribution of the znode at `path` to the digest.
 pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
     if path.starts_with("/zookeeper/") {
         return 0;
@@ -36,9 +39,9 @@ pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
     put(&node.ephemeral_owner.0.to_be_bytes());
     let path = if path == "/" { "" } else { path };
     let parts = [path.as_bytes(), &node.data, &stat];
-    if node.data.len() <= SHORT {
-        // The sum of one short piece takes half as long as that of three.
-        return pieces::join::<{ pieces::USUAL }, _>(&parts, crc32fast::hash);
+    if node.data.len() <= MAX_INLINE_BYTES {
+        // A checksum over one short buffer takes half as long as a checksum over three.
+        return pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, crc32fast::hash);
     }
     let mut crc = crc32fast::Hasher::new();
     parts.iter().for_each(|part| crc.update(part));
@@ -50,7 +53,7 @@ mod tests {
     use crate::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
     use types::Zxid;
 
-    /// The numbers are from ZooKeeper's definition, computed by another program.
+    /// Another program computed the expected values from ZooKeeper's definition.
     #[test]
     fn the_digest_is_zookeepers() {
         let mut tree = Tree::default();

@@ -1,45 +1,47 @@
-//! Who a client has proved to be.
+//! The identities with which a client has authenticated.
 //!
-//! Spec: `spec/5-service.md`, "Access control". What it must never do: hold an identity twice, or take longer the more there are. Some
-//! clients say who they are before each request, and some say thousands of names.
+//! Some clients authenticate before every request, and some add thousands of identities. The set
+//! therefore removes duplicates, and an ACL check does not scan all of its elements.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::acl::{AuthId, IpRange};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::persistent::OrdSet;
 
-/// A set of identities.
+/// The set of identities of one client connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Identities(OrdSet<Arc<AuthId>>);
 
 impl Identities {
-    /// Adds an identity, if it is not there.
+    /// Adds an identity unless the set already contains it.
     pub fn add(&mut self, id: AuthId) {
         if !self.0.contains(&id) {
             self.0.insert(Arc::new(id));
         }
     }
 
-    /// All of them, by scheme.
+    /// Iterates over the identities, sorted by scheme.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &AuthId> {
         self.0.iter().map(|id| &**id)
     }
 
-    /// Whether their owner may do everything.
-    pub fn are_superuser(&self) -> bool {
+    /// Returns whether the set contains the superuser identity.
+    pub fn is_superuser(&self) -> bool {
         self.of_scheme("super").next().is_some()
     }
 
-    /// Whether one of them is meant by an entry of an ACL that names `named`.
-    pub fn are_meant_by(&self, named: &AuthId) -> bool {
+    /// Returns whether an identity in the set matches an ACL entry for `named`.
+    pub fn matches_entry(&self, named: &AuthId) -> bool {
         match named.scheme.as_str() {
             "world" => named.id == "anyone",
             "ip" => IpRange::parse(&named.id).is_some_and(|range| {
                 let mut addresses = self.of_scheme("ip").filter_map(|own| own.id.parse().ok());
                 addresses.any(|address| range.contains(address))
             }),
-            // As in ZooKeeper, SASL's user of this name is every SASL user.
+            // As in ZooKeeper, the SASL user `super` matches every SASL entry.
             "sasl" => self
                 .of_scheme("sasl")
                 .any(|own| own.id == "super" || own.id == named.id),
@@ -47,7 +49,8 @@ impl Identities {
         }
     }
 
-    /// Those of one scheme. From the end, because `digest` comes first, and only of that scheme a client may have many.
+    /// Iterates over the identities of one scheme. The search starts at the end, because `digest`
+    /// sorts first and is the only scheme of which a client can have many identities.
     fn of_scheme<'a>(&'a self, scheme: &'a str) -> impl Iterator<Item = &'a AuthId> {
         let from_there = self.iter().rev().skip_while(move |id| *id.scheme > *scheme);
         from_there.take_while(move |id| id.scheme == scheme)
@@ -73,15 +76,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_there_once_however_often_it_is_proved() {
+    fn repeated_authentication_adds_one_identity() {
         let mut ids = Identities::from([AuthId::superuser()]);
         for name in ["a", "b", "a", "b"] {
             ids.add(AuthId::new("digest", name));
         }
         assert_eq!(ids.iter().count(), 3);
-        assert!(ids.are_superuser());
-        assert!(ids.are_meant_by(&AuthId::new("digest", "b")));
-        assert!(!ids.are_meant_by(&AuthId::new("digest", "c")));
-        assert!(!Identities::from([AuthId::new("digest", "super")]).are_superuser());
+        assert!(ids.is_superuser());
+        assert!(ids.matches_entry(&AuthId::new("digest", "b")));
+        assert!(!ids.matches_entry(&AuthId::new("digest", "c")));
+        assert!(!Identities::from([AuthId::new("digest", "super")]).is_superuser());
     }
 }

@@ -1,62 +1,65 @@
-//! Things in the order of their keys: a persistent B-tree, in which one asks for the place of a key.
+//! A persistent B-tree of items that contain their own keys.
 //!
-//! The maps of `types::persistent` would keep each key once more, and follow a pointer for each that they compare. Here a thing has its own
-//! key. A branch knows what its keys begin with, and the sixteen bytes of each that come next: that nearly always decides, for numbered names as
-//! well as for random ones. Where it does not, the keys themselves do, so nobody can choose keys that take long to find.
+//! The maps in `types::persistent` would store a second copy of each key and follow a pointer for
+//! each comparison. Here, a branch stores the common prefix of its keys and the next sixteen bytes
+//! of each key. These bytes decide almost every comparison, for sequential and random names. Ties
+//! are resolved by a binary search over the full keys, so lookups stay fast for any keys.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: let its shape be seen, which depends on the order in which things came.
+//! The shape of the tree depends on the insertion order, so it is never visible to callers.
+//!
+//! Spec: `spec/5-service.md`.
 
 use smallvec::SmallVec;
 use std::ops::Range;
 use std::{mem, slice};
 use triomphe::Arc;
 
-/// A branch has so many entries at most. Tests get deep trees of few things.
-const WIDEST: usize = if cfg!(test) { 8 } else { 32 };
+/// The maximum number of entries in a branch. Tests use a small value to get deep trees.
+const MAX_BRANCH_ENTRIES: usize = if cfg!(test) { 8 } else { 32 };
 
-/// What an index holds. A clone is cheap.
+/// An element of an index. Cloning it must be cheap.
 pub(super) trait Item: Clone {
     fn key(&self) -> &[u8];
 
-    /// One that stands for this and the next one, if there can be one. It has the key of this.
+    /// Merges this item with the next one if possible. The result has the key of this item.
     fn join(&self, _next: &Self) -> Option<Self> {
         None
     }
 }
 
-/// A clone shares everything. One item alone needs no allocation.
+/// The B-tree. A clone shares all branches, and an index with one item needs no allocation.
 #[derive(Clone)]
 pub(super) struct Index<T>(Option<Link<T>>);
 
-/// All items are equally deep.
+/// A subtree. All items are at the same depth.
 #[derive(Clone)]
 enum Link<T> {
     Item(T),
     Branch(Arc<Branch<T>>),
 }
 
-/// The key of an entry is that of its first item.
+/// An inner node. The key of an entry is the key of its first item.
 #[derive(Clone)]
 struct Branch<T> {
-    /// What the keys of all entries begin with.
+    /// The common prefix of the keys of all entries.
     common: SmallVec<[u8; 24]>,
     entries: Vec<Entry<T>>,
 }
 
-/// A link, and before it the [`head`] of what its key does not have in common with the others.
+/// The [`head`] of a key without the common prefix, and the subtree with that key.
 type Entry<T> = (u128, Link<T>);
 
-/// What takes the place of one link.
+/// The subtrees that replace one subtree after a change.
 type Links<T> = SmallVec<[Link<T>; 3]>;
 
 impl<T: Item> Index<T> {
-    /// An index of items that are in order.
+    /// Creates an index from items that are already sorted.
     pub(super) fn of(items: impl IntoIterator<Item = T>) -> Self {
         let mut level: Links<T> = items.into_iter().map(Link::Item).collect();
         while level.len() > 1 {
-            let branches = level.len().div_ceil(WIDEST);
+            let branches = level.len().div_ceil(MAX_BRANCH_ENTRIES);
             let mut links = level.into_iter();
-            let branch = |_| Branch::of(links.by_ref().take(WIDEST)).into();
+            let branch = |_| Branch::of(links.by_ref().take(MAX_BRANCH_ENTRIES)).into();
             level = (0..branches).map(branch).collect();
         }
         Self(level.pop())
@@ -66,23 +69,23 @@ impl<T: Item> Index<T> {
         self.0.is_none()
     }
 
-    /// Whether the two are known to be clones of each other, without a look at any item.
+    /// Returns whether both indexes share their root, which implies that they are equal.
     pub(super) fn is(&self, other: &Self) -> bool {
         matches!((&self.0, &other.0), (Some(Link::Branch(one)), Some(Link::Branch(other))) if Arc::ptr_eq(one, other))
     }
 
-    /// The item at the place of a key: the last whose own is not greater, or else the first.
+    /// Returns the last item whose key is not greater than `key`, or else the first item.
     pub(super) fn at(&self, key: &[u8]) -> Option<&T> {
         let mut link = self.0.as_ref()?;
         loop {
             match link {
                 Link::Item(item) => return Some(item),
-                Link::Branch(branch) => link = &branch.entries[branch.place(key)].1,
+                Link::Branch(branch) => link = &branch.entries[branch.position(key)].1,
             }
         }
     }
 
-    /// The same for a change that leaves its key as it is.
+    /// Like [`Self::at`], but returns a mutable item. The caller must not change its key.
     pub(super) fn at_mut(&mut self, key: &[u8]) -> Option<&mut T> {
         let mut link = self.0.as_mut()?;
         loop {
@@ -90,28 +93,29 @@ impl<T: Item> Index<T> {
                 Link::Item(item) => return Some(item),
                 Link::Branch(branch) => {
                     let branch = Arc::make_mut(branch);
-                    let place = branch.place(key);
-                    link = &mut branch.entries[place].1;
+                    let position = branch.position(key);
+                    link = &mut branch.entries[position].1;
                 }
             }
         }
     }
 
-    /// The item at the place of a key, between the one before it and the one after it.
+    /// Returns the predecessor of the item for `key`, that item, and its successor.
     pub(super) fn around(&self, key: &[u8]) -> [Option<&T>; 3] {
         let (mut before, mut link, mut after) = (None, self.0.as_ref(), None);
         while let Some(Link::Branch(branch)) = link {
-            let place = branch.place(key);
-            let entry = |place: usize| branch.entries.get(place).map(|(_, link)| link);
-            before = place.checked_sub(1).and_then(entry).or(before);
-            after = entry(place + 1).or(after);
-            link = entry(place);
+            let position = branch.position(key);
+            let entry = |position: usize| branch.entries.get(position).map(|(_, link)| link);
+            before = position.checked_sub(1).and_then(entry).or(before);
+            after = entry(position + 1).or(after);
+            link = entry(position);
         }
         let [link, after] = [link, after].map(|link| link.map(Link::first));
         [before.map(Link::last), link, after]
     }
 
-    /// Puts a few items, or none, where [`Self::at`] finds one. They must keep the order, and are joined with their neighbours if they can be.
+    /// Replaces the item that [`Self::at`] finds with zero or more items, which must preserve the
+    /// order. The new items are merged with their neighbours if possible.
     pub(super) fn replace(&mut self, key: &[u8], items: impl IntoIterator<Item = T>) {
         let items = items.into_iter().map(Link::Item).collect();
         let links = match &mut self.0 {
@@ -161,18 +165,19 @@ impl<T: Item> Link<T> {
         self.first().key()
     }
 
-    /// Replaces an item, and says what takes the place of this link; `None` if nothing has changed that concerns those above.
+    /// Replaces an item in this subtree. Returns the subtrees that replace this one, or `None` if
+    /// the parent needs no update.
     fn replace(&mut self, key: &[u8], items: Links<T>) -> Option<Links<T>> {
         let Self::Branch(branch) = self else {
             return Some(items);
         };
         let branch = Arc::make_mut(branch);
-        let place = branch.place(key);
-        let links = branch.entries[place].1.replace(key, items)?;
-        branch.replace(place, links);
+        let position = branch.position(key);
+        let links = branch.entries[position].1.replace(key, items)?;
+        branch.replace(position, links);
         match branch.entries.len() {
             0 => Some(Links::new()),
-            count if count > WIDEST => {
+            count if count > MAX_BRANCH_ENTRIES => {
                 let mut links = mem::take(&mut branch.entries).into_iter();
                 let mut take = |count| Branch::of(links.by_ref().take(count).map(|(_, link)| link));
                 Some(
@@ -182,8 +187,8 @@ impl<T: Item> Link<T> {
                         .collect(),
                 )
             }
-            // It may have another key now, or be one to be joined.
-            count if place == 0 || count <= WIDEST / 4 => {
+            // The parent must update this branch's key or merge it with a neighbour.
+            count if position == 0 || count <= MAX_BRANCH_ENTRIES / 4 => {
                 Some([self.clone()].into_iter().collect())
             }
             _ => None,
@@ -194,7 +199,7 @@ impl<T: Item> Link<T> {
         match (self, next) {
             (Self::Item(one), Self::Item(next)) => one.join(next).map(Self::Item),
             (Self::Branch(one), Self::Branch(next))
-                if one.entries.len() + next.entries.len() <= WIDEST * 3 / 4 =>
+                if one.entries.len() + next.entries.len() <= MAX_BRANCH_ENTRIES * 3 / 4 =>
             {
                 let both = one.entries.iter().chain(&next.entries);
                 Some(Branch::of(both.map(|(_, link)| link.clone())).into())
@@ -233,13 +238,14 @@ impl<T: Item> Branch<T> {
         }
     }
 
-    /// That of the last entry whose key is not greater, or else of the first.
-    fn place(&self, key: &[u8]) -> usize {
+    /// Returns the position of the last entry whose key is not greater than `key`, or else 0.
+    fn position(&self, key: &[u8]) -> usize {
         let Some(rest) = key.strip_prefix(&*self.common) else {
             return usize::from(key > &*self.common) * (self.entries.len() - 1);
         };
         let head = head(rest);
-        // One after the other, first every fourth: so the processor asks the memory for all of them at once.
+        // A linear scan over every fourth entry lets the processor fetch the cache lines in
+        // parallel.
         let is_less = |(own, _): &&Entry<T>| *own < head;
         let fourths = self.entries.iter().skip(3).step_by(4);
         let less = 4 * fourths.take_while(is_less).count();
@@ -250,7 +256,7 @@ impl<T: Item> Branch<T> {
         (less + alike.partition_point(|(_, link)| link.key() <= key)).saturating_sub(1)
     }
 
-    fn replace(&mut self, place: usize, links: Links<T>) {
+    fn replace(&mut self, position: usize, links: Links<T>) {
         let count = links.len();
         let has_common = links
             .iter()
@@ -261,28 +267,28 @@ impl<T: Item> Branch<T> {
         };
         self.entries.reserve_exact(count.saturating_sub(1));
         self.entries
-            .splice(place..=place, links.into_iter().map(entry));
+            .splice(position..=position, links.into_iter().map(entry));
         if !has_common {
             self.find_heads();
         }
-        self.join(place.saturating_sub(1)..self.entries.len().min(place + count + 1));
+        self.join(position.saturating_sub(1)..self.entries.len().min(position + count + 1));
     }
 
-    /// Joins those of these entries that can be joined.
-    fn join(&mut self, mut places: Range<usize>) {
-        while let [(_, one), (_, next), ..] = &mut self.entries[places.clone()] {
+    /// Merges adjacent entries in the given range where possible.
+    fn join(&mut self, mut positions: Range<usize>) {
+        while let [(_, one), (_, next), ..] = &mut self.entries[positions.clone()] {
             if let Some(both) = one.join(next) {
                 *one = both;
-                self.entries.remove(places.start + 1);
-                places.end -= 1;
+                self.entries.remove(positions.start + 1);
+                positions.end -= 1;
             } else {
-                places.start += 1;
+                positions.start += 1;
             }
         }
     }
 }
 
-/// The first sixteen bytes as a number. Of two keys, the greater one does not have the lesser head.
+/// Returns the first sixteen bytes as a number. A greater key never has a smaller head.
 fn head(key: &[u8]) -> u128 {
     let mut first = [0; 16];
     let length = key.len().min(first.len());
@@ -290,11 +296,11 @@ fn head(key: &[u8]) -> u128 {
     u128::from_be_bytes(first)
 }
 
-/// The items of an index, in order.
+/// An iterator over the items of an index in key order.
 pub(super) struct Iter<'a, T> {
-    /// Until it is entered.
+    /// The root, until the iterator has entered it.
     root: Option<&'a Link<T>>,
-    /// What is left of each branch on the way to the last item.
+    /// The remaining entries of each branch on the path to the current item.
     ahead: SmallVec<[slice::Iter<'a, Entry<T>>; 2]>,
 }
 
@@ -328,12 +334,13 @@ mod tests {
         }
     }
 
-    /// Keys that begin each other, that end in zeros as short heads do, and that differ only after many bytes.
+    /// Generates keys that are prefixes of each other, end in zeros, or differ only after many
+    /// bytes.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         "(a|lock-00000000)?[\\x00ab]{0,3}(-and-some-more-[ab]{1,2})?".prop_map(String::into_bytes)
     }
 
-    /// Adds a key, or takes it away if it is there.
+    /// Adds a key, or removes it if it exists.
     fn toggle(index: &mut Index<Vec<u8>>, key: &[u8]) {
         let mut items: BTreeSet<Vec<u8>> = index.at(key).into_iter().cloned().collect();
         if !items.remove(key) {
@@ -353,7 +360,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
         #[test]
-        fn an_index_finds_what_a_sorted_list_has(
+        fn index_matches_a_sorted_list(
             first in prop::collection::btree_set(key(), 0..100),
             toggled in prop::collection::vec((key(), key()), 0..200),
         ) {
@@ -368,8 +375,8 @@ mod tests {
                 prop_assert!(index.iter().eq(&expected) && before.0.iter().eq(&before.1));
                 let list: Vec<&Vec<u8>> = expected.iter().collect();
                 for key in [key, asked] {
-                    let place = list.partition_point(|own| **own <= key).saturating_sub(1);
-                    let around = [place.wrapping_sub(1), place, place + 1].map(|place| list.get(place).copied());
+                    let position = list.partition_point(|own| **own <= key).saturating_sub(1);
+                    let around = [position.wrapping_sub(1), position, position + 1].map(|position| list.get(position).copied());
                     prop_assert_eq!((index.at(&key), index.around(&key)), (around[1], around));
                     prop_assert_eq!(index.at_mut(&key).map(|item| &*item), around[1]);
                 }

@@ -1,16 +1,18 @@
-//! The data tree: znodes, their stats and ACLs, sessions, and what transactions do to them.
+//! The data tree: znodes with their stats and ACLs, sessions, and the effect of transactions.
 //!
-//! Spec: `spec/5-service.md`. What it must never do: depend on anything but the transactions, so that
-//! two trees that applied the same ones are equal.
+//! The tree depends only on the transactions that were applied, so two servers that apply the same
+//! transactions have equal trees.
+//!
+//! Spec: `spec/5-service.md`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clocks, threads or randomness.
 
 pub mod acl;
 mod apply;
+mod children;
 mod data;
 pub mod digest;
 pub mod error;
-mod family;
 mod identities;
 mod index;
 mod lifetime;
@@ -34,8 +36,8 @@ pub use apply::{Applied, Outcome, TreeEvent, TreeEventKind};
 pub use data::{Data, DataRef};
 pub use error::ErrorCode;
 pub use identities::Identities;
-pub use lifetime::{Lifetime, Ttl};
-pub use node::{Node, Numbers};
+pub use lifetime::{InvalidTtl, Lifetime, Ttl};
+pub use node::{Metadata, Node};
 pub use path::PathError;
 pub use rebuild::{BuildError, TreeBuilder};
 pub use stat::Stat;

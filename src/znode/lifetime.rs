@@ -1,45 +1,51 @@
-//! How long a znode lives: until it is deleted, as long as a session, or as long as it is used.
+//! The lifetime of a znode: persistent, ephemeral, container or time to live (TTL).
 //!
-//! Spec: `spec/5-service.md`, "Containers and TTL". What it must never do: depend on the configuration,
-//! so that every server reads one tree in the same way.
+//! ZooKeeper encodes the lifetime in one number, the *owner* of the znode:
 //!
-//! ZooKeeper keeps this in one number, the *owner* of the znode: 0, the id of the session, the
-//! lowest number of all for a container, or for a TTL eight bits of ones, sixteen of zeros, and the
-//! milliseconds. No session has such an id: the bits that are zero are the server's start time. ZooKeeper 3.5.3
-//! alone had another form for a TTL, one bit and the milliseconds (`emulate353TTLNodes` in later releases): it is
-//! read for what it was meant to be, and never written.
+//! * A persistent znode has the owner 0.
+//! * An ephemeral znode has the id of its session.
+//! * A container has `i64::MIN`.
+//! * A TTL znode has eight one bits, sixteen zero bits, and the TTL in milliseconds. No session has
+//!   such an id, because a session id holds the server's start time in those sixteen bits.
+//!
+//! ZooKeeper 3.5.3 encoded a TTL as one set bit and the milliseconds (`emulate353TTLNodes` in later
+//! releases). keepright reads that form but never writes it. Decoding does not depend on the
+//! configuration, so all servers interpret a tree in the same way.
+//!
+//! Spec: `spec/5-service.md`.
 //!
 //! Departs from ZooKeeper: D31 in `spec/deviations.toml`.
 
 use super::SessionId;
 use serde::{Deserialize, Serialize};
 
-/// What ends the life of a znode, beside its deletion by a client.
+/// The condition under which the service deletes a znode automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lifetime {
+    /// The znode exists until a client deletes it.
     Persistent,
-    /// The end of the session that has created it.
+    /// The znode is deleted when the session that created it ends.
     Ephemeral,
-    /// That its last child has gone. The leader deletes it some time after that.
+    /// The leader deletes the znode some time after its last child has been deleted.
     Container,
-    /// That it has no children and was not changed for so long. The leader deletes it some time later.
+    /// The leader deletes the znode once it has no children and is unmodified for the given time.
     Ttl(Ttl),
 }
 
-/// The time that a znode lives without a change: from one millisecond to about 34 years.
+/// The time to live of a znode, from one millisecond to about 34 years.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "i64", into = "i64")]
 pub struct Ttl(i64);
 
 impl Ttl {
-    const MOST_MS: i64 = (1 << 40) - 1;
+    const MAX_MS: i64 = (1 << 40) - 1;
 
-    /// A time in milliseconds; `None` if it is not one that a znode may have.
+    /// Creates a TTL from milliseconds. Returns `None` if the value is out of range.
     pub fn new(ms: i64) -> Option<Self> {
-        (1..=Self::MOST_MS).contains(&ms).then_some(Self(ms))
+        (1..=Self::MAX_MS).contains(&ms).then_some(Self(ms))
     }
 
-    /// The time in milliseconds.
+    /// Returns the TTL in milliseconds.
     pub fn ms(self) -> i64 {
         self.0
     }
@@ -51,21 +57,26 @@ impl From<Ttl> for i64 {
     }
 }
 
-impl TryFrom<i64> for Ttl {
-    type Error = String;
+/// The error for a number of milliseconds that is out of range for a TTL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0} ms is not a valid TTL")]
+pub struct InvalidTtl(i64);
 
-    fn try_from(ms: i64) -> Result<Self, String> {
-        Self::new(ms).ok_or_else(|| format!("{ms} ms is not a time that a znode may live"))
+impl TryFrom<i64> for Ttl {
+    type Error = InvalidTtl;
+
+    fn try_from(ms: i64) -> Result<Self, InvalidTtl> {
+        Self::new(ms).ok_or(InvalidTtl(ms))
     }
 }
 
 impl Lifetime {
     /// The owner of every container.
     pub const CONTAINER: SessionId = SessionId(i64::MIN);
-    /// The owners of znodes with a TTL begin after this one, and end before 2^40 later.
+    /// The base of the owners of TTL znodes. The owner is this value plus the TTL in milliseconds.
     pub const NO_TTL: SessionId = SessionId(-1 << 56);
 
-    /// The owner of a znode that `session` creates.
+    /// Returns the owner of a znode with this lifetime that `session` creates.
     pub fn owner(self, session: SessionId) -> SessionId {
         match self {
             Self::Persistent => SessionId::default(),
@@ -75,7 +86,7 @@ impl Lifetime {
         }
     }
 
-    /// What an owner stands for.
+    /// Decodes the lifetime from the owner of a znode.
     pub fn of(owner: SessionId) -> Self {
         match owner {
             SessionId(0) => Self::Persistent,
@@ -96,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_tells_the_lifetime_in_zookeepers_encoding() {
+    fn owner_encodes_the_lifetime_as_in_zookeeper() {
         let session = SessionId(0x0100_0001_2345_6789);
         let ttl = |ms| Lifetime::Ttl(Ttl::new(ms).unwrap());
         let all = [
@@ -120,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ttl_of_zookeeper_3_5_3_is_one_and_the_sessions_of_server_128_are_none() {
+    fn ttl_of_zookeeper_3_5_3_differs_from_sessions_of_server_128() {
         let of = |owner: u64| Lifetime::of(SessionId(owner as i64));
         for ms in [1, 5000, (1 << 40) - 1] {
             let ttl = Lifetime::Ttl(Ttl::new(ms as i64).unwrap());

@@ -1,7 +1,6 @@
-//! One znode, as it is read and written. How the tree keeps it: [`packed`](super::packed).
+//! The unpacked view of one znode. The tree stores znodes in a [packed](super::packed) form.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: show a client the count of creates
-//! that it keeps; [`Node::stat`] translates.
+//! Spec: `spec/5-service.md`.
 
 use super::data::DataRef;
 use super::{AclList, Lifetime, SessionId, Stat, acl};
@@ -10,41 +9,46 @@ use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 use types::Zxid;
 
-/// What a znode of the tree holds, or what a new one is to hold. The numbers are at hand as if they were fields: `node.czxid`.
+/// The content of a znode. It dereferences to its metadata, so `node.czxid` works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Node<'a> {
+    /// The data, which may be null.
     pub data: DataRef<'a>,
+    /// The access control list.
     pub acl: &'a AclList,
-    pub numbers: Numbers,
+    /// The zxids, times and versions.
+    pub numbers: Metadata,
 }
 
-/// What ZooKeeper keeps of a znode's stat (`StatPersisted`), and the number of its children.
+/// The metadata of a znode: ZooKeeper's `StatPersisted` and the number of children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Numbers {
-    /// The zxid that created it.
+pub struct Metadata {
+    /// The zxid of the transaction that created the znode.
     pub czxid: Zxid,
-    /// The zxid that last set its data.
+    /// The zxid of the transaction that last set the data.
     pub mzxid: Zxid,
-    /// The zxid that last created or deleted a child; [`Self::czxid`] before any did.
+    /// The zxid of the transaction that last created or deleted a child. It starts as
+    /// [`Self::czxid`].
     pub pzxid: Zxid,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// The creation time in milliseconds since the Unix epoch.
     pub ctime: i64,
-    /// When its data was last set, in milliseconds since the Unix epoch.
+    /// The time of the last data change in milliseconds since the Unix epoch.
     pub mtime: i64,
-    /// How often its data was set.
+    /// The number of changes to the data.
     pub version: i32,
-    /// How many children were ever created under it. A client sees something else: see [`Node::stat`].
+    /// The number of children that were ever created. Clients see another value; see
+    /// [`Node::stat`].
     pub cversion: i32,
-    /// How often its ACL was set.
+    /// The number of changes to the ACL.
     pub aversion: i32,
-    /// The session whose end deletes it, or what else ends its life: see [`Lifetime::of`].
+    /// The session that owns the znode, or an encoded lifetime; see [`Lifetime::of`].
     pub ephemeral_owner: SessionId,
-    /// How many children it has.
+    /// The current number of children.
     pub num_children: u32,
 }
 
-impl Numbers {
-    /// Those of a znode that a transaction at `zxid` and `time` creates.
+impl Metadata {
+    /// Returns the metadata of a znode that is created at `zxid` and `time` (Unix milliseconds).
     pub fn new(zxid: Zxid, time: i64, owner: SessionId) -> Self {
         Self {
             czxid: zxid,
@@ -62,28 +66,28 @@ impl Numbers {
 }
 
 impl Node<'_> {
-    /// A znode that every tree has from the start: all its numbers are 0 and all may do all.
+    /// Returns the content of a built-in znode: empty data, an open ACL, and all metadata zero.
     pub fn initial() -> Self {
         static OPEN: LazyLock<AclList> = LazyLock::new(acl::open_unsafe);
         Self {
             data: DataRef::default(),
             acl: &OPEN,
-            numbers: Numbers::new(Zxid::ZERO, 0, SessionId::default()),
+            numbers: Metadata::new(Zxid::ZERO, 0, SessionId::default()),
         }
     }
 
-    /// What ends its life.
+    /// Returns the lifetime of the znode.
     pub fn lifetime(&self) -> Lifetime {
         Lifetime::of(self.ephemeral_owner)
     }
 
-    /// Whether the znode goes with a session.
+    /// Returns whether the znode is deleted when its session ends.
     pub fn is_ephemeral(&self) -> bool {
         self.lifetime() == Lifetime::Ephemeral
     }
 
-    /// What a client is told. Its `cversion` counts creates and deletes of children: each child was
-    /// created, and all but those that are there now were deleted.
+    /// Returns the stat that clients see. Its `cversion` counts both creations and deletions of
+    /// children, which is twice the number of creations minus the current number of children.
     pub fn stat(&self) -> Stat {
         let num_children = self.num_children as i32;
         Stat {
@@ -94,7 +98,7 @@ impl Node<'_> {
             version: self.version,
             cversion: self.cversion.wrapping_mul(2).wrapping_sub(num_children),
             aversion: self.aversion,
-            // Of what is no session clients are not told.
+            // Clients see only real session ids, not encoded lifetimes.
             ephemeral_owner: match self.lifetime() {
                 Lifetime::Ephemeral => self.ephemeral_owner,
                 Lifetime::Persistent | Lifetime::Container | Lifetime::Ttl(_) => SessionId(0),
@@ -107,15 +111,15 @@ impl Node<'_> {
 }
 
 impl Deref for Node<'_> {
-    type Target = Numbers;
+    type Target = Metadata;
 
-    fn deref(&self) -> &Numbers {
+    fn deref(&self) -> &Metadata {
         &self.numbers
     }
 }
 
 impl DerefMut for Node<'_> {
-    fn deref_mut(&mut self) -> &mut Numbers {
+    fn deref_mut(&mut self) -> &mut Metadata {
         &mut self.numbers
     }
 }

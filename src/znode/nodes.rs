@@ -1,11 +1,14 @@
-//! Where the tree keeps its znodes: by the paths of their parents, in [families](super::family).
+//! The storage for all znodes of a tree, grouped by parent into [child lists](super::children).
 //!
-//! All families stand in one index. Nested ones would be dropped, compared and hashed recursively, along paths as deep as a client likes.
+//! All child lists are in one flat index. A nested structure would be dropped, compared and hashed
+//! recursively, and a client could make it arbitrarily deep.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: let the order of families be seen outside of the tree, as it depends on the
-//! build of the program; or compare and hash by anything but the znodes, in whatever order they came.
+//! The order of the child lists depends on the build of the program, so it is never visible outside
+//! the tree. Equality and hashing depend only on the znodes, not on their insertion order.
+//!
+//! Spec: `spec/5-service.md`.
 
-use super::family::{Family, Key};
+use super::children::{ChildList, Key};
 use super::index::{Index, Item};
 use super::packed::{Packed, Znode};
 use super::page::Page;
@@ -16,16 +19,16 @@ use std::hash::{Hash, Hasher};
 /// Every znode of a tree.
 #[derive(Clone)]
 pub(super) struct Nodes {
-    /// None is empty.
-    families: Index<Family>,
+    /// The child lists, none of which is empty.
+    child_lists: Index<ChildList>,
     count: usize,
 }
 
 impl Nodes {
-    /// These families, which are in order and have so many znodes.
-    pub(super) fn of(families: Vec<Family>, count: usize) -> Self {
-        let families = Index::of(families);
-        Self { families, count }
+    /// Creates the storage from sorted child lists that contain `count` znodes in total.
+    pub(super) fn of(child_lists: Vec<ChildList>, count: usize) -> Self {
+        let child_lists = Index::of(child_lists);
+        Self { child_lists, count }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -34,72 +37,72 @@ impl Nodes {
 
     pub(super) fn get(&self, path: &str) -> Option<Znode<'_>> {
         let (prefix, name) = path::prefix_and_name(path);
-        self.family(prefix)?.get(name.as_bytes())
+        self.child_list(prefix)?.get(name.as_bytes())
     }
 
-    /// The children of the znode at a path, in the order of their names.
+    /// Iterates over the children of `parent`, sorted by name.
     pub(super) fn below(&self, parent: &str) -> impl Iterator<Item = Znode<'_>> + use<'_> {
-        let family = self.family(&path::join(parent, ""));
-        family.into_iter().flat_map(Family::znodes)
+        let child_list = self.child_list(&path::join(parent, ""));
+        child_list.into_iter().flat_map(ChildList::znodes)
     }
 
-    /// Adds a znode where there is none.
+    /// Adds a znode, which must not exist yet.
     pub(super) fn insert(&mut self, path: &str, znode: Znode<'_>) {
         let (prefix, _) = path::prefix_and_name(path);
         self.count += 1;
-        if let Some(family) = self.family_mut(prefix) {
-            return family.insert(znode);
+        if let Some(child_list) = self.child_list_mut(prefix) {
+            return child_list.insert(znode);
         }
-        let new = Family::of(Key::new(prefix), [Page::of(znode)]);
-        let neighbour = self.families.at(new.key()).cloned();
-        let mut both: Vec<Family> = neighbour.into_iter().chain([new]).collect();
+        let new = ChildList::of(Key::new(prefix), [Page::of(znode)]);
+        let neighbour = self.child_lists.at(new.key()).cloned();
+        let mut both: Vec<ChildList> = neighbour.into_iter().chain([new]).collect();
         both.sort_by(|one, other| one.key().cmp(other.key()));
-        Key::with(prefix, |key| self.families.replace(key, both));
+        Key::with(prefix, |key| self.child_lists.replace(key, both));
     }
 
-    /// Changes a znode, if it is there. Its name and its ACL stay.
+    /// Changes a znode if it exists. The name and the ACL must stay the same.
     pub(super) fn edit(&mut self, path: &str, change: impl FnOnce(Znode<'_>) -> Packed) {
         let (prefix, name) = path::prefix_and_name(path);
-        if let Some(family) = self.family_mut(prefix) {
-            family.edit(name.as_bytes(), change);
+        if let Some(child_list) = self.child_list_mut(prefix) {
+            child_list.edit(name.as_bytes(), change);
         }
     }
 
-    /// Takes away a znode, if it is there, and says what a last look at it has found.
+    /// Removes a znode if it exists, and returns the result of calling `look` with it.
     pub(super) fn remove<R>(&mut self, path: &str, look: impl FnOnce(Znode<'_>) -> R) -> Option<R> {
         let (prefix, name) = path::prefix_and_name(path);
-        let family = self.family_mut(prefix)?;
+        let child_list = self.child_list_mut(prefix)?;
         let mut found = None;
-        family.remove(name.as_bytes(), |znode| found = Some(look(znode)));
-        if family.is_empty() {
-            Key::with(prefix, |key| self.families.replace(key, []));
+        child_list.remove(name.as_bytes(), |znode| found = Some(look(znode)));
+        if child_list.is_empty() {
+            Key::with(prefix, |key| self.child_lists.replace(key, []));
         }
         self.count -= usize::from(found.is_some());
         found
     }
 
-    /// See [`Family::share_with`].
+    /// See [`ChildList::share_with`].
     pub(super) fn share_with(&mut self, other: &Self, path: &str) {
         let (prefix, name) = path::prefix_and_name(path);
-        if let (Some(own), Some(theirs)) = (self.family_mut(prefix), other.family(prefix)) {
+        if let (Some(own), Some(theirs)) = (self.child_list_mut(prefix), other.child_list(prefix)) {
             own.share_with(theirs, name.as_bytes());
         }
     }
 
-    fn family(&self, prefix: &str) -> Option<&Family> {
-        let family = Key::with(prefix, |key| self.families.at(key));
-        family.filter(|family| family.prefix() == prefix.as_bytes())
+    fn child_list(&self, prefix: &str) -> Option<&ChildList> {
+        let child_list = Key::with(prefix, |key| self.child_lists.at(key));
+        child_list.filter(|child_list| child_list.prefix() == prefix.as_bytes())
     }
 
-    fn family_mut(&mut self, prefix: &str) -> Option<&mut Family> {
-        let family = Key::with(prefix, |key| self.families.at_mut(key));
-        family.filter(|family| family.prefix() == prefix.as_bytes())
+    fn child_list_mut(&mut self, prefix: &str) -> Option<&mut ChildList> {
+        let child_list = Key::with(prefix, |key| self.child_lists.at_mut(key));
+        child_list.filter(|child_list| child_list.prefix() == prefix.as_bytes())
     }
 }
 
 impl PartialEq for Nodes {
     fn eq(&self, other: &Self) -> bool {
-        let (own, theirs) = (&self.families, &other.families);
+        let (own, theirs) = (&self.child_lists, &other.child_lists);
         own.is(theirs) || self.count == other.count && own.iter().eq(theirs.iter())
     }
 }
@@ -110,16 +113,16 @@ impl Hash for Nodes {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_usize(self.count);
         let mut last_acl = None;
-        for family in self.families.iter() {
-            family.prefix().hash(state); // With its length, as all that follows.
-            for znode in family.znodes() {
-                // Most have the ACL of the one before, which would take longer than all the rest.
+        for child_list in self.child_lists.iter() {
+            child_list.prefix().hash(state); // Like the slices below, this hashes the length too.
+            for znode in child_list.znodes() {
+                // Hashing an ACL is slow, and most znodes have the same ACL as the previous one.
                 let is_new = last_acl
                     .replace(znode.acl)
                     .is_none_or(|last| !znode.has(last));
                 (znode.bytes, is_new.then_some(znode.acl), znode.long).hash(state);
             }
-            state.write_usize(0); // No znode has that length.
+            state.write_usize(0); // This marks the end of the list, because no znode has length 0.
         }
     }
 }
@@ -127,9 +130,9 @@ impl Hash for Nodes {
 impl fmt::Debug for Nodes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut map = f.debug_map();
-        for family in self.families.iter() {
-            for znode in family.znodes() {
-                let path = [family.prefix(), znode.name].concat();
+        for child_list in self.child_lists.iter() {
+            for znode in child_list.znodes() {
+                let path = [child_list.prefix(), znode.name].concat();
                 map.entry(&String::from_utf8_lossy(&path), &znode.node());
             }
         }

@@ -1,81 +1,83 @@
-//! How the tree keeps a znode: as a few bytes in a [page](super::page).
+//! The compact encoding of a znode within a [page](super::page).
 //!
-//! Servers have millions of znodes, and most of them are small and were never changed. So a znode is as short as can be:
+//! A server may hold millions of znodes, most of which are small and never modified. A packed znode
+//! has these fields:
 //!
-//! | bytes | |
+//! | bytes | content |
 //! | --- | --- |
-//! | 2 and more | the length of its name, and that of all after the name |
-//! | | the name |
-//! | 1 | the kind of its data, and which groups of numbers follow |
-//! | 4 | its part of the [digest], which is taken out again with the next change |
-//! | about 11 | its numbers: when it was created, and the groups in which anything is not as it was then |
-//! | the rest | its data, if they are short |
+//! | 2 or more | the length of the name, and the length of everything after the name |
+//! | variable | the name |
+//! | 1 | flags: the kind of data, and the groups of metadata that follow |
+//! | 4 | the znode's contribution to the [digest], which the next change subtracts |
+//! | about 11 | the creation zxid and time, and each group of metadata that has changed |
+//! | the rest | the data, if it is short |
 //!
-//! Numbers have seven bits in a byte, and the last byte says so (LEB128): small ones take one byte, and none is ever cut. Zxids
-//! and times are written as what has passed since the creation.
+//! Numbers are LEB128 varints. Zxids and times are stored as offsets from the creation.
 //!
-//! A change packs it anew. So long data are beside it: who adds a child to a znode of a megabyte copies no megabyte.
+//! Every change packs the znode again. Long data is therefore stored out of line, so that adding a
+//! child to a large znode does not copy its data.
 //!
-//! What it must never do: pack two equal znodes differently. They are compared and hashed as they are.
+//! The encoding is canonical: equal znodes have equal bytes, which are compared and hashed
+//! directly.
 
 use super::data::DataRef;
-use super::node::{Node, Numbers};
+use super::node::{Metadata, Node};
 use super::{AclList, SessionId, digest, pieces};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use types::Zxid;
 
-/// Longer data are beside the znode.
-pub(super) const SHORT: usize = 1024;
+/// The maximum length in bytes of inline data. Longer data is stored out of line.
+pub(super) const MAX_INLINE_BYTES: usize = 1024;
 
-/// The byte after the name: what kind of data there is ...
+// The low two bits of the flags give the kind of data.
 const NULL: u8 = 0;
-const WITHIN: u8 = 1;
-const BESIDE: u8 = 2;
+const INLINE: u8 = 1;
+const OUT_OF_LINE: u8 = 2;
 const KIND: u8 = 3;
-/// ... and which numbers are not those of a new znode that nobody owns: of its owner, ...
+/// The flag for an owner other than 0.
 const OWNED: u8 = 4;
-/// ... of its data (mzxid, mtime, version), ...
+/// The flag for changed data: `mzxid`, `mtime` and `version` follow.
 const SET: u8 = 8;
-/// ... of its children (pzxid, cversion, num_children), ...
+/// The flag for changed children: `pzxid`, `cversion` and `num_children` follow.
 const PARENT: u8 = 16;
-/// ... and of its ACL (aversion).
-const PERMITTED: u8 = 32;
+/// The flag for a changed ACL: `aversion` follows.
+const ACL_CHANGED: u8 = 32;
 
-/// A znode on its way into a page.
+/// A packed znode that is not yet stored in a page.
 pub(super) struct Packed {
-    bytes: SmallVec<[u8; pieces::USUAL]>,
+    bytes: SmallVec<[u8; pieces::TYPICAL_BYTES]>,
     long: Option<Bytes>,
 }
 
 impl Packed {
-    /// Packs all of a znode but its ACL and the path of its parent. `name` is the end of `path`.
+    /// Packs a znode, except for its ACL and its parent's path. `name` is the last part of `path`.
     pub(super) fn new(path: &str, name: &[u8], node: &Node<'_>) -> Self {
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),
-            data if data.len() <= SHORT => (WITHIN, data.bytes(), None),
-            DataRef::Bytes(data) => (BESIDE, &[][..], Some(Bytes::copy_from_slice(data))),
-            DataRef::Shared(data) => (BESIDE, &[][..], Some(data.clone())),
+            data if data.len() <= MAX_INLINE_BYTES => (INLINE, data.bytes(), None),
+            DataRef::Bytes(data) => (OUT_OF_LINE, &[][..], Some(Bytes::copy_from_slice(data))),
+            DataRef::Shared(data) => (OUT_OF_LINE, &[][..], Some(data.clone())),
         };
-        let mut digits = Digits::default();
-        let groups = digits.put_all(&node.numbers);
+        let mut varints = Varints::default();
+        let groups = varints.put_all(&node.numbers);
         let [a, b, c, d] = digest::of_node(path, node).to_le_bytes();
         let fixed = [kind | groups, a, b, c, d];
-        let count = digits.length;
-        digits.put(name.len() as u64);
-        digits.put((fixed.len() + count + within.len()) as u64);
-        let (numbers, lengths) = digits.bytes[..digits.length].split_at(count);
+        let count = varints.length;
+        varints.put(name.len() as u64);
+        varints.put((fixed.len() + count + within.len()) as u64);
+        let (numbers, lengths) = varints.bytes[..varints.length].split_at(count);
         let parts = [lengths, name, &fixed, numbers, within];
-        let bytes = pieces::join::<{ pieces::USUAL }, _>(&parts, SmallVec::from_slice);
+        let bytes = pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, SmallVec::from_slice);
         Self { bytes, long }
     }
 
-    /// The znode that it is with this ACL.
+    /// Returns a view of this znode with the given ACL.
     pub(super) fn znode<'a>(&'a self, acl: &'a AclList) -> Znode<'a> {
         Znode::take(&mut &self.bytes[..], acl, self.long.as_ref()).expect("it was packed")
     }
 
-    /// Its bytes, if it has nothing beside them.
+    /// Returns the packed bytes, or `None` if the data is stored out of line.
     pub(super) fn whole(&self) -> Option<&[u8]> {
         self.long.is_none().then_some(&self.bytes)
     }
@@ -88,21 +90,21 @@ impl From<Znode<'_>> for Packed {
     }
 }
 
-/// A packed znode, where it lies.
+/// A borrowed view of a packed znode.
 #[derive(Clone, Copy)]
 pub(super) struct Znode<'a> {
-    /// All of them.
+    /// The complete encoding.
     pub(super) bytes: &'a [u8],
-    /// The end of its path; what is only to be compared or sent need not be a string.
+    /// The last part of the path. Comparing and sending it needs no UTF-8 validation.
     pub(super) name: &'a [u8],
     after_name: &'a [u8],
     pub(super) acl: &'a AclList,
-    /// Its data, if they are beside it.
+    /// The data, if it is stored out of line.
     pub(super) long: Option<&'a Bytes>,
 }
 
 impl<'a> Znode<'a> {
-    /// Takes the first of some packed znodes, if any is left.
+    /// Removes the first packed znode from `all`. Returns `None` if `all` is empty.
     #[inline]
     pub(super) fn take(
         all: &mut &'a [u8],
@@ -123,11 +125,11 @@ impl<'a> Znode<'a> {
     }
 
     pub(super) fn name_as_str(self) -> &'a str {
-        // It was one when it was packed.
+        // The name was valid UTF-8 when it was packed.
         str::from_utf8(self.name).unwrap_or_default()
     }
 
-    /// Its part of the digest of the tree.
+    /// Returns this znode's contribution to the digest of the tree.
     pub(super) fn digest(self) -> u64 {
         u32::from_le_bytes([1, 2, 3, 4].map(|at| self.after_name[at])).into()
     }
@@ -146,12 +148,12 @@ impl<'a> Znode<'a> {
         }
     }
 
-    /// Whether it ever had a child.
+    /// Returns whether the znode has ever had a child.
     pub(super) fn was_parent(self) -> bool {
         self.after_name[0] & PARENT != 0
     }
 
-    /// Whether this is its ACL.
+    /// Returns whether the znode has the given ACL.
     pub(super) fn has(self, acl: &AclList) -> bool {
         AclList::ptr_eq(self.acl, acl) || self.acl == acl
     }
@@ -159,33 +161,34 @@ impl<'a> Znode<'a> {
 
 impl PartialEq for Znode<'_> {
     fn eq(&self, other: &Self) -> bool {
-        // To compare a megabyte would take as long as to copy it.
-        let place = |znode: &Self| znode.long.map(|data| data.as_ptr_range());
-        let has_data = || place(self) == place(other) || self.long == other.long;
+        // Compare pointers first, because comparing long data is as slow as copying it.
+        let position = |znode: &Self| znode.long.map(|data| data.as_ptr_range());
+        let has_data = || position(self) == position(other) || self.long == other.long;
         self.bytes == other.bytes && self.has(other.acl) && has_data()
     }
 }
 
-/// Some numbers, written.
-struct Digits {
-    bytes: [u8; Self::MOST],
+/// A buffer of encoded varints.
+struct Varints {
+    bytes: [u8; Self::MAX_BYTES],
     length: usize,
 }
 
-impl Default for Digits {
+impl Default for Varints {
     fn default() -> Self {
         Self {
-            bytes: [0; Self::MOST],
+            bytes: [0; Self::MAX_BYTES],
             length: 0,
         }
     }
 }
 
-impl Digits {
-    /// Six numbers of 64 bits and two lengths, four numbers of 32 bits.
-    const MOST: usize = 8 * 10 + 4 * 5;
+impl Varints {
+    /// The capacity in bytes, for six 64-bit numbers, two lengths and four 32-bit numbers.
+    const MAX_BYTES: usize = 8 * 10 + 4 * 5;
 
-    /// Writes a number, seven bits in a byte, the lowest first. All bytes but the last have the highest bit.
+    /// Writes a varint: seven bits per byte, low bits first, with the top bit set except in the
+    /// last byte.
     fn put(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.bytes[self.length] = number as u8 | 0x80;
@@ -196,8 +199,8 @@ impl Digits {
         self.length += 1;
     }
 
-    /// Writes the numbers of a znode, and says which groups they are.
-    fn put_all(&mut self, numbers: &Numbers) -> u8 {
+    /// Writes the metadata of a znode and returns the flags of the groups that it wrote.
+    fn put_all(&mut self, numbers: &Metadata) -> u8 {
         let since = |zxid: Zxid| zxid.0.wrapping_sub(numbers.czxid.0);
         self.put(numbers.czxid.0);
         self.put(numbers.ctime as u64);
@@ -215,15 +218,15 @@ impl Digits {
         let cversion = u64::from(numbers.cversion as u32);
         let num_children = u64::from(numbers.num_children);
         put_group(PARENT, &[since(numbers.pzxid), cversion, num_children]);
-        put_group(PERMITTED, &[u64::from(numbers.aversion as u32)]);
+        put_group(ACL_CHANGED, &[u64::from(numbers.aversion as u32)]);
         groups
     }
 }
 
-/// Reads the numbers of a znode, of which these groups are there.
-fn take_all(groups: u8, bytes: &mut &[u8]) -> Numbers {
+/// Reads the metadata of a znode. `groups` has the flags of the groups that are present.
+fn take_all(groups: u8, bytes: &mut &[u8]) -> Metadata {
     let (czxid, ctime) = (Zxid(take(bytes)), take(bytes) as i64);
-    let mut numbers = Numbers::new(czxid, ctime, SessionId::default());
+    let mut numbers = Metadata::new(czxid, ctime, SessionId::default());
     if groups & OWNED != 0 {
         numbers.ephemeral_owner = SessionId(take(bytes) as i64);
     }
@@ -237,13 +240,13 @@ fn take_all(groups: u8, bytes: &mut &[u8]) -> Numbers {
         numbers.cversion = take(bytes) as i32;
         numbers.num_children = take(bytes) as u32;
     }
-    if groups & PERMITTED != 0 {
+    if groups & ACL_CHANGED != 0 {
         numbers.aversion = take(bytes) as i32;
     }
     numbers
 }
 
-/// Reads a number that [`Digits::put`] wrote.
+/// Reads a number that [`Varints::put`] wrote.
 #[inline]
 fn take(bytes: &mut &[u8]) -> u64 {
     let mut number = 0;
@@ -264,14 +267,14 @@ mod tests {
     use crate::acl;
     use proptest::prelude::*;
 
-    /// Numbers that are usual, and the largest and smallest.
+    /// Generates typical numbers and boundary values.
     fn number() -> impl Strategy<Value = i64> {
         let ends = prop::sample::select(vec![0, 1, 127, 128, i64::MAX, i64::MIN, -1]);
         prop_oneof![3 => ends, 1 => any::<i64>(), 2 => 0..1000i64]
     }
 
-    fn numbers() -> impl Strategy<Value = Numbers> {
-        prop::array::uniform10(number()).prop_map(|of| Numbers {
+    fn numbers() -> impl Strategy<Value = Metadata> {
+        prop::array::uniform10(number()).prop_map(|of| Metadata {
             czxid: Zxid(of[0] as u64),
             mzxid: Zxid(of[1] as u64),
             pzxid: Zxid(of[2] as u64),
@@ -287,10 +290,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_znode_is_what_was_packed(
+        fn packing_round_trips(
             numbers in numbers(),
             path in "/[aé]{0,200}",
-            length in prop_oneof![Just(None), (0..300usize).prop_map(Some), (SHORT - 1..SHORT + 3).prop_map(Some)],
+            length in prop_oneof![Just(None), (0..300usize).prop_map(Some), (MAX_INLINE_BYTES - 1..MAX_INLINE_BYTES + 3).prop_map(Some)],
         ) {
             let acl = acl::open_unsafe();
             let bytes = length.map(|length| Bytes::from(vec![7; length]));
@@ -312,7 +315,7 @@ mod tests {
     #[test]
     fn long_data_are_kept_without_a_copy() {
         let acl = acl::open_unsafe();
-        let data = Bytes::from(vec![7; SHORT + 1]);
+        let data = Bytes::from(vec![7; MAX_INLINE_BYTES + 1]);
         let mut node = Node {
             data: DataRef::Shared(&data),
             ..Node::initial()

@@ -1,9 +1,12 @@
-//! Some siblings in one piece of memory: [packed](super::packed), one after the other, in the order of their names.
+//! A page: consecutive [packed](super::packed) siblings in one allocation, sorted by name.
 //!
-//! An allocation for each znode would cost half as much as a usual one has, and who lists or writes them would wait for the memory at each.
-//! A change copies the page, so that is small. All znodes of a page have one ACL, and one that is long or has long data has a page for itself.
+//! One allocation per znode would add half of a typical znode's size, and iteration would miss the
+//! cache at every znode. Pages are small, because a change copies the whole page.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: be empty; or copy what is long because a neighbour changes.
+//! A page is never empty, and all of its znodes have the same ACL. A znode with a long name or long
+//! data has its own page, so a change to a neighbour does not copy it.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::index::Item;
 use super::packed::{Packed, Znode};
@@ -13,30 +16,32 @@ use smallvec::SmallVec;
 use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
-/// A page of several znodes has so many bytes at most: with its header and two counts that is a size which allocators have.
-const ROOM: usize = 1024 - size_of::<Header>() - 2 * size_of::<usize>();
+/// The maximum size of a page with several znodes. With the header and two counters, the allocation
+/// is 1 KiB, which is a common allocator size class.
+const MAX_PAGE_BYTES: usize = 1024 - size_of::<Header>() - 2 * size_of::<usize>();
 
-/// It takes no more znodes beyond so many: each grows by some bytes when it is first set, which would cut every page.
-const FULL: usize = ROOM - 128;
+/// The size above which a page accepts no new znodes. A znode grows by a few bytes when its data is
+/// first set, and without spare capacity that would split every page.
+const FILL_LIMIT_BYTES: usize = MAX_PAGE_BYTES - 128;
 
-/// The processor fetches so many bytes at a time.
-const LINE: usize = 64;
+/// The size of a cache line.
+const CACHE_LINE_BYTES: usize = 64;
 
-/// A clone shares it.
+/// A reference-counted page.
 #[derive(Clone)]
 pub(super) struct Page(ThinArc<Header, u8>);
 
 struct Header {
     acl: AclList,
-    /// Those of its one znode, if they are long.
+    /// The out-of-line data of the page's only znode, if it has any.
     data: Option<Box<Bytes>>,
 }
 
-/// What becomes of one page.
+/// The pages that replace one page after a change.
 pub(super) type Pages = SmallVec<[Page; 3]>;
 
 impl Page {
-    /// A page for one znode.
+    /// Creates a page with one znode.
     pub(super) fn of(znode: Znode<'_>) -> Self {
         Self::new(znode.bytes, znode.acl, znode.long)
     }
@@ -46,40 +51,49 @@ impl Page {
         Self(ThinArc::from_header_and_slice(Header { acl, data }, bytes))
     }
 
-    /// A page of these pieces, which have the ACL of this one and no long data.
+    /// Creates a page from packed znodes that have this page's ACL and no out-of-line data.
     fn of_pieces(&self, pieces: &[&[u8]]) -> Self {
-        pieces::join::<ROOM, _>(pieces, |bytes| Self::new(bytes, self.acl(), None))
+        pieces::join::<MAX_PAGE_BYTES, _>(pieces, |bytes| Self::new(bytes, self.acl(), None))
     }
 
     pub(super) fn znodes(&self) -> impl Iterator<Item = Znode<'_>> {
-        // Where a znode begins is known only when the one before it has come. So the memory is asked for all of them first.
-        let lines = self.bytes().iter().take(ROOM).step_by(LINE);
+        // The offset of each znode depends on the previous one. Touching every cache line first
+        // lets the processor fetch them in parallel.
+        let lines = self
+            .bytes()
+            .iter()
+            .take(MAX_PAGE_BYTES)
+            .step_by(CACHE_LINE_BYTES);
         std::hint::black_box(lines.fold(0, |all, byte| all ^ byte));
         let (mut rest, acl, long) = (self.bytes(), self.acl(), self.long());
         std::iter::from_fn(move || Znode::take(&mut rest, acl, long))
     }
 
-    /// The znode with this name, and which bytes it is.
+    /// Returns the znode with this name and its byte range within the page.
     pub(super) fn find(&self, name: &[u8]) -> Option<(Znode<'_>, Range<usize>)> {
         let mut end = 0;
-        // Siblings most often differ at the end.
+        // The names of siblings most often differ in the last byte.
         let is_it = |own: &[u8]| own.last() == name.last() && own == name;
         let mut znodes = self.znodes().inspect(|znode| end += znode.bytes.len());
         let znode = znodes.find(|znode| is_it(znode.name))?;
         Some((znode, end - znode.bytes.len()..end))
     }
 
-    /// Where a znode with this name belongs.
+    /// Returns the empty byte range at which a znode with this name would be inserted.
     pub(super) fn gap(&self, name: &[u8]) -> Range<usize> {
         let before = self.znodes().take_while(|znode| znode.name < name);
-        let place = before.map(|znode| znode.bytes.len()).sum();
-        place..place
+        let position = before.map(|znode| znode.bytes.len()).sum();
+        position..position
     }
 
-    /// What becomes of the page if a znode, or nothing, takes the place of these bytes. One that does not fit cuts it there: so siblings that
-    /// come in order leave full pages behind.
-    pub(super) fn with(&self, place: Range<usize>, znode: Option<Znode<'_>>) -> Pages {
-        let (before, after) = (&self.bytes()[..place.start], &self.bytes()[place.end..]);
+    /// Returns the pages that result from replacing a byte range with a znode, or from removing it.
+    /// If the znode does not fit, the page is split at that range, so siblings that are created in
+    /// order leave full pages.
+    pub(super) fn with(&self, position: Range<usize>, znode: Option<Znode<'_>>) -> Pages {
+        let (before, after) = (
+            &self.bytes()[..position.start],
+            &self.bytes()[position.end..],
+        );
         let part = |pieces: &[&[u8]]| match pieces.iter().map(|piece| piece.len()).sum() {
             0 => None,
             length if length == self.bytes().len() => Some(self.clone()),
@@ -88,9 +102,13 @@ impl Page {
         let Some(znode) = znode else {
             return part(&[before, after]).into_iter().collect();
         };
-        let room = if place.is_empty() { FULL } else { ROOM };
+        let limit = if position.is_empty() {
+            FILL_LIMIT_BYTES
+        } else {
+            MAX_PAGE_BYTES
+        };
         let mut pages = Pages::new();
-        if before.len() + znode.bytes.len() + after.len() <= room && self.takes(znode) {
+        if before.len() + znode.bytes.len() + after.len() <= limit && self.takes(znode) {
             pages.push(self.of_pieces(&[before, znode.bytes, after]));
         } else {
             let all = [part(&[before]), Some(Self::of(znode)), part(&[after])];
@@ -99,30 +117,31 @@ impl Page {
         pages
     }
 
-    /// Writes a znode over these bytes, if it is just as long and nobody shares the page. Says whether it has.
-    pub(super) fn overwrite(&mut self, place: Range<usize>, packed: &Packed) -> bool {
+    /// Overwrites a byte range in place if the znode has the same length and the page is not
+    /// shared. Returns whether it did.
+    pub(super) fn overwrite(&mut self, position: Range<usize>, packed: &Packed) -> bool {
         let Some(bytes) = packed.whole().filter(|_| self.long().is_none()) else {
             return false;
         };
-        bytes.len() == place.len()
+        bytes.len() == position.len()
             && self.0.with_arc_mut(|page| {
                 let page = Arc::get_mut(page).map(|page| page.slice_mut());
-                page.map(|page| page[place].copy_from_slice(bytes))
+                page.map(|page| page[position].copy_from_slice(bytes))
                     .is_some()
             })
     }
 
-    /// Whether it is worth a look at its neighbours, with one of which it may be joined.
+    /// Returns whether the page is small enough to try merging it with a neighbour.
     pub(super) fn is_small(&self) -> bool {
-        self.bytes().len() < FULL / 2 && self.long().is_none()
+        self.bytes().len() < FILL_LIMIT_BYTES / 2 && self.long().is_none()
     }
 
-    /// Whether the two are one piece of memory.
+    /// Returns whether both pages are the same allocation.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.0.heap_ptr() == other.0.heap_ptr()
     }
 
-    /// Whether it can have such a znode beside its own, if there is room.
+    /// Returns whether the znode may share a page with this page's znodes, regardless of size.
     fn takes(&self, znode: Znode<'_>) -> bool {
         self.long().is_none() && znode.long.is_none() && znode.has(self.acl())
     }
@@ -150,36 +169,37 @@ impl Item for Page {
     }
 
     fn join(&self, next: &Self) -> Option<Self> {
-        let fits = self.bytes().len() + next.bytes().len() <= FULL && self.takes(next.first());
+        let fits =
+            self.bytes().len() + next.bytes().len() <= FILL_LIMIT_BYTES && self.takes(next.first());
         fits.then(|| self.of_pieces(&[self.bytes(), next.bytes()]))
     }
 }
 
 impl PartialEq for Page {
     fn eq(&self, other: &Self) -> bool {
-        // The first znode has all that is in the header.
+        // Comparing the first znodes also compares the ACLs and the out-of-line data.
         self.bytes() == other.bytes() && self.first() == other.first()
     }
 }
 
-/// Fills pages with znodes as they come.
+/// Builds pages from a sequence of znodes.
 #[derive(Default)]
-pub(super) struct Filler {
+pub(super) struct PageBuilder {
     full: Pages,
-    /// The page that is not full yet, and where its last znode begins.
+    /// The page that is being filled. `last` is the offset of its last znode.
     open: Vec<u8>,
     last: usize,
     acl: Option<AclList>,
     long: Option<Bytes>,
 }
 
-impl Filler {
+impl PageBuilder {
     pub(super) fn push(&mut self, znode: Znode<'_>) {
         let is_alike = self.acl.as_ref().is_some_and(|acl| znode.has(acl));
         let is_alone = self.long.is_some() || znode.long.is_some();
-        if !is_alike || is_alone || self.open.len() + znode.bytes.len() > FULL {
+        if !is_alike || is_alone || self.open.len() + znode.bytes.len() > FILL_LIMIT_BYTES {
             self.close();
-            self.open.reserve(ROOM);
+            self.open.reserve(MAX_PAGE_BYTES);
             (self.acl, self.long) = (Some(znode.acl.clone()), znode.long.cloned());
         }
         self.last = self.open.len();
@@ -194,7 +214,7 @@ impl Filler {
         )
     }
 
-    /// Changes the last znode, if there is one. Its ACL stays.
+    /// Changes the last znode, if there is one. Its ACL stays the same.
     pub(super) fn edit_last(&mut self, change: impl FnOnce(Znode<'_>) -> Packed) {
         if let Some((packed, acl)) = self.last().map(|last| (change(last), last.acl.clone())) {
             self.open.truncate(self.last);

@@ -1,11 +1,10 @@
-//! Paths of znodes: which are valid, and how they come apart.
+//! Validates and splits znode paths. It accepts exactly the paths that ZooKeeper accepts.
 //!
-//! Spec: `spec/5-service.md`, "The tree"; the rules are those of ZooKeeper's client and server. What
-//! it must never do: accept a path that ZooKeeper refuses, or refuse one that it accepts.
+//! Spec: `spec/5-service.md`.
 
 use thiserror::Error;
 
-/// Why a path is not valid. Positions count UTF-16 units, as ZooKeeper's own messages do.
+/// The reason why a path is invalid. Positions count UTF-16 code units, as in ZooKeeper's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum PathError {
     /// The path has no characters.
@@ -17,24 +16,28 @@ pub enum PathError {
     /// The last character of a path other than the root is a slash.
     #[error("a path must not end with '/'")]
     TrailingSlash,
-    /// Two slashes follow one another.
-    #[error("a path must not hold an empty node name, as at position {0}")]
+    /// The path has two consecutive slashes.
+    #[error("a path must not contain an empty node name (position {0})")]
     EmptyName(usize),
     /// An element is `.` or `..`.
-    #[error("a path must not hold '.' or '..' as a node name, as at position {0}")]
+    #[error("a path must not contain '.' or '..' as a node name (position {0})")]
     Dots(usize),
-    /// A character that no path may hold: NUL, control characters, and the ranges U+D800 to U+F8FF
-    /// (in UTF-16: so every character above U+FFFF too) and U+FFF0 to U+FFFF.
-    #[error("a path must not hold the character U+{unit:04X}, as at position {at}")]
+    /// The path contains NUL, a control character, or a code unit from U+D800 to U+F8FF or from
+    /// U+FFF0 to U+FFFF. The first range includes surrogates, so it excludes all characters above
+    /// U+FFFF.
+    #[error("a path must not contain the character U+{unit:04X} (position {at})")]
     Forbidden {
-        /// The UTF-16 unit.
+        /// The forbidden UTF-16 code unit.
         unit: u16,
-        /// Where it stands.
+        /// The position of the code unit.
         at: usize,
     },
 }
 
-/// Says whether `path` may name a znode.
+/// Checks that `path` is a valid znode path.
+///
+/// # Errors
+/// Returns the first rule that the path violates.
 pub fn validate(path: &str) -> Result<(), PathError> {
     if path.is_empty() {
         return Err(PathError::Empty);
@@ -70,14 +73,17 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     Ok(())
 }
 
-/// Says whether a create of `path` in a sequential mode may go on: the suffix completes the last
-/// name, so it may be empty, `.` or `..` before.
+/// Checks the path of a sequential create. The sequence number completes the last name, so that
+/// name may be empty, `.` or `..`.
+///
+/// # Errors
+/// Returns the first rule that the completed path violates.
 pub fn validate_sequential(path: &str) -> Result<(), PathError> {
     validate(&format!("{path}1"))
 }
 
-/// Whether all after the first slash is printable ASCII, and no name is empty or begins with a dot. Without branches, so that many bytes are
-/// looked at together.
+/// Returns whether the path is printable ASCII and no name is empty or starts with a dot. The loop
+/// has no branches, so the compiler can vectorize it.
 fn is_plain(path: &[u8]) -> bool {
     let pairs = path.iter().zip(&path[1..]);
     pairs.fold(true, |plain, (before, byte)| {
@@ -89,7 +95,7 @@ const fn is_forbidden(unit: u16) -> bool {
     matches!(unit, 0..=0x1f | 0x7f..=0x9f | 0xd800..=0xf8ff | 0xfff0..=0xffff)
 }
 
-/// The path of the znode above; `None` for the root and for what is not an absolute path.
+/// Returns the path of the parent, or `None` for the root and for a path without a slash.
 pub fn parent(path: &str) -> Option<&str> {
     match last_slash(path)? {
         0 if path.len() == 1 => None,
@@ -98,13 +104,13 @@ pub fn parent(path: &str) -> Option<&str> {
     }
 }
 
-/// The last name of the path; empty for the root.
+/// Returns the last name of the path, which is empty for the root.
 pub fn basename(path: &str) -> &str {
     &path[last_slash(path).map_or(0, |slash| slash + 1)..]
 }
 
-/// The path up to and with its last slash, which siblings have in common; and the last name. The root is not among its own children: it is
-/// the name `/` after nothing.
+/// Splits a path after its last slash, into the prefix that all siblings share and the name. The
+/// root has an empty prefix and the name `/`, so that it is not its own child.
 pub(super) fn prefix_and_name(path: &str) -> (&str, &str) {
     match path {
         "/" => ("", path),
@@ -112,12 +118,12 @@ pub(super) fn prefix_and_name(path: &str) -> (&str, &str) {
     }
 }
 
-/// Names are short: what `str::rfind` does first, to be fast in a long text, takes longer than this.
+/// Finds the last slash. For short names, a plain loop is faster than `str::rfind`.
 fn last_slash(path: &str) -> Option<usize> {
     path.bytes().rposition(|byte| byte == b'/')
 }
 
-/// The path of the child `name` of `parent`.
+/// Returns the path of the child `name` of `parent`.
 pub fn join(parent: &str, name: &str) -> String {
     let parent = if parent == "/" { "" } else { parent };
     [parent, "/", name].concat()
@@ -167,7 +173,7 @@ mod tests {
         for allowed in [' ', '~', '\u{a0}', '\u{d7ff}', '\u{f900}', '\u{ffef}'] {
             assert_eq!(validate(&format!("/{allowed}")), Ok(()), "{allowed:?}");
         }
-        // ZooKeeper looks at the two halves that UTF-16 has of a character beyond U+FFFF.
+        // ZooKeeper checks the two UTF-16 surrogates of a character above U+FFFF.
         let expected = PathError::Forbidden {
             unit: 0xd83d,
             at: 1,
@@ -198,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_judged_without_a_panic(path in "\\PC*|[/.a\\x00]*") {
+        fn validation_never_panics(path in "\\PC*|[/.a\\x00]*") {
             let _ = validate(&path);
             let _ = validate_sequential(&path);
             let _ = (parent(&path), basename(&path));

@@ -1,9 +1,10 @@
-//! Quotas: how many znodes and bytes there may be below a path, and how many there are.
+//! Quotas, which limit the number of znodes and bytes in a subtree.
 //!
-//! Spec: `spec/5-service.md`, "Quotas". The limits on `/a` stand in the data of
-//! `/zookeeper/quota/a/zookeeper_limits`, as a client has written them; what there is stands in
-//! `/zookeeper/quota/a/zookeeper_stats`, and follows every transaction. What this must never do: count
-//! anything but the tree and its transactions, so that all servers count the same.
+//! A client stores the limits for `/a` in `/zookeeper/quota/a/zookeeper_limits`. The tree keeps the
+//! current usage in `/zookeeper/quota/a/zookeeper_stats` and updates it with every transaction. The
+//! usage depends only on the transactions, so it is the same on all servers.
+//!
+//! Spec: `spec/5-service.md`.
 //!
 //! Departs from ZooKeeper: D63 in `spec/deviations.toml`.
 
@@ -11,24 +12,29 @@ use super::{Tree, path};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Where quotas stand: that of a path below its own, as the data of two znodes.
+/// The root of all quota znodes. The quota for a path is stored below this prefix plus the path.
 pub const QUOTAS: &str = "/zookeeper/quota";
+/// The name of the znode that holds the limits of a quota.
 pub const LIMITS: &str = "zookeeper_limits";
+/// The name of the znode that holds the current usage of a quota.
 pub const STATS: &str = "zookeeper_stats";
 
-/// The names of limits.
+/// The key for the number of znodes, and for its soft limit.
 pub const COUNT: &str = "count";
+/// The key for the number of data bytes, and for its soft limit.
 pub const BYTES: &str = "bytes";
+/// The key for the hard limit on the number of znodes.
 pub const COUNT_HARD: &str = "countHardLimit";
+/// The key for the hard limit on the number of data bytes.
 pub const BYTES_HARD: &str = "byteHardLimit";
 
-/// Numbers by name, as ZooKeeper writes them: `count=3,bytes=40=;countHardLimit=5`. What cannot be read is
-/// left out.
+/// The limits or the usage of a quota (ZooKeeper's `StatsTrack`), in the format
+/// `count=3,bytes=40=;countHardLimit=5`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Track(BTreeMap<String, i64>);
+pub struct StatsTrack(BTreeMap<String, i64>);
 
-impl Track {
-    /// Those in a znode's data.
+impl StatsTrack {
+    /// Parses the data of a quota znode. Malformed entries are ignored.
     pub fn of(data: &[u8]) -> Self {
         let text = String::from_utf8_lossy(data);
         let pairs = text.split([',', ';']).filter_map(|pair| {
@@ -40,7 +46,7 @@ impl Track {
         Self(pairs.collect())
     }
 
-    /// -1 stands for no number.
+    /// Returns the value for a key, or -1 if it is not set.
     fn get(&self, name: &str) -> i64 {
         self.0.get(name).copied().unwrap_or(-1)
     }
@@ -49,12 +55,12 @@ impl Track {
         Some(self.get(name)).filter(|limit| *limit > -1)
     }
 
-    /// Sets one; -1 is no limit.
+    /// Sets the value for a key. The value -1 means no limit.
     pub fn set(&mut self, name: &str, value: i64) {
         self.0.insert(name.to_owned(), value);
     }
 
-    /// Whether there is any number.
+    /// Returns whether no limit is set.
     pub fn is_unlimited(&self) -> bool {
         self.0.values().all(|limit| *limit == -1)
     }
@@ -65,8 +71,9 @@ impl Track {
     }
 }
 
-/// Old clients read the first two numbers only, and the second up to an equals sign.
-impl fmt::Display for Track {
+/// Uses ZooKeeper's format. Old clients read only the first two numbers, and stop at an equals
+/// sign.
+impl fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.get(COUNT), self.get(BYTES))?;
         let others = self
@@ -81,19 +88,21 @@ impl fmt::Display for Track {
     }
 }
 
-/// What a change adds below its path, or takes away.
+/// The change in quota usage that a write causes. Negative values free capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Growth {
+    /// The change in the number of znodes.
     pub count: i64,
+    /// The change in the number of data bytes.
     pub bytes: i64,
 }
 
-/// A limit that there is more than.
+/// A quota limit that a write would exceed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Excess {
+pub struct QuotaViolation {
     /// The path that has the quota.
     pub path: String,
-    /// Whether what exceeds it must be refused.
+    /// Whether this is a hard limit, in which case the server must reject the write.
     pub is_hard: bool,
     /// `znodes` or `bytes`.
     what: &'static str,
@@ -101,7 +110,7 @@ pub struct Excess {
     limit: i64,
 }
 
-impl fmt::Display for Excess {
+impl fmt::Display for QuotaViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             path,
@@ -119,15 +128,15 @@ impl fmt::Display for Excess {
 }
 
 impl Tree {
-    /// The limits that there would be more than after a change at `path`. Of what does not grow the limit is
-    /// not asked.
-    pub fn excess(&self, path: &str, growth: Growth) -> Vec<Excess> {
+    /// Returns the limits that would be exceeded after a write at `path`. A limit is checked only
+    /// if the write changes the quantity that it limits.
+    pub fn excess(&self, path: &str, growth: Growth) -> Vec<QuotaViolation> {
         let Some(prefix) = self.path_with_quota(path) else {
             return Vec::new();
         };
         let track = |name| {
             self.node(&quota_node(prefix, name))
-                .map(|node| Track::of(&node.data))
+                .map(|node| StatsTrack::of(&node.data))
         };
         let (Some(limits), Some(stats)) = (track(LIMITS), track(STATS)) else {
             return Vec::new();
@@ -140,7 +149,7 @@ impl Tree {
             let is_hard = limits.limit(hard).is_some();
             let limit = limits.limit(hard).or(limits.limit(soft))?;
             let there = stats.get(soft).saturating_add(growth);
-            (growth != 0 && there > limit).then(|| Excess {
+            (growth != 0 && there > limit).then(|| QuotaViolation {
                 path: prefix.to_owned(),
                 is_hard,
                 what,
@@ -151,7 +160,7 @@ impl Tree {
         excess.collect()
     }
 
-    /// The path itself or the nearest above it that has limits.
+    /// Returns the path itself or its nearest ancestor that has a quota.
     fn path_with_quota<'p>(&self, path: &'p str) -> Option<&'p str> {
         if self.quotas.is_empty() {
             return None;
@@ -160,26 +169,26 @@ impl Tree {
         above.find(|path| self.quotas.contains(*path))
     }
 
-    /// Counts a change at `path`.
+    /// Updates the quota usage after a write at `path`.
     pub(super) fn count_growth(&mut self, path: &str, growth: Growth) {
         let Some(prefix) = self.path_with_quota(path) else {
             return;
         };
         let stats = quota_node(prefix, STATS);
         if let Some(node) = self.node(&stats) {
-            let mut track = Track::of(&node.data);
+            let mut track = StatsTrack::of(&node.data);
             track.add(COUNT, growth.count);
             track.add(BYTES, growth.bytes);
             self.replace_data(&stats, track.to_string().as_bytes());
         }
     }
 
-    /// If a znode, such as one that was just created, is one that shows what there is, counts that from the beginning.
+    /// If `created` is the usage znode of a quota, counts the whole subtree and stores the result.
     pub(super) fn begin_count(&mut self, created: &str) {
         let Some(prefix) = shown_by(created, STATS) else {
             return;
         };
-        let mut track = Track::default();
+        let mut track = StatsTrack::default();
         let mut ahead: Vec<String> = vec![prefix.to_owned()];
         let (mut count, mut bytes) = (0, 0);
         while let Some(path) = ahead.pop() {
@@ -197,17 +206,20 @@ impl Tree {
 }
 
 impl Tree {
-    /// Counts anew what there is under each quota, whatever is shown. ZooKeeper does so whenever it reads a snapshot,
-    /// as those that it writes may be of several moments. Here that would part servers that have read one from
-    /// those that have not: so it is only for the snapshots of ZooKeeper.
-    pub fn count_quotas_anew(&mut self) {
+    /// Recomputes the usage of every quota.
+    ///
+    /// ZooKeeper does this whenever it loads a snapshot, because its snapshots are fuzzy. Call this
+    /// function only for snapshots that ZooKeeper wrote. Otherwise, a server that loads a snapshot
+    /// could diverge from a server that does not.
+    pub fn recount_quotas(&mut self) {
         for prefix in self.quotas.clone() {
             self.begin_count(&quota_node(&prefix, STATS));
         }
     }
 }
 
-/// The path whose limits stand at `path`, if any do. The root has none, as in ZooKeeper.
+/// If `path` is a limits znode, returns the path that it limits. As in ZooKeeper, the root cannot
+/// have a quota.
 pub(super) fn limited_by(path: &str) -> Option<&str> {
     shown_by(path, LIMITS)
 }
@@ -291,7 +303,10 @@ mod tests {
         apply(&mut tree, TxnBody::Delete { path });
         assert_eq!(stats(&tree), "count=2,bytes=2");
         let node = tree.node("/zookeeper/quota/a/zookeeper_stats").unwrap();
-        assert_eq!(node.version, 0, "counting is no set");
+        assert_eq!(
+            node.version, 0,
+            "updating the usage must not change the version"
+        );
     }
 
     #[test]
@@ -311,16 +326,16 @@ mod tests {
     }
 
     #[test]
-    fn what_exceeds_a_limit_is_told_and_a_hard_limit_goes_before_a_soft_one() {
+    fn exceeded_limits_are_reported_and_hard_limits_take_precedence() {
         let one = Growth { count: 1, bytes: 1 };
-        let told = |limits: &str| -> Vec<String> {
+        let reported = |limits: &str| -> Vec<String> {
             let excess = with_quota(limits).excess("/a/x", one);
             excess.iter().map(ToString::to_string).collect()
         };
-        assert!(told("count=3,bytes=6").is_empty());
-        assert!(told("").is_empty() && told("count=x,,=;=").is_empty());
+        assert!(reported("count=3,bytes=6").is_empty());
+        assert!(reported("").is_empty() && reported("count=x,,=;=").is_empty());
         assert_eq!(
-            told("count=2,bytes=5=;byteHardLimit=3"),
+            reported("count=2,bytes=5=;byteHardLimit=3"),
             [
                 "quota exceeded: /a has 3 znodes; its soft limit is 2",
                 "quota exceeded: /a has 6 bytes; its hard limit is 3",
@@ -338,8 +353,8 @@ mod tests {
     #[test]
     fn numbers_are_written_as_zookeeper_writes_them() {
         let text = "count=4,bytes=5=;byteHardLimit=10;countHardLimit=11";
-        let track = Track::of(text.as_bytes());
+        let track = StatsTrack::of(text.as_bytes());
         assert_eq!(track.to_string(), text);
-        assert_eq!(Track::default().to_string(), "count=-1,bytes=-1");
+        assert_eq!(StatsTrack::default().to_string(), "count=-1,bytes=-1");
     }
 }

@@ -1,73 +1,77 @@
-//! How a tree comes to be from its parts: a snapshot of the disk, or one that another server sent.
+//! Builds a tree from the znodes of a snapshot, which comes from disk or from another server.
 //!
-//! Spec: `spec/6-server.md`, "Snapshots". What it must never do: make a tree that transactions could
-//! not have made, such as a znode without a parent, whatever the parts say.
+//! The builder rejects input that no sequence of transactions could produce, such as a znode
+//! without a parent.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::family::{Family, Key};
+use super::children::{ChildList, Key};
 use super::index::Item;
 use super::node::Node;
 use super::nodes::Nodes;
 use super::packed::{Packed, Znode};
-use super::page::{Filler, Page, Pages};
+use super::page::{Page, PageBuilder, Pages};
 use super::{AclList, SessionId, Tree, path};
 use std::cmp::Ordering;
 use std::fmt;
 use thiserror::Error;
 use types::Zxid;
 
-/// Why parts do not make a tree.
+/// The reason why a set of znodes does not form a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BuildError {
-    /// Not the root, and not a parent's path, a slash and a name.
+    /// A path is neither the root nor a parent's path followed by a slash and a name.
     #[error("{0:?} is not the path of a znode")]
     Path(String),
-    /// There is no znode above another one.
-    #[error("there is no znode {0:?}, and there are znodes below it")]
+    /// The given path does not exist, but it has descendants.
+    #[error("the znode {0:?} is missing, but it has descendants")]
     Orphan(String),
-    /// A path comes twice.
-    #[error("the znode {0:?} comes twice")]
+    /// A path appears twice.
+    #[error("the znode {0:?} appears twice")]
     Twice(String),
     /// There is no znode at `/`.
     #[error("there is no root znode")]
     NoRoot,
 }
 
-/// Makes a [`Tree`] of sessions and znodes. They may come in any order. In that of [`Tree::walk`] each is written once, into its page.
+/// Builds a [`Tree`] from sessions and znodes in any order. The order of [`Tree::walk`] is fastest,
+/// because each znode is then copied only once.
 pub struct TreeBuilder {
-    /// With all but the znodes.
+    /// The tree under construction, which has everything except the znodes.
     tree: Tree,
-    /// The siblings of the last znode and of those above it: more of them come after all that is below them.
-    open: Vec<Open>,
+    /// The sibling runs of the last znode and of its ancestors, which may still grow.
+    open: Vec<OpenRun>,
     runs: Vec<Run>,
-    /// The ACL of the last znodes, and how many of them the tree has not counted among its users.
+    /// The ACL of the most recent znodes, and the number of its references that are not yet
+    /// counted.
     acl: Option<(AclList, u64)>,
 }
 
-/// Some children of one parent, and more may come.
+/// A run of siblings that may still grow.
 #[derive(Default)]
-struct Open {
-    /// What their paths begin with: up to the last slash.
+struct OpenRun {
+    /// The path prefix of the siblings, up to and including the last slash.
     prefix: String,
-    filler: Filler,
+    filler: PageBuilder,
     count: u32,
-    is_mixed: bool,
+    is_unsorted: bool,
 }
 
-/// Some children of one parent: most often all that it has.
+/// A finished run of siblings. Usually it contains all children of their parent.
 struct Run {
-    /// That of the key, where it is at hand.
+    /// The hash of the key, cached for sorting.
     hash: u64,
     key: Key,
     pages: Pages,
     count: u32,
-    /// Whether their parent has counted them.
+    /// Whether the parent's child count includes this run.
     is_counted: bool,
-    /// Whether they are not in the order of their names.
-    is_mixed: bool,
+    /// Whether the siblings are not sorted by name.
+    is_unsorted: bool,
 }
 
 impl TreeBuilder {
-    /// The parts of the tree whose last transaction is at `last_zxid`.
+    /// Creates a builder for the tree whose last transaction is `last_zxid`.
     pub fn new(last_zxid: Zxid) -> Self {
         let mut tree = Tree::bare();
         tree.last_zxid = last_zxid;
@@ -79,7 +83,7 @@ impl TreeBuilder {
         }
     }
 
-    /// Makes room for so many znodes more, most of which have siblings.
+    /// Reserves capacity for this number of additional znodes, assuming that most have siblings.
     pub fn reserve(&mut self, znodes: usize) {
         self.runs.reserve(znodes / 16);
     }
@@ -89,13 +93,13 @@ impl TreeBuilder {
         self.tree.sessions.insert(session, timeout_ms);
     }
 
-    /// Adds a znode. Its number of children is found by counting.
+    /// Adds a znode. The builder ignores its `num_children` and counts the children itself.
     ///
     /// # Errors
-    /// If the path is none.
+    /// Returns [`BuildError::Path`] if the path is malformed.
     pub fn node(&mut self, path: &str, mut node: Node<'_>) -> Result<(), BuildError> {
         let (prefix, name) = path::prefix_and_name(path);
-        // `//name` would count as a child of the root, which does not list it.
+        // `//name` would be counted as a child of the root, but the root would not list it.
         if path != "/" && (matches!(prefix, "" | "//") || name.is_empty()) {
             return Err(BuildError::Path(path.to_owned()));
         }
@@ -115,18 +119,18 @@ impl TreeBuilder {
         Ok(())
     }
 
-    /// Brings the znodes in the order of the tree. [`Self::finish`] would do that, too, but may have many parts to bring in order, which
-    /// several threads have filled.
+    /// Sorts the znodes that were added so far. [`Self::finish`] also sorts, but calling this
+    /// function on each partial builder lets several threads share the work.
     pub fn sort(&mut self) {
         if let Some((acl, users)) = self.acl.take() {
             self.tree.intern(&acl, users);
         }
         self.close_while(|_| true);
-        // A stable sort is the faster one where long parts are in order.
+        // A stable sort is faster when the input has long sorted runs.
         self.runs.sort_by(Run::order);
     }
 
-    /// Adds the znodes of others.
+    /// Adds the znodes of other builders.
     pub fn add(&mut self, parts: Vec<Self>) {
         for mut part in parts {
             part.sort();
@@ -135,27 +139,27 @@ impl TreeBuilder {
         }
     }
 
-    /// The tree of all parts.
+    /// Returns the finished tree.
     ///
     /// # Errors
-    /// If znodes come twice, or have no parent.
+    /// Fails if a znode appears twice, a znode has no parent, or the root is missing.
     pub fn finish(mut self) -> Result<Tree, BuildError> {
         self.sort();
         let mut tree = self.tree;
         let count = self.runs.iter().map(|run| run.count as usize).sum();
-        let (mut families, mut faults) = (Vec::new(), Vec::new());
+        let (mut child_lists, mut faults) = (Vec::new(), Vec::new());
         let are_siblings = |one: &Run, other: &Run| one.hash == other.hash && one.key == other.key;
         for runs in self.runs.chunk_by_mut(are_siblings) {
-            match family(runs) {
-                Ok(family) => families.push(family),
+            match child_list(runs) {
+                Ok(child_list) => child_lists.push(child_list),
                 Err(path) => faults.push(path),
             }
         }
-        // The least: which comes first here depends on the build of the program.
+        // Report the smallest path, because the order of the runs depends on the build.
         if let Some(path) = faults.drain(..).min() {
             return Err(BuildError::Twice(path));
         }
-        tree.nodes = Nodes::of(families, count);
+        tree.nodes = Nodes::of(child_lists, count);
         for run in self.runs.iter().filter(|run| !run.is_counted) {
             let prefix = String::from_utf8_lossy(run.key.prefix());
             let parent = match prefix.strip_suffix('/') {
@@ -177,8 +181,8 @@ impl TreeBuilder {
         }
     }
 
-    /// Where a znode goes whose path begins so. Those that were further down get no more siblings.
-    fn siblings(&mut self, prefix: &str) -> &mut Open {
+    /// Returns the open run for `prefix`, after closing all runs that are deeper in the tree.
+    fn siblings(&mut self, prefix: &str) -> &mut OpenRun {
         self.close_while(|open| open.len() >= prefix.len() && open != prefix);
         if self
             .open
@@ -186,15 +190,15 @@ impl TreeBuilder {
             .is_none_or(|open| open.prefix.len() < prefix.len())
         {
             let prefix = prefix.to_owned();
-            self.open.push(Open {
+            self.open.push(OpenRun {
                 prefix,
-                ..Open::default()
+                ..OpenRun::default()
             });
         }
-        self.open.last_mut().expect("one was found or made")
+        self.open.last_mut().expect("a run was found or pushed")
     }
 
-    /// Ends the last runs, as long as this is true of their prefixes.
+    /// Closes runs, starting with the deepest, while `is_done` is true for their prefix.
     fn close_while(&mut self, is_done: impl Fn(&str) -> bool) {
         while let Some(done) = self.open.pop_if(|open| is_done(&open.prefix)) {
             let key = Key::new(&done.prefix);
@@ -207,7 +211,7 @@ impl TreeBuilder {
                     .is_some_and(|above| above.count_children(&done)),
                 pages: done.filler.finish(),
                 count: done.count,
-                is_mixed: done.is_mixed,
+                is_unsorted: done.is_unsorted,
             });
         }
     }
@@ -219,9 +223,9 @@ impl fmt::Debug for TreeBuilder {
     }
 }
 
-impl Open {
+impl OpenRun {
     fn push(&mut self, znode: Znode<'_>) {
-        self.is_mixed |= self
+        self.is_unsorted |= self
             .filler
             .last()
             .is_some_and(|last| last.name >= znode.name);
@@ -229,7 +233,8 @@ impl Open {
         self.filler.push(znode);
     }
 
-    /// Lets the last znode count these, if they are its children: it would take far longer to find it in the tree. Says whether they are.
+    /// If the last znode is the parent of `below`, adds them to its child count and returns `true`.
+    /// This is much faster than looking up the parent later.
     fn count_children(&mut self, below: &Self) -> bool {
         let parent = below.prefix.strip_suffix('/').unwrap_or_default();
         let name = parent.strip_prefix(&self.prefix).unwrap_or_default();
@@ -257,34 +262,34 @@ impl Run {
         by_key.then_with(|| self.pages[0].key().cmp(other.pages[0].key()))
     }
 
-    /// Whether all its names come before the first of the next one.
+    /// Returns whether all names in this run sort before the first name in `next`.
     fn is_before(&self, next: &Self) -> bool {
         let last = self.pages.last().and_then(|page| page.znodes().last());
         last.is_none_or(|last| last.name < next.pages[0].key())
     }
 }
 
-/// Takes the pages of all runs of one parent; or says which path comes twice.
-fn family(runs: &mut [Run]) -> Result<Family, String> {
+/// Merges all runs of one parent. The error is a path that appears twice.
+fn child_list(runs: &mut [Run]) -> Result<ChildList, String> {
     let key = runs[0].key.clone();
-    let is_mixed = runs.iter().any(|run| run.is_mixed)
+    let is_unsorted = runs.iter().any(|run| run.is_unsorted)
         || !runs.windows(2).all(|two| two[0].is_before(&two[1]));
     let pages = runs
         .iter_mut()
         .flat_map(|run| std::mem::take(&mut run.pages));
-    if !is_mixed {
-        return Ok(Family::of(key, pages));
+    if !is_unsorted {
+        return Ok(ChildList::of(key, pages));
     }
-    // ZooKeeper writes children in the order of a hash table.
+    // ZooKeeper writes children in hash table order, so they must be sorted.
     let pages: Vec<Page> = pages.collect();
     let mut znodes: Vec<Znode<'_>> = pages.iter().flat_map(Page::znodes).collect();
     znodes.sort_unstable_by_key(|znode| znode.name);
     if let Some(two) = znodes.windows(2).find(|two| two[0].name == two[1].name) {
         return Err(String::from_utf8_lossy(&[key.prefix(), two[0].name].concat()).into_owned());
     }
-    let mut filler = Filler::default();
+    let mut filler = PageBuilder::default();
     znodes.into_iter().for_each(|znode| filler.push(znode));
-    Ok(Family::of(key, filler.finish()))
+    Ok(ChildList::of(key, filler.finish()))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The tree against ZooKeeper's rules, one by one, and against a naive tree that follows them with
-//! other means: it keeps what clients see, not what ZooKeeper keeps.
+//! Tests the tree against each of ZooKeeper's rules, and against a naive reference implementation
+//! that stores the stats that clients see.
 
 mod naive;
 mod pages;
@@ -64,7 +64,7 @@ fn an_empty_server_has_zookeepers_own_znodes() {
     assert_eq!(tree.children("/").unwrap(), ["zookeeper"]);
     assert_eq!(tree.children("/zookeeper").unwrap(), ["config", "quota"]);
     assert_eq!(tree.znode_count(), 4);
-    // What a client of a fresh ZooKeeper sees.
+    // These are the values that a client sees on a new ZooKeeper server.
     let root = tree.stat("/").unwrap();
     assert_eq!((root.cversion, root.num_children), (-1, 1));
     assert_eq!(tree.stat("/zookeeper").unwrap().cversion, -2);
@@ -111,7 +111,7 @@ fn create_and_delete_of_a_child_move_cversion_and_pzxid_of_the_parent() {
         (stat.cversion, stat.num_children, stat.pzxid),
         (3, 1, zxid(4))
     );
-    // A grandchild is no child, and neither the data nor its version were touched.
+    // Creating a grandchild does not change the stat of `/a`.
     create(&mut tree, 5, "/a/y/z");
     let expected = Stat {
         czxid: zxid(1),
@@ -157,7 +157,7 @@ fn a_parents_version_never_goes_back() {
     let _ = tree.apply(zxid(3), &with(4));
     assert_eq!(tree.next_sequence("/a"), Some(9));
     assert_eq!(tree.stat("/a").unwrap().pzxid, zxid(2));
-    // -1 stands for one more: what logs of old servers hold.
+    // The value -1, which old logs contain, increments the version.
     let _ = tree.apply(zxid(4), &with(-1));
     assert_eq!(tree.next_sequence("/a"), Some(10));
 }
@@ -188,7 +188,7 @@ fn the_end_of_a_session_takes_its_ephemerals_in_the_leaders_order() {
         .filter(|event| event.kind == TreeEventKind::Deleted)
         .map(|event| event.path.as_str())
         .collect();
-    // "/b" was not listed, and goes all the same; "/other" belongs to another session.
+    // "/b" is deleted although it was not listed. "/other" belongs to another session.
     assert_eq!(deleted, ["/c", "/a", "/b"]);
     assert!(tree.sessions().is_empty());
     assert_eq!(tree.ephemeral_count(), 1);
@@ -225,9 +225,9 @@ fn watches_fire_for_the_znode_before_its_parent() {
     assert_eq!(fired(&applied), expected);
 }
 
-/// ZooKeeper writes a snapshot znode by znode, while transactions go on.
+/// ZooKeeper writes a snapshot one znode at a time while it keeps applying transactions.
 #[test]
-fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made() {
+fn replaying_the_log_over_a_fuzzy_snapshot_restores_the_tree() {
     let history = [
         create_body("/a", Data::default(), Lifetime::Persistent, 1),
         create_body("/a/x", Data::default(), Lifetime::Persistent, 1),
@@ -253,7 +253,7 @@ fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made
     let last = trees.last().unwrap();
     for (at, tree) in (0..).zip(&trees) {
         for (_, later) in (0..).zip(&trees).filter(|(later, _)| *later > at) {
-            // Each znode on its own is that of the point or of the later one.
+            // Each znode independently comes from either the earlier or the later tree.
             for which in 0..8u32 {
                 let mut builder = TreeBuilder::new(zxid(at));
                 let mut names: Vec<String> = tree
@@ -263,7 +263,7 @@ fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made
                     .collect();
                 names.sort_unstable();
                 names.dedup();
-                // Parents are written before their children, with the names of these.
+                // A parent is written before its children, and it determines which children exist.
                 let mut sources: BTreeMap<&str, &Tree> = BTreeMap::new();
                 for (number, path) in (0..).zip(&names) {
                     let above = path::parent(path).map(|parent| sources.get(parent).copied());
@@ -279,11 +279,11 @@ fn a_blurred_snapshot_and_the_transactions_after_it_make_the_tree_that_they_made
                         sources.insert(path, source);
                     }
                 }
-                let mut blurred = builder.finish().unwrap();
+                let mut fuzzy = builder.finish().unwrap();
                 for (zxid_of, body) in (1..).zip(&history).skip(at as usize) {
-                    blurred.apply(zxid(zxid_of), &txn(7, i64::from(zxid_of), body.clone()));
+                    fuzzy.apply(zxid(zxid_of), &txn(7, i64::from(zxid_of), body.clone()));
                 }
-                assert_eq!(&blurred, last, "at {at}, {which:b}");
+                assert_eq!(&fuzzy, last, "at {at}, {which:b}");
             }
         }
     }
@@ -324,8 +324,9 @@ fn equal_acls_are_kept_once() {
     assert_eq!(tree.acls().len(), 2);
 }
 
-/// What a server needs beside the names and the data of its znodes decides how many it can have. That does not depend on how long the path
-/// of their parent is, in whatever way the tree came to be; and to send the tree, or to take it, needs no second copy of it.
+/// The memory overhead per znode limits the size of a tree. It must not depend on the length of the
+/// parent's path or on how the tree was built. Sending or receiving the tree must not need a second
+/// copy.
 #[test]
 fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     const COUNT: u32 = 50_000;
@@ -350,7 +351,7 @@ fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     assert!(most[0] < 1 && most[1] < 40, "{most:?}");
 }
 
-/// What a random run does; which paths and versions follow from the state.
+/// An operation of a random run. The versions are derived from the current tree.
 #[derive(Clone, Debug)]
 enum Op {
     Create(usize, Data, Lifetime),
@@ -419,7 +420,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// The transaction that a leader would make, though it may be one that cannot be.
+/// Builds the transaction that a leader would propose, without validating it.
 fn body_of(op: &Op, tree: &Tree, session: i64) -> TxnBody {
     let version = |path: &str, which: fn(Node<'_>) -> i32| tree.node(path).map_or(0, which);
     match op {
@@ -436,9 +437,10 @@ fn body_of(op: &Op, tree: &Tree, session: i64) -> TxnBody {
         },
         Op::SetAcl(path, open) => TxnBody::SetAcl {
             path: PATHS[*path].to_owned(),
-            acl: match open {
-                true => acl::open_unsafe(),
-                false => acl::read_unsafe(),
+            acl: if *open {
+                acl::open_unsafe()
+            } else {
+                acl::read_unsafe()
             },
             version: version(PATHS[*path], |node| node.aversion) + 1,
         },
@@ -452,9 +454,10 @@ fn body_of(op: &Op, tree: &Tree, session: i64) -> TxnBody {
             timeout_ms: *timeout_ms,
         },
         Op::CloseSession(listed) => TxnBody::CloseSession {
-            ephemerals: match listed {
-                true => tree.ephemerals(SessionId(session)),
-                false => Vec::new(),
+            ephemerals: if *listed {
+                tree.ephemerals(SessionId(session))
+            } else {
+                Vec::new()
             },
         },
         Op::Error(error) => TxnBody::Error(*error),
@@ -506,7 +509,7 @@ fn assert_same(tree: &Tree, naive: &Naive) {
 
 proptest! {
     #[test]
-    fn the_tree_is_what_a_naive_tree_is(
+    fn tree_matches_the_naive_implementation(
         ops in prop::collection::vec((1..4i64, op()), 1..60),
     ) {
         let mut tree = Tree::default();
@@ -522,12 +525,12 @@ proptest! {
             let fired = applied.events.into_iter().map(|event| (event.kind, event.path));
             prop_assert_eq!(fired.collect::<Vec<_>>(), events);
             assert_same(&tree, &naive);
-            // A clone that was taken before is as it was.
+            // An earlier clone is unchanged.
             assert_same(&snapshot.0, &snapshot.1);
             prop_assert_eq!(tree.last_zxid(), zxid(counter));
         }
 
-        // Trees that came about in other ways are equal, and hash equally.
+        // A tree that was built in another way is equal and has the same hash.
         let bytes = postcard::to_stdvec(&tree).unwrap();
         let copy: Tree = postcard::from_bytes(&bytes).unwrap();
         prop_assert_eq!(&copy, &tree);

@@ -1,8 +1,11 @@
-//! A tree as one server sends it to another: its last zxid, its sessions, and its znodes. The rest follows from these.
+//! Serializes a tree for transfer to another server.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: make a list of all znodes, which would be several times as large as the tree.
+//! The format has the last zxid, the sessions and the znodes; the receiver recomputes the rest.
+//! Znodes are streamed, because a list of all of them would be several times larger than the tree.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::{AclList, Data, Node, Numbers, SessionId, Tree, TreeBuilder};
+use super::{AclList, Data, Metadata, Node, SessionId, Tree, TreeBuilder};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -37,12 +40,12 @@ impl<'de> Deserialize<'de> for Tree {
     }
 }
 
-/// The znodes of a tree, written one by one.
+/// Serializes the znodes of a tree one at a time.
 struct Sent<'a>(&'a Tree);
 
 impl Serialize for Sent<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // As many as are walked: a foreign log may have made a znode that is nobody's child.
+        // Count the reachable znodes, because a foreign log may have created an unreachable one.
         let count = self.0.descendants("/").map(|below| below + 1);
         let mut list = serializer.serialize_seq(count)?;
         for (path, node) in self.0.walk() {
@@ -52,7 +55,7 @@ impl Serialize for Sent<'_> {
     }
 }
 
-/// The same, each packed as soon as it is read.
+/// Deserializes znodes and packs each one as soon as it is read.
 struct Received(TreeBuilder);
 
 impl<'de> Deserialize<'de> for Received {
@@ -70,7 +73,7 @@ impl<'de> Visitor<'de> for Received {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
         while let Some((path, (data, acl, numbers))) =
-            list.next_element::<(String, (Data, AclList, Numbers))>()?
+            list.next_element::<(String, (Data, AclList, Metadata))>()?
         {
             let (data, acl) = ((&data).into(), &acl);
             self.0

@@ -1,10 +1,11 @@
-//! The data tree: every znode, and the sessions. The state that the transactions add up to.
+//! The data tree: all znodes and sessions that result from a sequence of transactions.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: read anything but its transactions,
-//! so that two trees that applied the same ones are equal and hash equally; or recurse along a path,
-//! whose depth a client chooses.
+//! Two trees that have applied the same transactions are equal and have the same hash. No function
+//! recurses along a path, because clients control the depth.
 //!
-//! The znodes are in [`Nodes`]; all else here follows from them, or is about sessions.
+//! [`Nodes`] stores the znodes. The other fields are sessions and indexes over the znodes.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::acl::{self, AclList};
 use super::data::DataRef;
@@ -17,45 +18,44 @@ use std::sync::Arc;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
 
-/// The znode that shows the members of the ensemble.
+/// The path of the znode that holds the member list of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
 
-/// The state of the service at one transaction. A clone costs O(1) and shares everything.
+/// The state of the service after a transaction. A clone costs O(1) and shares all data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
     pub(super) last_zxid: Zxid,
     pub(super) sessions: OrdMap<SessionId, i32>,
     pub(super) nodes: Nodes,
-    /// The paths of the znodes that end by themselves, by their owners (see [`Lifetime::owner`]): found in
-    /// `nodes` too, but not quickly.
+    /// An index of the ephemeral, container and TTL znodes by owner; see [`Lifetime::owner`].
     pub(super) owned: OrdMap<SessionId, OrdSet<Arc<str>>>,
-    /// The paths that have a quota: the znodes with the limits are in `nodes` too.
+    /// An index of the paths that have a quota.
     pub(super) quotas: OrdSet<Arc<str>>,
-    /// Every ACL, so that equal lists are kept once.
-    pub(super) acls: OrdMap<AclList, Users>,
-    /// The lengths of all paths and data.
+    /// The interned ACLs, so that equal lists are stored once.
+    pub(super) acls: OrdMap<AclList, InternedAcl>,
+    /// The total length of all paths and data in bytes.
     pub(super) data_size: u64,
-    /// The sum over all znodes: see [`crate::digest`].
+    /// The digest of all znodes; see [`crate::digest`].
     digest: u64,
 }
 
-/// The znodes that have one ACL.
+/// An interned ACL and the number of znodes that use it.
 #[derive(Clone, Debug)]
-pub(super) struct Users {
+pub(super) struct InternedAcl {
     pub(super) count: u64,
     share: AclList,
 }
 
-/// What they share follows from the ACL.
-impl PartialEq for Users {
+/// Compares only the count, because the ACL is also the key of the map.
+impl PartialEq for InternedAcl {
     fn eq(&self, other: &Self) -> bool {
         self.count == other.count
     }
 }
 
-impl Eq for Users {}
+impl Eq for InternedAcl {}
 
-/// What is only a second view of the znodes does not take part.
+/// Omits the indexes, because they are derived from the znodes.
 impl Hash for Tree {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.last_zxid.hash(state);
@@ -64,7 +64,7 @@ impl Hash for Tree {
     }
 }
 
-/// The tree of a server that has applied nothing: the root and ZooKeeper's own znodes.
+/// Creates the tree of a new server, which has the root and ZooKeeper's built-in znodes.
 impl Default for Tree {
     fn default() -> Self {
         let mut tree = Self::bare();
@@ -77,8 +77,8 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Adds the znode that shows the members, where it is missing: ZooKeeper 3.4 had none, and later releases add
-    /// it to what they read. What a transaction has taken away stays away.
+    /// Adds `/zookeeper/config` if it is missing, unless a transaction has deleted it. ZooKeeper
+    /// 3.4 did not have this znode, and later releases add it when they load a snapshot.
     pub fn add_config(&mut self) {
         let above = self.node("/zookeeper");
         if self.contains(CONFIG) || above.is_none_or(|node| node.pzxid != Zxid::ZERO) {
@@ -89,27 +89,27 @@ impl Tree {
             acl: &acl,
             ..Node::initial()
         };
-        // ZooKeeper sets this ACL with version -1 when it makes the znode, and shows it.
+        // ZooKeeper creates this znode with ACL version -1, and clients see that value.
         config.aversion = -1;
         self.insert(CONFIG, &config, |_| ());
     }
 
-    /// The znode at `path`.
+    /// Returns the znode at `path`, if it exists.
     pub fn node(&self, path: &str) -> Option<Node<'_>> {
         self.nodes.get(path).map(Znode::node)
     }
 
-    /// Whether there is a znode at `path`.
+    /// Returns whether a znode exists at `path`.
     pub fn contains(&self, path: &str) -> bool {
         self.nodes.get(path).is_some()
     }
 
-    /// What a client is told of the znode at `path`.
+    /// Returns the stat of the znode at `path`, if it exists.
     pub fn stat(&self, path: &str) -> Option<Stat> {
         self.node(path).map(|node| node.stat())
     }
 
-    /// The names of the children of the znode at `path`, sorted.
+    /// Returns the sorted names of the children of `path`, or `None` if the znode does not exist.
     pub fn children(&self, path: &str) -> Option<Vec<String>> {
         let names = || {
             self.nodes
@@ -119,17 +119,18 @@ impl Tree {
         self.contains(path).then(|| names().collect())
     }
 
-    /// The same where they lie, for who sends them; none if there is no such znode.
+    /// Iterates over the sorted names of the children of `path` without copying them. The iterator
+    /// is empty if the znode does not exist.
     pub fn names(&self, path: &str) -> impl Iterator<Item = &[u8]> + use<'_> {
         self.nodes.below(path).map(|child| child.name)
     }
 
-    /// The sessions that are open, each with its timeout in milliseconds.
+    /// Returns the open sessions, each with its timeout in milliseconds.
     pub fn sessions(&self) -> &OrdMap<SessionId, i32> {
         &self.sessions
     }
 
-    /// The paths of the ephemerals of a session, sorted.
+    /// Returns the sorted paths of the ephemeral znodes of a session.
     pub fn ephemerals(&self, session: SessionId) -> Vec<String> {
         let is_session = Lifetime::of(session) == Lifetime::Ephemeral;
         let paths = self.owned.get(&session).filter(|_| is_session);
@@ -138,22 +139,22 @@ impl Tree {
         })
     }
 
-    /// The sessions that own ephemerals and are not open. There are none in a tree that this server made;
-    /// ZooKeeper leaves them in a snapshot that it takes while a session is opened.
+    /// Iterates over sessions that own ephemeral znodes but are not open. keepright never produces
+    /// such a tree, but ZooKeeper does if it writes a snapshot while a session is being opened.
     pub fn owners_without_session(&self) -> impl Iterator<Item = SessionId> {
         let of_session = |owner: &SessionId| Lifetime::of(*owner) == Lifetime::Ephemeral;
         let owners = self.owned.keys().copied();
         owners.filter(move |owner| of_session(owner) && !self.sessions.contains_key(owner))
     }
 
-    /// The paths of the containers and of the znodes with a TTL, in an order.
-    pub fn mortals(&self) -> impl Iterator<Item = &str> {
+    /// Iterates over the paths of all containers and TTL znodes in a deterministic order.
+    pub fn containers_and_ttl_znodes(&self) -> impl Iterator<Item = &str> {
         let owned = |first: SessionId| self.owned.range(first..SessionId(first.0 + (1 << 40)));
         let all = owned(Lifetime::CONTAINER).chain(owned(Lifetime::NO_TTL));
         all.flat_map(|(_, paths)| paths).map(|path| &**path)
     }
 
-    /// How many znodes are below the one at `path`, at any depth.
+    /// Returns the number of descendants of `path`, or `None` if the znode does not exist.
     pub fn descendants(&self, path: &str) -> Option<usize> {
         let mut parents = vec![self.contains(path).then(|| path.to_owned())?];
         let mut count = 0;
@@ -165,53 +166,54 @@ impl Tree {
         Some(count)
     }
 
-    /// The zxid of the last transaction that was applied.
+    /// Returns the zxid of the last applied transaction.
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
     }
 
-    /// The suffix of the next sequential child of `parent`, which is written with ten digits. It
-    /// counts the children that were ever created there, of whatever kind.
+    /// Returns the sequence number for the next sequential child of `parent`, or `None` if `parent`
+    /// does not exist. It is the number of children of any kind that were ever created there.
     pub fn next_sequence(&self, parent: &str) -> Option<i32> {
         self.node(parent).map(|node| node.cversion)
     }
 
-    /// The `parent_cversion` of the next create under `parent`.
+    /// Returns the `parent_cversion` for the next create transaction under `parent`.
     pub fn next_parent_cversion(&self, parent: &str) -> Option<i32> {
         self.node(parent).map(|node| node.cversion.wrapping_add(1))
     }
 
-    /// How many znodes there are, the root and ZooKeeper's own among them.
+    /// Returns the number of znodes, including the root and the built-in znodes.
     pub fn znode_count(&self) -> usize {
         self.nodes.len()
     }
 
-    /// How many ephemerals there are.
+    /// Returns the number of ephemeral znodes.
     pub fn ephemeral_count(&self) -> usize {
         let of_session = |owner: &SessionId| Lifetime::of(*owner) == Lifetime::Ephemeral;
         let of_sessions = self.owned.iter().filter(|(owner, _)| of_session(owner));
         of_sessions.map(|(_, paths)| paths.len()).sum()
     }
 
-    /// The bytes of all paths and data: what ZooKeeper calls the approximate data size.
+    /// Returns the total length of all paths and data in bytes (ZooKeeper's approximate data size).
     pub fn approximate_data_size(&self) -> u64 {
         self.data_size
     }
 
-    /// The digest of the znodes, as ZooKeeper computes it.
+    /// Returns the digest of the znodes, as ZooKeeper computes it.
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The distinct ACLs of all znodes, in order.
+    /// Iterates over the distinct ACLs of all znodes in sorted order.
     pub fn acls(&self) -> impl ExactSizeIterator<Item = &AclList> {
         self.acls.keys()
     }
 
-    /// Every znode with its path; parents before children, siblings by name.
+    /// Iterates over all znodes with their paths, depth first. Siblings are sorted by name.
     pub fn walk(&self) -> impl Iterator<Item = (String, Node<'_>)> {
         let root = self.node("/").map(|root| ("/".to_owned(), root));
-        // The parents on the way to the last znode: how much of its path is theirs, and their children that are left.
+        // For each ancestor of the current znode: the length of its path and its remaining
+        // children.
         let mut above = vec![(0, self.nodes.below("/"))];
         let mut path = String::new();
         root.into_iter().chain(std::iter::from_fn(move || {
@@ -231,13 +233,14 @@ impl Tree {
         }))
     }
 
-    /// Keeps once for both trees what a change of the znode at `path` has made, if that is the same in both. Nothing changes that could be
-    /// seen. A tree that follows another one, and does so after each change, has hardly a page for itself when it has caught up.
+    /// Shares memory with `other` for the pages around `path` that are equal in both trees. The
+    /// content does not change. A tree that applies the same transactions as `other` and calls this
+    /// function after each one ends up sharing almost all of its pages.
     pub fn share_with(&mut self, other: &Self, path: &str) {
         self.nodes.share_with(&other.nodes, path);
     }
 
-    /// A tree without even a root.
+    /// Creates a tree without any znode, not even the root.
     pub(super) fn bare() -> Self {
         Self {
             last_zxid: Zxid::ZERO,
@@ -251,7 +254,7 @@ impl Tree {
         }
     }
 
-    /// Counts znodes that another tree has registered, and that are among the nodes of neither.
+    /// Merges the indexes and counters of `other`, whose znodes are registered but not yet stored.
     pub(super) fn count_in(&mut self, other: Self) {
         self.digest = self.digest.wrapping_add(other.digest);
         self.data_size += other.data_size;
@@ -267,7 +270,7 @@ impl Tree {
         }
     }
 
-    /// Changes the numbers of the znode at `path`, if there is one.
+    /// Changes the metadata of the znode at `path`, if it exists.
     pub(super) fn edit<R>(
         &mut self,
         path: &str,
@@ -276,7 +279,8 @@ impl Tree {
         self.edit_with(path, None, change).map(|(result, _)| result)
     }
 
-    /// The same, and replaces the data if there are any. Returns by how many bytes these have grown, too.
+    /// Like [`Self::edit`], but also replaces the data if `data` is given. Returns the result of
+    /// `change` and the change in data length in bytes.
     pub(super) fn edit_with<R>(
         &mut self,
         path: &str,
@@ -302,8 +306,8 @@ impl Tree {
         edited
     }
 
-    /// Adds a znode where there is none, under a parent that is there (unless it is the root). That is changed once: it counts the
-    /// child, and does what else there is to do.
+    /// Adds a new znode, whose parent must exist unless it is the root. In a single edit of the
+    /// parent, it increments the child count and calls `change`.
     pub(super) fn insert(
         &mut self,
         path: &str,
@@ -322,7 +326,7 @@ impl Tree {
         self.nodes.insert(path, packed.znode(&acl));
     }
 
-    /// Counts a new znode wherever the tree keeps more of it than itself, but among the users of its ACL.
+    /// Adds a new znode to all indexes and counters, except the reference count of its ACL.
     pub(super) fn register(&mut self, path: &str, node: &Node<'_>, znode: Znode<'_>) {
         self.data_size += (path.len() + node.data.len()) as u64;
         if node.lifetime() != Lifetime::Persistent {
@@ -335,22 +339,22 @@ impl Tree {
         self.digest = self.digest.wrapping_add(znode.digest());
     }
 
-    /// Changes the data of a znode, if it is there, and nothing else.
+    /// Replaces the data of a znode, if it exists, without changing its metadata.
     pub(super) fn replace_data(&mut self, path: &str, data: &[u8]) {
         self.edit_with(path, Some(data.into()), |_| ());
     }
 
-    /// Changes the ACL of a znode, if it is there, and nothing else.
+    /// Replaces the ACL of a znode, if it exists, without changing its metadata.
     pub(super) fn replace_acl(&mut self, path: &str, acl: &AclList) {
         let keep = |znode: Znode<'_>| (Packed::from(znode), znode.acl.clone());
         if let Some((packed, before)) = self.nodes.remove(path, keep) {
             let acl = self.intern(acl, 1);
             self.release(&before);
-            self.nodes.insert(path, packed.znode(&acl)); // It is not in the digest.
+            self.nodes.insert(path, packed.znode(&acl)); // The digest does not include the ACL.
         }
     }
 
-    /// Takes away a znode that is there. Its parent is changed once, as by [`Self::insert`].
+    /// Removes an existing znode, and edits its parent once, like [`Self::insert`].
     pub(super) fn remove<R>(
         &mut self,
         path: &str,
@@ -378,14 +382,14 @@ impl Tree {
         })
     }
 
-    /// What the znodes with this ACL share, for so many more of them.
+    /// Returns the shared copy of `acl` and adds `count` to its reference count.
     pub(super) fn intern(&mut self, acl: &AclList, count: u64) -> AclList {
         if let Some(users) = self.acls.get_mut(acl) {
             users.count += count;
             return users.share.clone();
         }
         let share = acl.clone();
-        let users = Users {
+        let users = InternedAcl {
             count,
             share: share.clone(),
         };
@@ -393,7 +397,7 @@ impl Tree {
         share
     }
 
-    /// Takes away one user of a shared list.
+    /// Decrements the reference count of a shared ACL.
     fn release(&mut self, acl: &AclList) {
         if let Some(users) = self.acls.get_mut(acl) {
             users.count -= 1;

@@ -1,14 +1,15 @@
-//! Transactions: the changes that the ensemble agrees on, after ZooKeeper's own `TxnHeader` and
-//! `*Txn` records. A transaction says what changes, not what was asked: the leader has checked the
-//! request against the state that all earlier proposals add up to.
+//! Transactions: the changes that the ensemble replicates. They correspond to ZooKeeper's
+//! `TxnHeader` and `*Txn` records.
 //!
-//! Spec: `spec/5-service.md`, "Transactions". What it must never do: leave anything to be decided
-//! when it is applied.
+//! A transaction describes a result, not a request. The leader has validated the request against
+//! the state after all earlier proposals, so applying a transaction involves no decision.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::{Data, ErrorCode, Lifetime, acl::AclList};
 use serde::{Deserialize, Serialize};
 
-/// The id of a client's session; 0 is no session.
+/// The id of a client session. The value 0 means no session.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub i64);
 
@@ -24,77 +25,97 @@ impl std::fmt::Debug for SessionId {
     }
 }
 
-/// One transaction. Its zxid stands beside it in the history.
+/// One transaction. The history stores its zxid separately.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Txn {
-    /// The session that asked for it.
+    /// The session that sent the request.
     pub session: SessionId,
-    /// The client's number of the request (its xid), by which its server finds whom to answer.
+    /// The client's request number (xid). The client's server uses it to find the pending request.
     pub cxid: i32,
-    /// When the leader made it, in milliseconds since the Unix epoch.
+    /// The time at which the leader created the transaction, in milliseconds since the Unix epoch.
     pub time: i64,
+    /// The change to apply.
     pub body: TxnBody,
-    /// The digest of the tree after it, by the leader that has made it; see [`digest`](super::digest).
+    /// The leader's [digest](super::digest) of the tree after this transaction, if it computed one.
     pub digest: Option<u64>,
 }
 
-/// What a transaction changes.
+/// The change that a transaction makes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TxnBody {
-    /// A new znode. `path` is final: a sequential suffix is already part of it.
+    /// Creates a znode.
     Create {
+        /// The final path, including any sequence number.
         path: String,
+        /// The initial data.
         data: Data,
+        /// The ACL, with `auth` entries already expanded.
         acl: AclList,
+        /// The lifetime of the znode.
         lifetime: Lifetime,
+        /// The number of children ever created under the parent, including this one. The value -1
+        /// increments the current number.
         parent_cversion: i32,
     },
+    /// Deletes a znode.
     Delete {
+        /// The path of the znode.
         path: String,
     },
-    /// `version` is the new version.
+    /// Sets the data of a znode.
     SetData {
+        /// The path of the znode.
         path: String,
+        /// The new data.
         data: Data,
+        /// The data version after the change.
         version: i32,
     },
-    /// The members of the ensemble are to be others: what `/zookeeper/config` shows from now on. They decide
-    /// together with those before them until this is put in force.
+    /// Proposes a new member list. Until [`Self::Activate`], decisions need a quorum of both the
+    /// old and the new members.
     Reconfigure {
+        /// The new content of `/zookeeper/config`.
         data: Data,
     },
-    /// The members that were proposed last decide alone from now on. Nothing changes in the tree.
+    /// Activates the last proposed member list, which then decides alone. The tree does not change.
     Activate,
-    /// `version` is the new ACL version.
+    /// Sets the ACL of a znode.
     SetAcl {
+        /// The path of the znode.
         path: String,
+        /// The new ACL.
         acl: AclList,
+        /// The ACL version after the change.
         version: i32,
     },
-    /// A check inside a multi that has passed.
+    /// Records a version check that succeeded inside a multi.
     Check {
+        /// The path of the znode.
         path: String,
+        /// The version that the leader recorded for the check.
         version: i32,
     },
+    /// Opens the transaction's session.
     CreateSession {
+        /// The negotiated session timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// The session ends and its ephemerals go.
+    /// Closes the transaction's session and deletes its ephemeral znodes.
     CloseSession {
+        /// The paths of the ephemeral znodes, in the order of deletion.
         ephemerals: Vec<String>,
     },
-    /// A request that failed, in its place in the order: nothing changes. `None` is a `sync`, which
-    /// changes nothing either.
+    /// Records a failed request, or a `sync` if the error is `None`. The tree does not change.
     Error(Option<ErrorCode>),
-    /// All of these in one, in order. None of them is a multi.
+    /// Applies several operations atomically and in order. None of them is a multi.
     Multi(#[serde(deserialize_with = "types::nesting::flat")] Vec<TxnBody>),
-    /// A multi that failed: the result of each operation. `None` (0, ok) for those before the one that
-    /// failed, its error, and `RuntimeInconsistency` for those after it.
+    /// Records a failed multi. The list has `None` (success) for each operation before the failed
+    /// one, then the error, then `RuntimeInconsistency` for each remaining operation.
     FailedMulti(Vec<Option<ErrorCode>>),
 }
 
 impl TxnBody {
-    /// About how many bytes it holds.
+    /// Returns the approximate size of the paths and data in bytes.
     pub fn weight(&self) -> usize {
         match self {
             Self::Create { path, data, .. } | Self::SetData { path, data, .. } => {
@@ -113,7 +134,7 @@ impl TxnBody {
     }
 }
 
-/// What changes, in a word or two.
+/// Formats a short description of the change.
 impl std::fmt::Display for TxnBody {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

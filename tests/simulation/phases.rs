@@ -228,7 +228,7 @@ impl World {
             Lifetime::Container => node.num_children == 0 && node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };
-        let mut mortals = tree.mortals();
+        let mut mortals = tree.containers_and_ttl_znodes();
         match mortals.find(|path| tree.node(path).is_some_and(|node| is_unused(&node))) {
             Some(path) => Err(format!("{path} is left, and nobody uses it")),
             None => Ok(()),

@@ -187,8 +187,8 @@ impl Branching for Live<'_> {
     type State = LiveState;
     type Memory = LiveCache;
 
-    fn make_room(cache: &mut LiveCache) {
-        Unbounded::make_room(&mut cache.memory);
+    fn grow_caches(cache: &mut LiveCache) {
+        Unbounded::grow_caches(&mut cache.memory);
         cache.renamed.grow();
         cache.contacts.grow();
     }

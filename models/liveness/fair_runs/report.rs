@@ -10,7 +10,7 @@ use display::table::grouped;
 use explore::checked::Checked;
 use explore::run;
 use search::engine::{self, End, Limits, Outcome, Path, Progress};
-use search::fair::{self, Explored, Wish};
+use search::fair::{self, Explored, LivenessGoal};
 use stateright::Model;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
@@ -180,8 +180,8 @@ impl Live<'_> {
         let serves = holds(&|order, nodes| self.is_converged(order, nodes));
         let done = holds(&|order, nodes| self.is_done(order, nodes));
         let ask = |wish| explored.graph.against(&explored.first, wish);
-        let (idle, components) = ask(Wish::InTheEndForEver(&serves));
-        let (late, others) = ask(Wish::AgainAndAgain(&done));
+        let (idle, components) = ask(LivenessGoal::EventuallyAlways(&serves));
+        let (late, others) = ask(LivenessGoal::InfinitelyOften(&done));
         [(SERVES, idle, components), (DELIVERS, late, others)]
     }
 

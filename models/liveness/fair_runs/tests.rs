@@ -36,7 +36,7 @@ where
 {
     let found = Mutex::new(Vec::new());
     let note = |world: &World, _| found.lock().expect("no thread panics").push(world.clone());
-    engine::search_and_look(model, LIMITS, &Progress::default(), &note);
+    engine::search_and_visit(model, LIMITS, &Progress::default(), &note);
     found.into_inner().expect("no thread panics")
 }
 
@@ -134,7 +134,7 @@ fn what_is_left_on_the_disks_is_asked_about() {
     let explored = live.explore(all(&model).iter(), LIMITS);
     let known: HashSet<u64> = explored.states.iter().map(engine::fingerprint).collect();
     let mut cache = LiveCache::default();
-    Live::make_room(&mut cache);
+    Live::grow_caches(&mut cache);
     let mut compared = 0;
     for world in all(&spec(model.bounds).unmodified(budgets::Bounds::new(3, 0, 2, 0))) {
         let disks = || world.ids().map(|id| &world.server(id).get().process.disk);

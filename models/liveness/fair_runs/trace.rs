@@ -58,7 +58,7 @@ impl Live<'_> {
             let trace_step = Step::of(model, builder.last(), &step.action, &step.state);
             builder.take(Some(step.action.step()), trace_step, step.state.clone());
         }
-        let prefix_end = self.append_steps(&mut builder, explored, lasso.first, &lasso.way, "");
+        let prefix_end = self.append_steps(&mut builder, explored, lasso.first, &lasso.stem, "");
         let begins = builder.steps.len() + 1;
         self.append_steps(
             &mut builder,
@@ -108,7 +108,7 @@ impl Live<'_> {
         before: &str,
     ) -> u32 {
         let mut cache = LiveCache::default();
-        Self::make_room(&mut cache);
+        Self::grow_caches(&mut cache);
         let (mut last, mut ending) = (first, String::new());
         for taken in steps {
             let live_state = &explored.states[last as usize];

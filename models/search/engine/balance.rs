@@ -1,22 +1,23 @@
-//! States move between processes that search together, from who has many to who has few.
+//! Balances the frontier between the processes of a distributed search.
 //!
-//! A state stays where it was found, so who has more finds more, and in the end one process would do most of the work while the others wait for
-//! it. So between two levels some states are moved, packed. What is found does not depend on where that is.
+//! A state stays with the process that found it, so a process with more states also finds more.
+//! Without balancing, one process would end up with most of the work. The processes therefore
+//! transfer serialized states between levels. This does not affect the result.
 
 use super::Expand;
+use super::distributed::DistributedSearch;
+use super::frontier::{Batch, CHUNK, Level};
 use super::level::{most_in_memory, share};
-use super::together::Shared;
-use super::waiting::{Batch, CHUNK, Level};
-use crate::team::Failure;
+use crate::workers::Failure;
 use std::hash::Hash;
 
-/// Who gives how many states to whom, so that all have about the same. Nothing, if it would not be worth its while.
-fn gifts(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
+/// Plans transfers `(from, to, count)` that even out `sizes`. A small imbalance is left alone.
+fn transfers(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
     let fair = sizes.iter().sum::<usize>() / sizes.len();
-    let mut gifts = Vec::new();
-    // All wait for who has most: what it has more is time that is lost.
+    let mut transfers = Vec::new();
+    // All processes wait for the one with the most states, so only the maximum matters.
     if sizes.iter().all(|size| *size <= fair + fair / 64 + least) {
-        return gifts;
+        return transfers;
     }
     let mut missing: Vec<usize> = sizes
         .iter()
@@ -27,16 +28,16 @@ fn gifts(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
         for (to, missing) in missing.iter_mut().enumerate() {
             let given = surplus.min(*missing);
             if given > 0 {
-                gifts.push((from, to, given));
+                transfers.push((from, to, given));
             }
             surplus -= given;
             *missing -= given;
         }
     }
-    gifts
+    transfers
 }
 
-/// Bytes as words: first how many there are.
+/// Encodes bytes as 64-bit words, preceded by the length in bytes.
 fn words(bytes: &[u8]) -> impl Iterator<Item = u64> {
     let words = bytes.chunks(8).map(|bytes| {
         let mut word = [0; 8];
@@ -46,7 +47,7 @@ fn words(bytes: &[u8]) -> impl Iterator<Item = u64> {
     std::iter::once(bytes.len() as u64).chain(words)
 }
 
-/// What [`words`] was made of, and what comes after it.
+/// Decodes one output of [`words`], and returns the bytes and the remaining words.
 fn bytes(words: &[u64]) -> Option<(Vec<u8>, &[u64])> {
     let (length, words) = words.split_first()?;
     let length = usize::try_from(*length).ok()?;
@@ -56,40 +57,45 @@ fn bytes(words: &[u64]) -> Option<(Vec<u8>, &[u64])> {
     Some((bytes, rest))
 }
 
-impl<M> Shared<'_, '_, M>
+impl<M> DistributedSearch<'_, '_, M>
 where
     M: Expand + Sync,
     M::State: Hash + Send + Sync,
 {
-    /// Sees that all processes have about as many states to expand, if these can be packed. `sizes` says how many each has.
+    /// Evens out the frontier if the model can serialize states. `sizes` has the size of each
+    /// process's frontier.
     pub fn even_out(&self, level: &mut Level<M::State>, sizes: &[usize]) -> Result<(), Failure> {
-        let (model, slab) = (self.search.model, self.search.limits.slab);
-        let gifts = gifts(sizes, share(slab));
-        if gifts.is_empty() || model.pack(&[]).is_none() {
+        let (model, batch_size) = (self.search.model, self.search.limits.batch_size);
+        let transfers = transfers(sizes, share(batch_size));
+        if transfers.is_empty() || model.pack(&[]).is_none() {
             return Ok(());
         }
         let mut given = vec![Vec::new(); sizes.len()];
-        for (_, to, count) in gifts.iter().filter(|(from, ..)| *from == self.team.index()) {
-            // A gift is in memory as a whole, and whole states are large. The rest is given after the next level.
-            let count = most_in_memory(slab).min(*count);
+        for (_, to, count) in transfers
+            .iter()
+            .filter(|(from, ..)| *from == self.workers.index())
+        {
+            // A transfer is held in memory uncompressed, so limit it. The rest moves after the next
+            // level.
+            let count = most_in_memory(batch_size).min(*count);
             for states in level.take_last(model, count).chunks(CHUNK) {
                 let packed = model.pack(states).unwrap_or_default();
                 given[*to].extend(words(&packed));
             }
         }
-        for words in self.team.exchange(given)? {
+        for words in self.workers.exchange(given)? {
             let mut words = &*words;
             while !words.is_empty() {
                 let states = bytes(words).and_then(|(packed, rest)| {
                     words = rest;
                     model.unpack(&packed)
                 });
-                let damaged = || Failure("another process has sent what are no states".to_owned());
-                let mut states = states.ok_or_else(damaged)?;
+                let corrupt = || Failure("another process sent corrupt states".to_owned());
+                let mut states = states.ok_or_else(corrupt)?;
                 while !states.is_empty() {
-                    let rest = states.split_off(share(slab).min(states.len()));
+                    let rest = states.split_off(share(batch_size).min(states.len()));
                     let part = std::mem::replace(&mut states, rest);
-                    level.add(Batch::of(model, part), share(slab));
+                    level.add(Batch::of(model, part), share(batch_size));
                 }
             }
         }
@@ -102,10 +108,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_the_gifts_all_have_about_the_same() {
+    fn transfers_even_out_the_sizes() {
         for sizes in [&[100, 300][..], &[0, 0, 1000], &[7, 900, 20, 901], &[5]] {
             let mut after = sizes.to_vec();
-            for (from, to, count) in gifts(sizes, 4) {
+            for (from, to, count) in transfers(sizes, 4) {
                 after[from] -= count;
                 after[to] += count;
             }
@@ -115,8 +121,8 @@ mod tests {
                 "{after:?}"
             );
         }
-        assert!(gifts(&[1000, 1030], 4).is_empty());
-        assert_eq!(gifts(&[1000, 1100], 4), [(1, 0, 50)]);
+        assert!(transfers(&[1000, 1030], 4).is_empty());
+        assert_eq!(transfers(&[1000, 1100], 4), [(1, 0, 50)]);
     }
 
     #[test]

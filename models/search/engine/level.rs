@@ -1,66 +1,71 @@
-//! One level of a search: what its states lead to, and what is discovered in them.
+//! Explores one level of a breadth-first search.
 //!
-//! A level is worked off in slabs, each in three passes. First the successors of each share of the slab are
-//! found that were not visited before, sorted by the part of the visited table that they belong to; then they
-//! are noted, part by part; then those that were new are kept. In each pass a thread takes one share, or part,
-//! after the other until none is left, so none waits for a slower one. Successors are noted in the order of
-//! the shares, and kept in that order; discoveries too. So every path is the same whatever the number of threads.
+//! The level is processed in batches, and each batch is divided into shares. A batch takes three
+//! passes:
+//!
+//! 1. Expand each share, and group its unvisited successors by their partition of the visited set.
+//! 2. Insert the successors into the visited set, one partition per thread.
+//! 3. Add the successors that were new to the next level.
+//!
+//! In each pass, threads take work items until none are left. Successors and discoveries are always
+//! recorded in the order of the shares, so paths do not depend on the number of threads.
 
-use super::waiting::{Batch, Level};
+use super::frontier::{Batch, Level};
 use super::{Discovery, End, Expand, Limits, Progress, Successor, fingerprint, touch};
 use crate::clock::Stopwatch;
 use crate::memory;
-use crate::team::Failure;
-use crate::visited::{NO_PARENT, Part, Visited, owner};
+use crate::visited::{NO_PARENT, Partition, Visited, owner};
+use crate::workers::Failure;
 use stateright::{Expectation, Property};
 use std::hash::Hash;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// A search: what it is asked, and what it knows so far.
+/// The inputs and the current state of a search.
 pub struct Search<'a, M: Expand> {
     pub model: &'a M,
     pub properties: Vec<Property<M>>,
-    /// What the model remembers.
+    /// The model's caches.
     pub memory: M::Memory,
     pub limits: Limits,
     pub progress: &'a Progress,
-    /// Called with each state that is visited, and its depth.
+    /// A callback for each visited state and its depth.
     pub look: &'a (dyn Fn(&M::State, usize) + Sync),
     pub started: Stopwatch,
     pub visited: Visited,
-    /// The properties that are not discovered yet, a bit for each.
+    /// A bit mask of the properties that have not been discovered yet.
     pub open: u64,
     pub discoveries: Vec<Discovery>,
-    /// What has failed, if something has.
+    /// The error that ended the search, if any.
     pub failure: Option<Failure>,
 }
 
-/// How many of a slab a thread takes at a time.
-pub const fn share(slab: usize) -> usize {
-    slab / 32
+/// Returns the number of states that a thread takes from a batch at a time.
+pub const fn share(batch_size: usize) -> usize {
+    batch_size / 32
 }
 
-/// How many states wait in memory at most, if others may be put aside: a million with the usual slabs.
-pub const fn most_in_memory(slab: usize) -> usize {
-    slab * 128
+/// Returns the frontier size above which states are spilled to disk. The default is one million.
+pub const fn most_in_memory(batch_size: usize) -> usize {
+    batch_size * 128
 }
 
-/// How many parts of the visited table are noted side by side.
+/// The number of partitions of the visited set that threads update in parallel.
 const OWNERS: usize = 16;
 
-/// How many states are expanded at a time: see [`touch`].
-pub const BATCH: usize = 16;
+/// The number of states whose table entries are prefetched together; see [`touch`].
+pub const PREFETCH_STATES: usize = 16;
 
-/// What was found in one share of a slab.
+/// The results of expanding one share of a batch.
 struct Found<S> {
-    /// The properties that were discovered, by number, each with the hash of the first such state.
+    /// The index of each discovered property, with the hash of the first state that discovered it.
     discovered: Vec<(u32, u64)>,
-    /// Successors that were not visited before, and whether they are new: one may have been found twice.
+    /// The successors that were unvisited before this batch. The flag is set for the first copy of
+    /// each.
     states: Vec<(S, AtomicBool)>,
-    /// By the part of the visited table that they belong to.
+    /// The keys of the successors, grouped by partition of the visited set.
     by_owner: [Vec<Key>; OWNERS],
-    /// The new ones.
+    /// The successors that turned out to be new.
     kept: Option<Batch<S>>,
 }
 
@@ -76,7 +81,7 @@ impl<S> Default for Found<S> {
 }
 
 impl<S> Found<S> {
-    /// Keeps what is new; the rest is empty again.
+    /// Moves the new successors to `kept` and clears the other buffers.
     fn keep<M: Expand<State = S>>(&mut self, model: &M) {
         let is_new = |(_, is_new): &(S, AtomicBool)| is_new.load(Relaxed);
         let count = self.states.iter().filter(|found| is_new(found)).count();
@@ -88,16 +93,16 @@ impl<S> Found<S> {
     }
 }
 
-/// How a successor is noted.
+/// A successor's entry for the visited set.
 struct Key {
     hash: u64,
     parent: u64,
-    /// Its place in [`Found::states`].
-    place: usize,
+    /// The index of the successor in [`Found::states`].
+    index: usize,
 }
 
-/// Threads take one piece of work after the other.
-pub fn share_out<W: Send>(
+/// Calls `run` for each work item on up to `threads` threads, which take items until none are left.
+pub fn run_parallel<W: Send>(
     threads: usize,
     work: impl Iterator<Item = W> + Send,
     run: impl Fn(W) + Sync,
@@ -149,7 +154,7 @@ where
         }
     }
 
-    /// The initial states, which are noted as visited.
+    /// Returns the initial states and marks them as visited.
     pub fn first_level(&mut self) -> Level<M::State> {
         let mut first = self.model.init_states();
         self.progress.generated.fetch_add(first.len(), Relaxed);
@@ -162,7 +167,8 @@ where
         level
     }
 
-    /// Explores level by level until one has `enough` states. Says why the search has ended, if it has.
+    /// Explores levels until one has at least `enough` states. Returns the reason if the search
+    /// ended.
     pub fn explore_until(
         &mut self,
         level: &mut Level<M::State>,
@@ -178,7 +184,7 @@ where
             *depth += 1;
             self.progress.depth.store(*depth, Relaxed);
             let stopped = self.explore(level, *depth);
-            self.forget_ways();
+            self.drop_parents_if_large();
             if self.is_violated() && self.limits.stop_at_first {
                 return Some(End::Violation);
             }
@@ -188,51 +194,55 @@ where
         }
     }
 
-    /// Visits every state of a level and puts the next one in its place. Says so if it had to stop.
+    /// Expands `level` and replaces it with the next level. Returns the reason if the search must
+    /// stop.
     pub fn explore(&mut self, level: &mut Level<M::State>, depth: usize) -> Option<End> {
-        let share = share(self.limits.slab);
+        let share = share(self.limits.batch_size);
         let mut waiting = std::mem::take(level);
         let mut all_found: Vec<Found<M::State>> = Vec::new();
         loop {
-            M::make_room(&mut self.memory);
-            let slab = match waiting.next_slab(self.model, self.limits.slab) {
-                Ok(slab) => slab,
+            M::grow_caches(&mut self.memory);
+            let batch = match waiting.next_batch(self.model, self.limits.batch_size) {
+                Ok(batch) => batch,
                 Err(failure) => return self.fail(failure),
             };
-            if slab.is_empty() {
+            if batch.is_empty() {
                 return None;
             }
-            let shares: Vec<_> = slab.iter().flat_map(|part| part.pieces(share)).collect();
+            let shares: Vec<_> = batch.iter().flat_map(|part| part.pieces(share)).collect();
             all_found.resize_with(shares.len().max(all_found.len()), Found::default);
             let found = &mut all_found[..shares.len()];
             let threads = self.limits.threads.min(shares.len());
 
             let search = &*self;
             let work = shares.into_iter().zip(&mut *found);
-            share_out(threads, work, |(piece, found)| {
+            run_parallel(threads, work, |(piece, found)| {
                 piece.open(search.model, |states| search.expand(states, depth, found));
             });
             for found in &mut *found {
-                self.note_discoveries(&mut found.discovered, depth);
+                self.record_discoveries(&mut found.discovered, depth);
             }
             let progress = self.progress;
             let work = self.visited.split(OWNERS).enumerate();
-            share_out(threads, work, |(owner, mut part)| {
-                note(&mut part, owner, found, progress);
+            run_parallel(threads, work, |(owner, mut part)| {
+                insert_successors(&mut part, owner, found, progress);
             });
             let model = self.model;
-            share_out(threads, found.iter_mut(), |found| found.keep(model));
+            run_parallel(threads, found.iter_mut(), |found| found.keep(model));
 
             for kept in found.iter_mut().filter_map(|found| found.kept.take()) {
                 level.add(kept, share);
             }
             if let Some(directory) = self.limits.spill
-                && let Err(failure) =
-                    level.relieve(self.model, directory, most_in_memory(self.limits.slab))
+                && let Err(failure) = level.spill_if_large(
+                    self.model,
+                    directory,
+                    most_in_memory(self.limits.batch_size),
+                )
             {
                 return self.fail(failure);
             }
-            let expanded = slab.iter().map(Batch::len).sum();
+            let expanded = batch.iter().map(Batch::len).sum();
             self.progress.queue.fetch_sub(expanded, Relaxed);
             let stopped = self.must_stop();
             if stopped.is_some() {
@@ -241,9 +251,9 @@ where
         }
     }
 
-    /// Called between two levels: forgets which state came before each, if there are many.
-    pub fn forget_ways(&mut self) {
-        if self.progress.distinct.load(Relaxed) > self.limits.ways_within {
+    /// Drops the parent pointers if the search has become large. Call it between two levels.
+    pub fn drop_parents_if_large(&mut self) {
+        if self.progress.distinct.load(Relaxed) > self.limits.max_states_with_parents {
             self.visited.forget_parents();
         }
     }
@@ -253,12 +263,12 @@ where
         Some(End::Failed)
     }
 
-    /// The first pass: finds what some states lead to.
+    /// The first pass: computes the successors of some states.
     fn expand(&self, states: &[M::State], depth: usize, all: &mut Found<M::State>) {
         let mut open = self.open;
         let mut found = Vec::new();
         let mut generated = 0;
-        for states in states.chunks(BATCH) {
+        for states in states.chunks(PREFETCH_STATES) {
             for state in states {
                 (self.look)(state, depth);
             }
@@ -276,7 +286,7 @@ where
                     let key = Key {
                         hash,
                         parent: fingerprint(&states[parent]),
-                        place: all.states.len(),
+                        index: all.states.len(),
                     };
                     all.states.push((state, AtomicBool::new(false)));
                     all.by_owner[owner(hash, OWNERS)].push(key);
@@ -286,8 +296,9 @@ where
         self.progress.generated.fetch_add(generated, Relaxed);
     }
 
-    /// Looks for `open` properties that are discovered in some states; they are open no more. (The model is asked
-    /// for the same all through a slab: so what it remembers does not depend on which share is the first.)
+    /// Records the `open` properties that the states discover, and clears their bits. The model
+    /// always receives the mask from the start of the batch, so its caches do not depend on thread
+    /// timing.
     fn check(&self, states: &[M::State], open: &mut u64, found: &mut Vec<(u32, u64)>) {
         if *open == 0 {
             return;
@@ -305,8 +316,8 @@ where
         }
     }
 
-    /// Notes the properties that were discovered in one share, but for those that an earlier one has noted.
-    fn note_discoveries(&mut self, found: &mut Vec<(u32, u64)>, depth: usize) {
+    /// Records the discoveries of one share, except those that an earlier share has recorded.
+    fn record_discoveries(&mut self, found: &mut Vec<(u32, u64)>, depth: usize) {
         for (number, fingerprint) in found.drain(..) {
             if self.open & (1 << number) != 0 {
                 self.open &= !(1 << number);
@@ -320,7 +331,7 @@ where
         }
     }
 
-    /// Whether an invariant is discovered to be violated.
+    /// Returns whether the search has found a violation of an invariant.
     pub fn is_violated(&self) -> bool {
         let violated = |(number, property): (usize, &Property<M>)| {
             property.expectation == Expectation::Always && self.open & (1 << number) == 0
@@ -328,7 +339,7 @@ where
         self.properties.iter().enumerate().any(violated)
     }
 
-    /// Whether the search must stop before everything is explored.
+    /// Returns the reason if the search was interrupted or has reached a limit.
     pub fn must_stop(&self) -> Option<End> {
         let Limits {
             max_states,
@@ -340,27 +351,32 @@ where
             || max_states.is_some_and(|max| self.progress.distinct.load(Relaxed) >= max)
             || max_time.is_some_and(|max| self.started.elapsed() >= max);
         let full = || max_memory.is_some_and(|max| memory::used().is_some_and(|used| used >= max));
-        match over {
-            true => Some(End::Stopped),
-            false => full().then_some(End::OutOfMemory),
+        if over {
+            return Some(End::Stopped);
         }
+        full().then_some(End::OutOfMemory)
     }
 }
 
-/// The second pass: notes what belongs to a part of the visited table, and marks what is new.
-fn note<S>(part: &mut Part<'_>, owner: usize, found: &[Found<S>], progress: &Progress) {
+/// The second pass: inserts the successors of one partition and marks those that are new.
+fn insert_successors<S>(
+    part: &mut Partition<'_>,
+    owner: usize,
+    found: &[Found<S>],
+    progress: &Progress,
+) {
     let mut distinct = 0;
     for found in found {
-        for keys in found.by_owner[owner].chunks(BATCH) {
+        for keys in found.by_owner[owner].chunks(PREFETCH_STATES) {
             touch(keys.iter().map(|key| part.touch(key.hash)));
             for Key {
                 hash,
                 parent,
-                place,
+                index,
             } in keys
             {
                 if part.insert(*hash, *parent) {
-                    found.states[*place].1.store(true, Relaxed);
+                    found.states[*index].1.store(true, Relaxed);
                     distinct += 1;
                 }
             }

@@ -1,11 +1,12 @@
-//! Paths: the search keeps the hash of the state before each state, and a path is found again by walking.
+//! Reconstructs a path from the parent hashes in the visited set by replaying actions.
 
 use super::{Discovery, Expand, Outcome, fingerprint};
 use stateright::Model;
 use std::hash::Hash;
 
 impl Outcome {
-    /// The steps to a discovery: the initial state, and each action with the state after it.
+    /// Returns the path to a discovery: the initial state, and each action with its resulting
+    /// state.
     pub fn path<M>(&self, model: &M, discovery: &Discovery) -> Path<M>
     where
         M: Expand,
@@ -14,10 +15,11 @@ impl Outcome {
         self.path_to(model, discovery.fingerprint)
     }
 
-    /// The steps to the visited state with this hash (see [`fingerprint`]).
+    /// Returns the path to the visited state with the given [`fingerprint`].
     ///
-    /// The table says of a state which ones may have come before it, and sometimes one too many. So first all that may be on the way are
-    /// collected, back to an initial state, and then the way is taken from there.
+    /// The visited set stores only half of each parent's hash, so a state can have several
+    /// candidate parents. The function collects the candidates back to an initial state, and then
+    /// replays forwards.
     pub fn path_to<M>(&self, model: &M, fingerprint_of_last: u64) -> Path<M>
     where
         M: Expand,
@@ -33,31 +35,36 @@ impl Outcome {
             }
             let parents = here.iter().filter_map(|hash| self.visited.parent(*hash));
             let mut before: Vec<u64> = parents
-                .flat_map(|parent| self.visited.meant_by(parent))
+                .flat_map(|parent| self.visited.candidate_parents(parent))
                 .collect();
             before.sort_unstable();
             before.dedup();
             assert!(
                 !before.is_empty(),
-                "the search has taken a way to the state"
+                "the search reached this state, so it has a parent"
             );
             levels.push(before);
         }
     }
 }
 
-/// A way through the states of a model.
+/// A path through the states of a model.
 pub struct Path<M: Model> {
+    /// The index of the initial state in `Model::init_states`.
     pub init_index: usize,
+    /// The initial state.
     pub init: M::State,
+    /// The steps from the initial state, in order.
     pub steps: Vec<PathStep<M>>,
 }
 
 /// One step of a [`Path`].
 pub struct PathStep<M: Model> {
-    /// The place of the action among those of the state before.
+    /// The index of the action among the actions of the previous state.
     pub index: usize,
+    /// The action that was taken.
     pub action: M::Action,
+    /// The state after the action.
     pub state: M::State,
 }
 
@@ -66,7 +73,8 @@ where
     M: Expand,
     M::State: Hash,
 {
-    /// A way from an initial state that has a state of each level, from the last one to the first.
+    /// Finds a path through one candidate of each level. `levels` is ordered from the target
+    /// backwards.
     fn through(model: &M, levels: &[Vec<u64>]) -> Option<Self> {
         let (first, rest) = levels.split_last()?;
         let starts = model.init_states().into_iter().enumerate();
@@ -77,19 +85,20 @@ where
                 init,
                 steps: Vec::new(),
             };
-            path.goes_on(model, rest).then_some(path)
+            path.extend_through(model, rest).then_some(path)
         })
     }
 
-    /// Adds a step or a stride for each level, from the last one to the first, if that is possible.
-    fn goes_on(&mut self, model: &M, levels: &[Vec<u64>]) -> bool {
+    /// Extends the path through the remaining levels, with backtracking. Returns whether it
+    /// succeeded.
+    fn extend_through(&mut self, model: &M, levels: &[Vec<u64>]) -> bool {
         let Some((next, rest)) = levels.split_last() else {
             return true;
         };
         let before = self.steps.len();
         next.iter().any(|hash| {
             self.steps.truncate(before);
-            self.stride_to(model, *hash).is_some() && self.goes_on(model, rest)
+            self.push_transition(model, *hash).is_some() && self.extend_through(model, rest)
         })
     }
 
@@ -97,19 +106,20 @@ where
         self.steps.last().map_or(&self.init, |step| &step.state)
     }
 
-    /// Adds the steps by which the search has come to a successor. Each is one that the model has by itself.
-    fn stride_to(&mut self, model: &M, hash: u64) -> Option<()> {
-        let way = match model.strides(self.last()) {
+    /// Appends the single steps that make up the transition to the successor with this hash.
+    fn push_transition(&mut self, model: &M, hash: u64) -> Option<()> {
+        let sequence = match model.step_sequences(self.last()) {
             None => vec![hash],
             Some(all) => {
-                let ways = all
+                let sequences = all
                     .iter()
-                    .map(|way| way.iter().map(fingerprint).collect::<Vec<_>>());
-                ways.filter(|way| way.last() == Some(&hash))
+                    .map(|sequence| sequence.iter().map(fingerprint).collect::<Vec<_>>());
+                sequences
+                    .filter(|sequence| sequence.last() == Some(&hash))
                     .min_by_key(Vec::len)?
             }
         };
-        for hash in way {
+        for hash in sequence {
             self.steps.push(self.step_to(model, hash)?);
         }
         Some(())
@@ -134,7 +144,8 @@ where
             })
     }
 
-    /// The path as the explorer writes it in its address: indices of the initial state and actions.
+    /// Formats the path for the explorer's URL: the indices of the initial state and of each
+    /// action.
     pub fn address(&self) -> String {
         let indices = self.steps.iter().map(|step| step.index);
         let all: Vec<_> = [self.init_index]

@@ -1,4 +1,4 @@
-//! The same search by stateright's own checker: the reference that ours is held against.
+//! Runs a search with stateright's own checker, as a reference for this engine's results.
 
 use super::{Discovery, End, Expand, Limits, Outcome, fingerprint};
 use crate::collisions;
@@ -8,7 +8,8 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Instant;
 
-/// Lets stateright explore the model breadth first, and hands over what it has found. Of the limits, memory does not count.
+/// Explores the model with stateright's breadth-first search, and passes the outcome to `then`. The
+/// memory limit is ignored.
 pub fn search_by_stateright<M, R>(
     model: M,
     limits: Limits,
@@ -23,9 +24,10 @@ where
 {
     let started = Instant::now();
     let mut checker = model.checker().threads(limits.threads);
-    checker = checker.finish_when(match limits.stop_at_first {
-        true => HasDiscoveries::AnyFailures,
-        false => HasDiscoveries::All,
+    checker = checker.finish_when(if limits.stop_at_first {
+        HasDiscoveries::AnyFailures
+    } else {
+        HasDiscoveries::All
     });
     if let Some(max) = limits.max_states {
         checker = checker.target_state_count(max);

@@ -1,4 +1,4 @@
-//! The engine on a small model, in which threads can be made to wait.
+//! Tests the engine on a small model that can delay a thread.
 
 use super::{End, Expand, Limits, Progress, search, with_reports};
 use stateright::{Model, Property};
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-/// Numbers, each of which leads to two others; those of a level are looked at slowly, the first most of all.
+/// A binary tree of numbers. Checking the first leaf is slow, so other threads overtake it.
 struct Tree;
 
 const DEPTH: u32 = 10;
@@ -46,7 +46,7 @@ impl Expand for Tree {
 }
 
 #[test]
-fn what_is_discovered_first_does_not_depend_on_which_thread_is_first() {
+fn discoveries_do_not_depend_on_thread_timing() {
     let discovered = |threads| {
         let limits = Limits::none_in_tests(threads);
         let outcome = search(&Tree, limits, &Progress::default());

@@ -1,12 +1,13 @@
-//! The strongly connected components of a graph in which a fair run can stay without an end (Tarjan's algorithm, without recursion).
+//! Finds the strongly connected components that contain a fair cycle, with an iterative form of
+//! Tarjan's algorithm.
 
-use super::{Classes, Graph, Wish};
+use super::{Classes, Graph, LivenessGoal};
 
-/// The components of the states among which a run can stay on which a wish does not come true.
+/// The components of the subgraph in which a violating run may stay.
 pub struct Components {
-    /// The component of each state, from 1; 0 if it is in none.
+    /// The component number of each state, starting at 1. It is 0 for a state outside the subgraph.
     pub of: Vec<u32>,
-    /// For each component whether a fair run can stay there. Component 0 is none.
+    /// For each component, whether it contains a fair violating run. Index 0 is unused.
     pub traps: Vec<bool>,
 }
 
@@ -16,52 +17,55 @@ impl Components {
         component.is_some_and(|component| self.traps[*component as usize])
     }
 
-    /// How many there are.
+    /// Returns the number of components.
     pub fn count(&self) -> usize {
         self.traps.len() - 1
     }
 }
 
-/// A state whose steps are being looked at, and the next of them.
+/// A frame of the depth-first search: a state and the index of its next edge.
 struct Visit {
     state: u32,
-    place: usize,
+    edge: usize,
 }
 
-/// What the steps of a component come to.
-pub struct Duties {
-    /// The classes of which one has to be taken within it: that is possible everywhere, or somewhere if that is enough.
-    pub owed: Classes,
-    /// Those of them that need not be possible everywhere.
+/// The fairness constraints of one component.
+pub struct FairnessConstraints {
+    /// The classes that a fair run in the component must take: those that are enabled in all of its
+    /// states, and strongly fair classes that are enabled in any.
+    pub required: Classes,
+    /// The strongly fair classes.
     strong: Classes,
-    /// The classes that are taken within it.
+    /// The classes that have an edge within the component.
     taken: Classes,
 }
 
 impl Graph {
-    pub fn components(&self, wish: Wish) -> Components {
+    /// Decomposes the graph and marks the components that contain a fair run that violates `goal`.
+    pub fn components(&self, goal: LivenessGoal) -> Components {
         let states = self.states() as u32;
         let mut found = Components {
             of: vec![0; self.states()],
             traps: vec![false],
         };
-        let mut rest: Vec<u32> = (0..states).filter(|state| wish.may_stay(*state)).collect();
+        let mut rest: Vec<u32> = (0..states).filter(|state| goal.may_stay(*state)).collect();
         while !rest.is_empty() {
-            rest = self.decompose(wish, &rest, &mut found);
+            rest = self.decompose(goal, &rest, &mut found);
         }
         found
     }
 
-    /// Finds the components of some states. Those are returned that have to be looked at once more, without the states that keep
-    /// a fair run from staying: there something is possible again and again that is never taken.
-    fn decompose(&self, wish: Wish, states: &[u32], found: &mut Components) -> Vec<u32> {
+    /// Finds the components among `states`. Returns the states that must be decomposed again,
+    /// because their component lost the states that enable a strongly fair class that it never
+    /// takes.
+    fn decompose(&self, goal: LivenessGoal, states: &[u32], found: &mut Components) -> Vec<u32> {
         let mut is_asked = vec![false; self.states()];
         for state in states {
             is_asked[*state as usize] = true;
             found.of[*state as usize] = 0;
         }
         let mut again = Vec::new();
-        // In the order of the first visit, from 1; and the earliest state that can be reached and is not in a component yet.
+        // Tarjan's visit index (starting at 1) and low link of each state.
         let (mut order, mut low) = (vec![0u32; self.states()], vec![0u32; self.states()]);
         let (mut visits, mut open, mut count) = (Vec::new(), Vec::new(), 0);
         let mut enter = |state: u32, order: &mut [u32], low: &mut [u32], open: &mut Vec<u32>| {
@@ -70,7 +74,7 @@ impl Graph {
             open.push(state);
             Visit {
                 state,
-                place: self.places(state).start,
+                edge: self.edges(state).start,
             }
         };
         for first in states {
@@ -78,12 +82,12 @@ impl Graph {
                 continue;
             }
             visits.push(enter(*first, &mut order, &mut low, &mut open));
-            while let Some(Visit { state, place }) = visits.last_mut() {
+            while let Some(Visit { state, edge }) = visits.last_mut() {
                 let from = *state as usize;
-                if *place < self.places(*state).end {
-                    let (to, tag) = (self.to[*place], self.tags[*place]);
-                    *place += 1;
-                    if !self.is_explored(to) || !is_asked[to as usize] || !wish.allows(tag) {
+                if *edge < self.edges(*state).end {
+                    let (to, tag) = (self.to[*edge], self.tags[*edge]);
+                    *edge += 1;
+                    if !self.is_explored(to) || !is_asked[to as usize] || !goal.allows(tag) {
                         continue;
                     }
                     if order[to as usize] == 0 {
@@ -102,26 +106,32 @@ impl Graph {
                 if lowest == order[from] {
                     let begins = open.iter().rposition(|known| *known == state);
                     let members = open.split_off(begins.expect("it was entered"));
-                    self.judge(wish, &members, found, &mut again);
+                    self.classify(goal, &members, found, &mut again);
                 }
             }
         }
         again
     }
 
-    /// Notes a component, and whether a fair run can stay there and be against the wish. If only some of its states keep it from
-    /// that, the others are added to `again`.
-    fn judge(&self, wish: Wish, members: &[u32], found: &mut Components, again: &mut Vec<u32>) {
+    /// Records a component and whether it contains a fair violating run. If only strongly fair
+    /// classes prevent that, the states that do not enable them are added to `again`.
+    fn classify(
+        &self,
+        goal: LivenessGoal,
+        members: &[u32],
+        found: &mut Components,
+        again: &mut Vec<u32>,
+    ) {
         let number = found.traps.len() as u32;
         for member in members {
             found.of[*member as usize] = number;
         }
-        let mut is_trap = members.iter().any(|state| wish.is_against(*state));
+        let mut is_trap = members.iter().any(|state| goal.violates(*state));
         if is_trap {
-            let duties = self.duties(wish, &found.of, members);
-            let missing = duties.owed & !duties.taken;
+            let constraints = self.constraints(goal, &found.of, members);
+            let missing = constraints.required & !constraints.taken;
             is_trap = missing == 0;
-            if !is_trap && missing & !duties.strong == 0 {
+            if !is_trap && missing & !constraints.strong == 0 {
                 let rest = members.iter().copied();
                 again.extend(rest.filter(|state| self.possible(*state) & missing == 0));
             }
@@ -129,26 +139,32 @@ impl Graph {
         found.traps.push(is_trap);
     }
 
-    pub fn duties(&self, wish: Wish, of: &[u32], members: &[u32]) -> Duties {
+    /// Computes the fairness constraints of the component that consists of `members`.
+    pub fn constraints(
+        &self,
+        goal: LivenessGoal,
+        of: &[u32],
+        members: &[u32],
+    ) -> FairnessConstraints {
         let possible = members.iter().map(|state| self.possible(*state));
         let (always, ever) = possible.fold((Classes::MAX, 0), |(always, ever), here| {
             (always & here, ever | here)
         });
-        let places = members.iter().flat_map(|state| {
+        let edges = members.iter().flat_map(|state| {
             let within = of[*state as usize];
-            let places = self.places(*state);
-            places.filter(move |place| self.stays(wish, of, within, *place))
+            let edges = self.edges(*state);
+            edges.filter(move |edge| self.stays(goal, of, within, *edge))
         });
-        Duties {
-            owed: always | (ever & self.strong),
+        FairnessConstraints {
+            required: always | (ever & self.strong),
             strong: self.strong,
-            taken: places.fold(0, |all, place| all | self.class_at(place)),
+            taken: edges.fold(0, |all, edge| all | self.class_at(edge)),
         }
     }
 
-    /// Whether a step leads from a component to itself, on a run against the wish.
-    pub fn stays(&self, wish: Wish, of: &[u32], component: u32, place: usize) -> bool {
-        let to = of.get(self.to[place] as usize);
-        to == Some(&component) && wish.allows(self.tags[place])
+    /// Returns whether an edge stays within `component` and may be part of a violating cycle.
+    pub fn stays(&self, goal: LivenessGoal, of: &[u32], component: u32, edge: usize) -> bool {
+        let to = of.get(self.to[edge] as usize);
+        to == Some(&component) && goal.allows(self.tags[edge])
     }
 }

@@ -1,4 +1,5 @@
-//! Explores a graph with all its steps. (The search for violations of invariants keeps no steps, since it needs none.)
+//! Builds the complete state graph of a model. The safety search does not need edges, so it stores
+//! none.
 
 use super::{Graph, Step};
 use crate::engine::{Limits, Progress};
@@ -10,40 +11,42 @@ use std::hash::Hash;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-/// What can be explored with all its steps.
+/// A model whose state graph can be built for a liveness check.
 pub trait Branching: Sync {
+    /// The states of the model.
     type State: Eq + Hash + Send + Sync;
-    /// What is remembered from one state to the next, to be faster.
+    /// Caches that the model keeps during the search to compute steps faster.
     type Memory: Default + Sync;
 
-    /// Called now and then, the first time before anything else: makes room for more.
-    fn make_room(_: &mut Self::Memory) {}
+    /// Grows the caches. The search calls it before each batch, when no other thread uses them.
+    fn grow_caches(_: &mut Self::Memory) {}
 
-    /// All steps of a state, always in the same order. A step that leads back to the same state is one, too.
+    /// Returns all steps of a state in a deterministic order, including steps back to the same
+    /// state.
     fn steps(&self, memory: &Self::Memory, state: &Self::State) -> Vec<Step<Self::State>>;
 }
 
-/// The states that were reached, and their steps.
+/// The reachable states and the edges between them.
 pub struct Explored<S> {
-    /// By number.
+    /// The states, indexed by their number in the graph.
     pub states: Vec<S>,
-    /// The numbers of those that it began with.
+    /// The numbers of the initial states.
     pub first: Vec<u32>,
-    /// Of the states that a limit has kept from being explored it has no steps.
+    /// The edges. A state that was not explored because of a limit has none.
     pub graph: Graph,
 }
 
 impl<S> Explored<S> {
-    /// Whether the steps of all states are known.
+    /// Returns whether all states have been explored.
     pub fn is_complete(&self) -> bool {
         self.graph.states() == self.states.len()
     }
 }
 
-/// How many states are explored before their steps are noted.
-const SLAB: usize = 1 << 13;
+/// The number of states that are expanded in parallel before their edges are recorded.
+const BATCH_STATES: usize = 1 << 13;
 
-/// Explores everything that some states lead to, as far as the limits allow.
+/// Builds the graph of all states that are reachable from `first`, within the limits.
 pub fn explore<B: Branching>(
     model: &B,
     first: impl IntoIterator<Item = B::State>,
@@ -53,7 +56,7 @@ pub fn explore<B: Branching>(
     let started = Instant::now();
     let mut memory = B::Memory::default();
     let (mut states, mut table) = (Vec::new(), HashTable::new());
-    let mut note = |states: &mut Vec<B::State>, state: B::State| {
+    let mut number_of = |states: &mut Vec<B::State>, state: B::State| {
         let hash = fingerprint(&state);
         let is_it = |known: &(u64, u32)| known.0 == hash && states[known.1 as usize] == state;
         match table.entry(hash, is_it, |(hash, _)| *hash) {
@@ -68,7 +71,7 @@ pub fn explore<B: Branching>(
     };
     let mut first: Vec<u32> = first
         .into_iter()
-        .map(|state| note(&mut states, state))
+        .map(|state| number_of(&mut states, state))
         .collect();
     first.sort_unstable();
     first.dedup();
@@ -83,15 +86,15 @@ pub fn explore<B: Branching>(
         if over {
             break;
         }
-        B::make_room(&mut memory);
-        let slab = &states[graph.states()..states.len().min(graph.states() + SLAB)];
-        let share = slab.len().div_ceil(limits.threads.max(1));
+        B::grow_caches(&mut memory);
+        let batch = &states[graph.states()..states.len().min(graph.states() + BATCH_STATES)];
+        let share = batch.len().div_ceil(limits.threads.max(1));
         let expand = |states: &[B::State]| -> Vec<_> {
             let steps = states.iter().map(|state| model.steps(&memory, state));
             steps.collect()
         };
         let found: Vec<Vec<_>> = std::thread::scope(|scope| {
-            let threads: Vec<_> = slab
+            let threads: Vec<_> = batch
                 .chunks(share)
                 .map(|states| scope.spawn(|| expand(states)))
                 .collect();
@@ -102,7 +105,7 @@ pub fn explore<B: Branching>(
         });
         for steps in found.into_iter().flatten() {
             let numbered = steps.into_iter().map(|step| Step {
-                to: note(&mut states, step.to),
+                to: number_of(&mut states, step.to),
                 class: step.class,
                 is_progress: step.is_progress,
             });

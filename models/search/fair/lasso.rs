@@ -1,48 +1,52 @@
-//! A run without an end, as a way to a cycle.
+//! Constructs a lasso, which represents an infinite run as a path followed by a cycle.
 
 use super::components::Components;
-use super::{Classes, Graph, Wish};
+use super::{Classes, Graph, LivenessGoal};
 use std::collections::VecDeque;
 
-/// A fair run on which a wish does not come true.
+/// A fair run that violates a liveness property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lasso {
-    /// Where it begins.
+    /// The number of the initial state.
     pub first: u32,
-    pub way: Vec<Taken>,
-    /// What is taken again and again from there. If it is empty, nothing has to happen any more, and nothing does.
+    /// The steps from the initial state to the start of the cycle.
+    pub stem: Vec<Taken>,
+    /// The steps that repeat forever. If the list is empty, the run stutters, because no fair step
+    /// is enabled.
     pub cycle: Vec<Taken>,
 }
 
-/// A step that was taken.
+/// One step of a [`Lasso`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// The place of the step among those of the state before.
+    /// The index of the step among the steps of the previous state.
     pub number: usize,
+    /// The number of the state after the step.
     pub to: u32,
 }
 
-/// What a cycle has still to do to be fair, and against the wish.
-struct Owed {
-    /// Classes of which one has to be taken.
+/// The conditions that a cycle must still meet to be fair and to violate the property.
+struct CycleObligations {
+    /// The classes of which the cycle must still take a step.
     taken: Classes,
-    /// Classes that were possible in every state so far, but are not everywhere.
+    /// The classes for which the cycle must still visit a state that disables them.
     left: Classes,
-    /// Whether it has yet to come to a state that is against the wish.
+    /// Whether the cycle must still visit a state that violates the predicate.
     against: bool,
 }
 
-impl Owed {
+impl CycleObligations {
     fn is_done(&self) -> bool {
         self.taken == 0 && self.left == 0 && !self.against
     }
 }
 
 impl Graph {
-    /// A fair run from one of the `first` states on which a wish does not come true, if there is one: that with the shortest way
-    /// to its cycle. And the number of components that were looked at.
-    pub fn against(&self, first: &[u32], wish: Wish) -> (Option<Lasso>, usize) {
-        let components = self.components(wish);
+    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the
+    /// lasso with the shortest path to its cycle, if any, and the number of components that were
+    /// checked.
+    pub fn against(&self, first: &[u32], goal: LivenessGoal) -> (Option<Lasso>, usize) {
+        let components = self.components(goal);
         let count = components.count();
         let is_there = |_: usize, state| components.is_trap(state);
         let reached = first
@@ -50,60 +54,58 @@ impl Graph {
             .find(|state| components.is_trap(**state))
             .map(|state| (*state, Vec::new()))
             .or_else(|| self.nearest(first, |_| true, is_there));
-        let lasso = reached.map(|(first, way)| {
-            let last = way.last().map_or(first, |taken: &Taken| taken.to);
+        let lasso = reached.map(|(first, stem)| {
+            let last = stem.last().map_or(first, |taken: &Taken| taken.to);
             Lasso {
                 first,
-                way,
-                cycle: self.cycle(&components, wish, last),
+                stem,
+                cycle: self.cycle(&components, goal, last),
             }
         });
         (lasso, count)
     }
 
-    /// The steps of a fair run that comes back to where it begins.
-    fn cycle(&self, components: &Components, wish: Wish, first: u32) -> Vec<Taken> {
+    /// Returns a fair violating cycle that starts and ends at `first`.
+    fn cycle(&self, components: &Components, goal: LivenessGoal, first: u32) -> Vec<Taken> {
         let of = &components.of;
         let within = of[first as usize];
         let members: Vec<u32> = (0..of.len() as u32)
             .filter(|state| of[*state as usize] == within)
             .collect();
-        let taken = self.duties(wish, of, &members).owed;
-        let mut owed = Owed {
+        let taken = self.constraints(goal, of, &members).required;
+        let mut required = CycleObligations {
             taken,
             left: self.possible(first) & !taken,
-            against: !wish.is_against(first),
+            against: !goal.violates(first),
         };
-        let stays = |place| self.stays(wish, of, within, place);
+        let stays = |edge| self.stays(goal, of, within, edge);
         let (mut cycle, mut last) = (Vec::new(), first);
-        while !owed.is_done() {
-            let helps = |place: usize, state: u32| {
-                self.class_at(place) & owed.taken != 0
-                    || owed.left & !self.possible(state) != 0
-                    || (owed.against && wish.is_against(state))
+        while !required.is_done() {
+            let helps = |edge: usize, state: u32| {
+                self.class_at(edge) & required.taken != 0
+                    || required.left & !self.possible(state) != 0
+                    || (required.against && goal.violates(state))
             };
             let (_, steps) = self
                 .nearest(&[last], stays, helps)
-                .expect("in a trap everything owed can be done");
+                .expect("a component with a fair cycle can meet every condition");
             for taken in steps {
-                owed.taken &= !self.class_at(self.places(last).start + taken.number);
-                owed.left &= self.possible(taken.to);
-                owed.against &= !wish.is_against(taken.to);
+                required.taken &= !self.class_at(self.edges(last).start + taken.number);
+                required.left &= self.possible(taken.to);
+                required.against &= !goal.violates(taken.to);
                 last = taken.to;
                 cycle.push(taken);
             }
         }
         if last != first {
             let back = self.nearest(&[last], stays, |_, state| state == first);
-            cycle.extend(
-                back.expect("the states of a component lead to each other")
-                    .1,
-            );
+            cycle.extend(back.expect("a component is strongly connected").1);
         }
         cycle
     }
 
-    /// The shortest way from one of some states, by steps that are `allowed`, up to and with the first step that `is_there`.
+    /// Finds the shortest path from one of `first` that uses only `allowed` edges and ends with an
+    /// edge that satisfies `is_there`.
     fn nearest(
         &self,
         first: &[u32],
@@ -118,22 +120,22 @@ impl Graph {
             waiting.push_back(*state);
         }
         while let Some(state) = waiting.pop_front() {
-            for (number, place) in self.places(state).enumerate() {
-                let to = self.to[place];
-                if !self.is_explored(to) || !allowed(place) {
+            for (number, edge) in self.edges(state).enumerate() {
+                let to = self.to[edge];
+                if !self.is_explored(to) || !allowed(edge) {
                     continue;
                 }
-                if is_there(place, to) {
-                    let mut way = vec![Taken { number, to }];
+                if is_there(edge, to) {
+                    let mut stem = vec![Taken { number, to }];
                     let mut state = state;
                     while before[state as usize].0 != state {
                         let (earlier, number) = before[state as usize];
                         let number = number as usize;
-                        way.push(Taken { number, to: state });
+                        stem.push(Taken { number, to: state });
                         state = earlier;
                     }
-                    way.reverse();
-                    return Some((state, way));
+                    stem.reverse();
+                    return Some((state, stem));
                 }
                 if before[to as usize].0 == UNSEEN {
                     before[to as usize] = (state, number as u32);

@@ -1,28 +1,28 @@
-//! A few results side by side, which any thread may read and write at any time without a lock.
+//! One line of the cache, which any thread may read and write without a lock.
 //!
-//! A place is two words: the result, and the key mixed with the result. Who reads one of them before and the
-//! other after another thread has written the place finds two that do not fit together, and so no result. (That
-//! two fit by chance is less probable than that two states have the same hash.)
+//! A slot has two words: the result, and a mark that mixes the key with the result. If a reader
+//! sees words from two different writes, they do not match, and the lookup misses. An accidental
+//! match is less likely than a hash collision between two states.
 //!
-//! `schedules.rs` compiles this file a second time, with loom's atomics.
+//! The tests compile this file a second time with loom's atomics.
 
 use super::Word;
 use super::atomics::{AtomicCell, AtomicU64};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A few places, the newest result first. The memory brings a line whole.
+/// A few slots, newest first, aligned to a processor cache line.
 #[repr(align(64))]
-pub struct Line<V, const PLACES: usize>([Place<V>; PLACES]);
+pub struct Line<V, const SLOTS: usize>([Slot<V>; SLOTS]);
 
-/// A result, if there is one, and its key mixed with it.
-struct Place<V> {
+/// An optional result and its mark.
+struct Slot<V> {
     mark: AtomicU64,
     value: AtomicCell<Option<V>>,
 }
 
-impl<V, const PLACES: usize> Default for Line<V, PLACES> {
+impl<V, const SLOTS: usize> Default for Line<V, SLOTS> {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| Place {
+        Self(std::array::from_fn(|_| Slot {
             mark: AtomicU64::new(0),
             value: AtomicCell::new(None),
         }))
@@ -33,49 +33,49 @@ fn mark_of<V: Word>(key: u64, value: V) -> u64 {
     key ^ value.word().wrapping_mul(0xd6e8_feb8_6659_fd93)
 }
 
-impl<V: Word> Place<V> {
+impl<V: Word> Slot<V> {
     fn set(&self, mark: u64, value: Option<V>) {
         self.mark.store(mark, Relaxed);
         self.value.store(value);
     }
 }
 
-impl<V: Word, const PLACES: usize> Line<V, PLACES> {
-    /// The result for `key`, if it is here.
+impl<V: Word, const SLOTS: usize> Line<V, SLOTS> {
+    /// Returns the result for `key`, if this line has it.
     pub fn find(&self, key: u64) -> Option<V> {
-        self.0.iter().find_map(|place| {
-            let mark = place.mark.load(Relaxed);
-            let value = place.value.load()?;
+        self.0.iter().find_map(|slot| {
+            let mark = slot.mark.load(Relaxed);
+            let value = slot.value.load()?;
             (mark == mark_of(key, value)).then_some(value)
         })
     }
 
-    /// Says whether a place was taken that was free.
+    /// Inserts a result and evicts the oldest one. Returns whether the line had a free slot.
     pub fn insert(&self, key: u64, value: V) -> bool {
-        let Self(places) = self;
-        let was_free = places[PLACES - 1].value.load().is_none();
-        for to in (1..PLACES).rev() {
-            let from = &places[to - 1];
-            places[to].set(from.mark.load(Relaxed), from.value.load());
+        let Self(slots) = self;
+        let was_free = slots[SLOTS - 1].value.load().is_none();
+        for to in (1..SLOTS).rev() {
+            let from = &slots[to - 1];
+            slots[to].set(from.mark.load(Relaxed), from.value.load());
         }
-        places[0].set(mark_of(key, value), Some(value));
+        slots[0].set(mark_of(key, value), Some(value));
         was_free
     }
 
-    /// Looks at the first place.
+    /// Prefetches the line by reading its first slot.
     pub fn touch(&self) -> u64 {
         self.0[0].mark.load(Relaxed)
     }
 
-    /// The results with their keys, the oldest first. The key of two words that do not fit together is any number.
+    /// Iterates over the keys and results, oldest first. A torn slot yields an arbitrary key.
     pub fn results(&self) -> impl Iterator<Item = (u64, V)> {
-        self.0.iter().rev().filter_map(|place| {
-            let value = place.value.load()?;
-            Some((place.mark.load(Relaxed) ^ mark_of(0, value), value))
+        self.0.iter().rev().filter_map(|slot| {
+            let value = slot.value.load()?;
+            Some((slot.mark.load(Relaxed) ^ mark_of(0, value), value))
         })
     }
 
-    /// Leaves one word of a result beside one of another, as two threads may.
+    /// Writes a torn slot, as two racing threads could.
     #[cfg(test)]
     pub fn tear(&self, key: u64, marked: V, value: V) {
         self.0[0].set(mark_of(key, marked), Some(value));

@@ -30,7 +30,7 @@ where
         let mut found = found.lock().expect("no thread panics");
         found.entry(key).or_insert_with(|| world.clone());
     };
-    let outcome = engine::search_and_look(model, Limits::none(2), &Progress::default(), &note);
+    let outcome = engine::search_and_visit(model, Limits::none(2), &Progress::default(), &note);
     assert_eq!(outcome.end, End::Complete);
     let found = found.into_inner().expect("no thread panics");
     found.into_values().collect()

@@ -5,7 +5,7 @@ use super::show::Shown;
 use super::{Shell, Trouble};
 use jute::{CreateMode, Request, Response};
 use serde_json::json;
-use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, LIMITS, QUOTAS, STATS, Track};
+use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, LIMITS, QUOTAS, STATS, StatsTrack};
 use znode::{Data, path};
 
 impl Shell {
@@ -25,7 +25,7 @@ impl Shell {
             self.refuse_nesting(&own, &place)?;
         }
         let is_new = found.is_none();
-        let mut track = found.map(|data| Track::of(&data)).unwrap_or_default();
+        let mut track = found.map(|data| StatsTrack::of(&data)).unwrap_or_default();
         for (name, limit) in [
             (COUNT, limits.count),
             (BYTES, limits.bytes),
@@ -61,8 +61,8 @@ impl Shell {
             let problem = format!("quota for {path} does not exist.");
             return Err(Trouble::Failed(problem));
         };
-        let limits = Track::of(&limits).to_string();
-        let stats = stats?.map(|data| Track::of(&data).to_string());
+        let limits = StatsTrack::of(&limits).to_string();
+        let stats = stats?.map(|data| StatsTrack::of(&data).to_string());
         let mut text = format!("Output quota for {path} {limits}");
         if let Some(stats) = &stats {
             text += &format!("\nOutput stat for {path} {stats}");
@@ -79,7 +79,7 @@ impl Shell {
             let problem = format!("quota for {path} does not exist.");
             return Err(Trouble::Failed(problem));
         };
-        let mut track = Track::of(&data);
+        let mut track = StatsTrack::of(&data);
         for name in names {
             track.set(name, -1);
         }

@@ -1,11 +1,11 @@
-//! Requests that are odd, and what ZooKeeper makes of them.
+//! Tests that unusual requests are decoded as ZooKeeper decodes them.
 
 use super::*;
 
-/// What ZooKeeper 3.9.5 makes of each create, by its opcode and its flags, alone and in a multi. (`None`: the whole request is
-/// answered with MarshallingError.) The TTL is 7 ms.
+/// The expected modes are those of ZooKeeper 3.9.5 for each opcode and flags, alone and in a multi.
+/// `None` means that the whole request fails with `MarshallingError`. The TTL is 7 ms.
 #[test]
-fn what_a_create_makes_is_said_by_its_opcode_alone_and_by_its_flags_in_a_multi() {
+fn create_mode_depends_on_opcode_flags_and_nesting() {
     use CreateMode::*;
     let plain = [
         Persistent,
@@ -20,7 +20,7 @@ fn what_a_create_makes_is_said_by_its_opcode_alone_and_by_its_flags_in_a_multi()
     for flags in -1..9 {
         let ordinary = usize::try_from(flags).ok().and_then(|n| plain.get(n));
         let ordinary = ordinary.copied();
-        let mortal = match flags {
+        let with_ttl = match flags {
             5 => Some(Ttl(7)),
             6 => Some(SequentialTtl(7)),
             _ => None,
@@ -36,7 +36,7 @@ fn what_a_create_makes_is_said_by_its_opcode_alone_and_by_its_flags_in_a_multi()
             _ => (ordinary.unwrap_or(other), ordinary),
         };
         let container = is_container.then(|| numbered(flags));
-        let of_ttl = ordinary.or((flags == 4).then_some(Container)).or(mortal);
+        let of_ttl = ordinary.or((flags == 4).then_some(Container)).or(with_ttl);
         for (opcode, alone, in_multi) in [
             (opcode::CREATE, alone, in_multi),
             (opcode::CREATE2, alone, in_multi),
@@ -47,7 +47,7 @@ fn what_a_create_makes_is_said_by_its_opcode_alone_and_by_its_flags_in_a_multi()
             ),
             (
                 opcode::CREATE_TTL,
-                mortal.unwrap_or(other),
+                with_ttl.unwrap_or(other),
                 Some(of_ttl.unwrap_or(other)),
             ),
         ] {
@@ -58,7 +58,7 @@ fn what_a_create_makes_is_said_by_its_opcode_alone_and_by_its_flags_in_a_multi()
     }
 }
 
-/// The mode of a create on the wire, alone or in a multi.
+/// Encodes a create, alone or in a multi, and returns the decoded mode.
 fn create_of(opcode: i32, flags: i32, in_multi: bool) -> Option<CreateMode> {
     let mut writer = Writer::new();
     writer.i32(1);
@@ -85,9 +85,9 @@ fn create_of(opcode: i32, flags: i32, in_multi: bool) -> Option<CreateMode> {
     }
 }
 
-/// ZooKeeper answers it in its place, and goes on with the connection. Who cannot say who he is has to go.
+/// ZooKeeper replies with an error and keeps the connection, except for malformed authentication.
 #[test]
-fn a_request_that_ends_too_soon_is_malformed_but_for_auth_and_sasl() {
+fn truncated_request_is_malformed_except_for_auth_and_sasl() {
     for request in [
         Request::GetData {
             path: "/a".into(),
@@ -120,9 +120,9 @@ fn a_request_that_ends_too_soon_is_malformed_but_for_auth_and_sasl() {
     }
 }
 
-/// As ZooKeeper 3.9.5 takes them.
+/// The expected results are those of ZooKeeper 3.9.5.
 #[test]
-fn a_null_path_is_malformed_but_where_none_is_needed() {
+fn null_path_is_malformed_where_a_path_is_required() {
     for (opcode, needs_path) in [
         (opcode::DELETE, true),
         (opcode::EXISTS, true),
@@ -143,7 +143,7 @@ fn a_null_path_is_malformed_but_where_none_is_needed() {
 }
 
 #[test]
-fn a_null_path_spoils_a_multi_and_a_null_list_a_set_watches() {
+fn null_values_make_multi_and_set_watches_malformed() {
     for opcode in [opcode::SET_DATA, opcode::CHECK] {
         let mut writer = Writer::new();
         writer.i32(1).i32(opcode::MULTI);
@@ -158,7 +158,7 @@ fn a_null_path_spoils_a_multi_and_a_null_list_a_set_watches() {
     for opcode in [opcode::SET_WATCHES, opcode::SET_WATCHES2] {
         for first in [-1, 1] {
             let mut writer = Writer::new();
-            // One list that is null, or has a path that is.
+            // The first list is null or contains a null path.
             writer.i32(1).i32(opcode).i64(0).i32(first);
             if first == 1 {
                 writer.null();
@@ -184,12 +184,12 @@ fn the_reads_of_a_multi_read_set_no_watch() {
     assert_eq!(
         understood(Dialect::Keeper),
         set,
-        "as ClickHouse Keeper has it"
+        "ClickHouse Keeper sets the watch"
     );
 }
 
 #[test]
-fn no_list_of_members_is_not_the_same_as_one_with_nobody_in_it() {
+fn null_member_list_differs_from_an_empty_one() {
     let asked = |is_null: bool| {
         let mut writer = Writer::new();
         writer.i32(1).i32(opcode::RECONFIG).null().null();
@@ -203,11 +203,11 @@ fn no_list_of_members_is_not_the_same_as_one_with_nobody_in_it() {
     assert_eq!(asked(true), "");
     assert_ne!(asked(false), "");
     let change = encode_request(1, &Request::Reconfig(Reconfiguration::default()));
-    assert_eq!(change[12..24], [0xff; 12], "ZooKeeper asks for null");
+    assert_eq!(change[12..24], [0xff; 12], "ZooKeeper requires null");
 }
 
 #[test]
-fn a_ping_is_answered_by_the_number_that_libraries_look_for() {
+fn ping_always_gets_the_reserved_xid() {
     let ping = &encode_request(77, &Request::Ping)[4..];
     assert_eq!(decode_request(ping), Ok((PING_XID, Request::Ping)));
 }

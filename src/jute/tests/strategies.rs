@@ -1,4 +1,4 @@
-//! Values of every kind that is written and read, for properties.
+//! Proptest strategies for all encoded types.
 
 use super::*;
 
@@ -6,7 +6,7 @@ pub(super) fn bytes() -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from)
 }
 
-/// Data of a znode; null and empty come up often.
+/// Generates znode data, often null or empty.
 pub(super) fn data() -> impl Strategy<Value = Data> {
     prop_oneof![
         1 => Just(Data::NULL),
@@ -69,7 +69,7 @@ pub(super) fn creates() -> impl Strategy<Value = Request> {
         (i32::MIN..0).prop_map(CreateMode::Other),
     ];
     (text(), data(), acls(), modes, any::<bool>()).prop_map(|(path, data, acl, mode, with_stat)| {
-        // createTTL and createContainer have no other form.
+        // `createTTL` and `createContainer` always return the stat.
         let has_ttl = matches!(
             mode,
             CreateMode::Ttl(_)
@@ -100,7 +100,7 @@ pub(super) fn operations() -> impl Strategy<Value = Request> {
     ]
 }
 
-/// A mode that is none would spoil the whole multi.
+/// Excludes invalid modes, which would make the whole multi malformed.
 pub(super) fn operations_of_a_multi() -> impl Strategy<Value = Request> {
     operations().prop_filter("a mode", |request| {
         !matches!(
@@ -174,13 +174,16 @@ pub(super) fn set_watches() -> impl Strategy<Value = SetWatches> {
 }
 
 pub(super) fn reads_of_a_multi() -> impl Strategy<Value = Request> {
-    (text(), any::<bool>()).prop_map(|(path, data)| match data {
-        true => Request::GetData { path, watch: false },
-        false => Request::GetChildren {
-            path,
-            watch: false,
-            with_stat: false,
-        },
+    (text(), any::<bool>()).prop_map(|(path, data)| {
+        if data {
+            Request::GetData { path, watch: false }
+        } else {
+            Request::GetChildren {
+                path,
+                watch: false,
+                with_stat: false,
+            }
+        }
     })
 }
 
@@ -218,7 +221,7 @@ fn listed() -> impl Strategy<Value = Box<Listed>> {
     })
 }
 
-/// ClickHouse Keeper's.
+/// Generates the requests of ClickHouse Keeper.
 pub(super) fn keeper_requests() -> impl Strategy<Value = Request> {
     let kinds = prop_oneof![
         Just(Kinds::All),
@@ -266,16 +269,18 @@ pub(super) fn keeper_requests() -> impl Strategy<Value = Request> {
     ]
 }
 
-/// A request and a response to it.
+/// Generates a request and a matching response.
 pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
     prop_oneof![requests(), keeper_requests()].prop_flat_map(|request| {
         let response = match &request {
-            Request::Create { with_stat, .. } => match with_stat {
-                false => text().prop_map(Response::Path).boxed(),
-                true => (text(), stats())
-                    .prop_map(|(path, stat)| Response::PathAndStat(path, stat))
-                    .boxed(),
-            },
+            Request::Create {
+                with_stat: false, ..
+            } => text().prop_map(Response::Path).boxed(),
+            Request::Create {
+                with_stat: true, ..
+            } => (text(), stats())
+                .prop_map(|(path, stat)| Response::PathAndStat(path, stat))
+                .boxed(),
             Request::Sync { .. } => prop::option::of(text())
                 .prop_map(|path| path.map_or(Response::NoPath, Response::Path))
                 .boxed(),
@@ -288,12 +293,14 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             Request::GetAcl { .. } => (acls(), stats())
                 .prop_map(|(acl, stat)| Response::Acl(acl, stat))
                 .boxed(),
-            Request::GetChildren { with_stat, .. } => match with_stat {
-                false => texts().prop_map(Response::Children).boxed(),
-                true => (texts(), stats())
-                    .prop_map(|(names, stat)| Response::ChildrenAndStat(names, stat))
-                    .boxed(),
-            },
+            Request::GetChildren {
+                with_stat: false, ..
+            } => texts().prop_map(Response::Children).boxed(),
+            Request::GetChildren {
+                with_stat: true, ..
+            } => (texts(), stats())
+                .prop_map(|(names, stat)| Response::ChildrenAndStat(names, stat))
+                .boxed(),
             Request::Multi(_) | Request::MultiRead(_) => prop::collection::vec(results(), 0..4)
                 .prop_map(Response::Multi)
                 .boxed(),
@@ -374,7 +381,7 @@ pub(super) fn txns() -> impl Strategy<Value = Txn> {
             version
         }),
         any::<i32>().prop_map(|timeout_ms| TxnBody::CreateSession { timeout_ms }),
-        // No path is empty. Two that were would look like a digest behind no paths.
+        // Real paths are never empty. Two empty paths would have the same bytes as a digest.
         texts().prop_map(|mut ephemerals| {
             ephemerals.retain(|path| !path.is_empty());
             TxnBody::CloseSession { ephemerals }

@@ -34,7 +34,10 @@ pub fn unused(config: &Config, clock: &Clock, tree: &Tree) -> Vec<String> {
         let node = tree.node(path);
         node.is_some_and(|node| is_unused(config, clock, path, &node))
     };
-    let all = tree.mortals().filter(is_unused).map(str::to_owned);
+    let all = tree
+        .containers_and_ttl_znodes()
+        .filter(is_unused)
+        .map(str::to_owned);
     all.take(usize::try_from(most.max(1)).unwrap_or(usize::MAX))
         .collect()
 }

@@ -26,7 +26,7 @@ use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
-use znode::quota::{Excess, Growth};
+use znode::quota::{Growth, QuotaViolation};
 use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
 
 /// The cxid of transactions that no connection waits for.
@@ -287,7 +287,7 @@ impl Leading {
                 Next::Txn(txn) => txn,
             };
             let excess = self.excess(config, &txn.body);
-            warnings.extend(excess.iter().map(Excess::to_string));
+            warnings.extend(excess.iter().map(QuotaViolation::to_string));
             self.waiting.on_proposed(zxid, txn.body.weight());
             self.take_in(zxid, &txn);
             txn.digest = config.digests.then_some(self.tree.digest());
@@ -449,7 +449,7 @@ impl Leading {
     }
 
     /// The quotas that a transaction exceeds: the soft ones, as the hard ones have refused it.
-    fn excess(&self, config: &Config, body: &TxnBody) -> Vec<Excess> {
+    fn excess(&self, config: &Config, body: &TxnBody) -> Vec<QuotaViolation> {
         match body {
             _ if !config.enforce_quota => Vec::new(),
             TxnBody::Create { path, data, .. } => {

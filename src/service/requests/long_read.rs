@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn a_list_has_a_version_only_for_who_may_read_it() {
         let mut builder = TreeBuilder::new(Zxid(1));
-        let acl = &acl::nobody();
+        let acl = &acl::deny_all();
         builder
             .node(
                 "/",

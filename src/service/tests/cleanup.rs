@@ -198,9 +198,15 @@ fn no_more_are_deleted_at_once_than_is_said() {
         assert!(bench.ask(&client, xid, create(at, with_ttl(1))).is_ok());
     }
     later(&mut bench, MINUTE + TICK);
-    assert_eq!(bench.service(1).tree().mortals().count(), 1);
+    assert_eq!(
+        bench.service(1).tree().containers_and_ttl_znodes().count(),
+        1
+    );
     later(&mut bench, MINUTE);
-    assert_eq!(bench.service(1).tree().mortals().count(), 0);
+    assert_eq!(
+        bench.service(1).tree().containers_and_ttl_znodes().count(),
+        0
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The data tree as simply as can be: a map of paths, and nothing that is remembered beside it.
+//! A naive reference implementation of the data tree: a map from paths to znodes, without indexes.
 
 use super::*;
 
@@ -13,7 +13,7 @@ pub struct NaiveNode {
     pub data: Data,
     pub acl: Vec<Acl>,
     pub stat: Stat,
-    /// How many children were created under it.
+    /// The number of children that were ever created.
     pub creates: i32,
 }
 
@@ -33,9 +33,10 @@ impl Naive {
                 aversion: -i32::from(is_config),
                 ..Stat::default()
             };
-            let acl = match is_config {
-                true => acl::read_unsafe(),
-                false => acl::open_unsafe(),
+            let acl = if is_config {
+                acl::read_unsafe()
+            } else {
+                acl::open_unsafe()
             };
             let node = NaiveNode {
                 data: Data::default(),
@@ -48,7 +49,8 @@ impl Naive {
         naive
     }
 
-    /// Changes the parent's stat for a child that comes (1) or goes (-1), and says where it is.
+    /// Updates the parent's stat for a created (1) or deleted (-1) child, and returns the parent's
+    /// path.
     pub fn touch_parent(&mut self, path: &str, zxid: Zxid, difference: i32) -> String {
         let (above, _) = path.rsplit_once('/').unwrap();
         let above = if above.is_empty() { "/" } else { above };

@@ -1,11 +1,12 @@
-//! Families of many pages, which are cut and joined: nothing of that can be seen, and what it costs has bounds.
+//! Tests that splitting and merging pages is invisible to callers and uses bounded memory.
 
 use super::*;
-use crate::packed::SHORT;
+use crate::packed::MAX_INLINE_BYTES;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-/// What is done to the child with a number: it is created or set, with so many bytes; it gets an ACL; it is deleted.
+/// An operation on a child: create or set it with data of a given length, set its ACL, or delete
+/// it.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Write(usize),
@@ -14,7 +15,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<(u32, Step)>> {
-    let length = prop_oneof![8 => 0..300usize, 1 => SHORT - 100..SHORT + 100];
+    let length = prop_oneof![8 => 0..300usize, 1 => MAX_INLINE_BYTES - 100..MAX_INLINE_BYTES + 100];
     let step = prop_oneof![
         6 => length.prop_map(Step::Write),
         1 => any::<bool>().prop_map(Step::Permit),
@@ -23,7 +24,7 @@ fn steps() -> impl Strategy<Value = Vec<(u32, Step)>> {
     prop::collection::vec((0..120u32, step), 0..400)
 }
 
-/// Numbered names, random ones, and some that differ only far behind; and children of some of them.
+/// Returns a path: a sequential name, a random name, a name with a long prefix, or a child of one.
 fn child(number: u32) -> String {
     match number % 4 {
         0 => format!("/lock-{number:010}"),
@@ -33,7 +34,7 @@ fn child(number: u32) -> String {
     }
 }
 
-/// The transaction of a step; not every one can be.
+/// Returns the transaction for a step, which may be invalid for this tree.
 fn txn_of(tree: &Tree, (number, step): (u32, Step)) -> Txn {
     let path = child(number);
     let body = match step {
@@ -53,7 +54,7 @@ fn txn_of(tree: &Tree, (number, step): (u32, Step)) -> Txn {
     txn(7, 1000, body)
 }
 
-/// Those of some steps that can be, and that are events.
+/// Returns a multi with those steps that are valid and produce an event.
 fn multi_of(tree: &Tree, steps: &[(u32, Step)]) -> Txn {
     let mut tree = tree.clone();
     let bodies = steps.iter().filter_map(|step| {
@@ -69,8 +70,8 @@ fn hash(of: impl std::hash::Hash) -> u64 {
     foldhash::fast::FixedState::default().hash_one(of)
 }
 
-/// Where a znode lies.
-fn place(tree: &Tree, path: &str) -> *const u8 {
+/// Returns the memory address of a packed znode.
+fn position(tree: &Tree, path: &str) -> *const u8 {
     tree.nodes.get(path).unwrap().bytes.as_ptr()
 }
 
@@ -78,7 +79,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn families_of_many_pages_are_what_a_naive_tree_has(steps in steps()) {
+    fn paged_children_match_the_naive_implementation(steps in steps()) {
         let (mut tree, mut naive) = (Tree::default(), Naive::new());
         for (round, some) in (0..).zip(steps.chunks(40)) {
             let before = (tree.clone(), naive.clone());
@@ -96,7 +97,7 @@ proptest! {
         }
     }
 
-    /// The pages of a tree that is built end elsewhere.
+    /// A tree from the builder has different page boundaries.
     #[test]
     fn a_tree_is_the_same_from_any_parts_in_any_order(
         steps in steps(),
@@ -109,7 +110,7 @@ proptest! {
         }
         let mut all: Vec<(String, Node<'_>)> = tree.walk().collect();
         for swap in swaps {
-            let [one, other] = swap.map(|place| place.index(all.len()));
+            let [one, other] = swap.map(|position| position.index(all.len()));
             all.swap(one, other);
         }
         let build = |all: &[(String, Node<'_>)]| {
@@ -130,10 +131,11 @@ proptest! {
     }
 }
 
-/// As a leader's: one has what is proposed, and the other what is committed. Now and then a page is missed that was cut off behind one which
-/// the other has changed again: it is there twice until it changes.
+/// A leader has one tree with the proposed transactions and one with the committed transactions.
+/// Sharing occasionally misses a page that was split from a page that the other tree has changed
+/// again. Such a page exists twice until its next change.
 #[test]
-fn a_tree_that_follows_another_has_hardly_a_znode_for_itself_in_the_end() {
+fn trailing_tree_shares_almost_all_pages() {
     let mut runner = TestRunner::deterministic();
     let (mut own, mut all) = (0, 0);
     for _ in 0..64 {
@@ -156,7 +158,7 @@ fn a_tree_that_follows_another_has_hardly_a_znode_for_itself_in_the_end() {
                 assert_eq!(following, before);
             }
         }
-        let is_own = |path: &str| place(&following, path) != place(&ahead, path);
+        let is_own = |path: &str| position(&following, path) != position(&ahead, path);
         own += following.walk().filter(|(path, _)| is_own(path)).count();
         all += following.znode_count();
     }
@@ -171,17 +173,17 @@ fn two_trees_share_a_page_only_if_it_is_the_same_in_both() {
             create(tree, counter, path);
         }
     }
-    // That is not in the bytes of a znode.
+    // The ACL is not part of the packed bytes.
     other.replace_acl("/b/other", &acl::read_unsafe());
     let before = one.clone();
     let shared = ["/a/same", "/b/other"].map(|path| {
         one.share_with(&other, path);
-        place(&one, path) == place(&other, path)
+        position(&one, path) == position(&other, path)
     });
     assert_eq!((shared, one), ([true, false], before));
 }
 
-/// A multi may cut a page again and again.
+/// A multi may split a page several times.
 #[test]
 fn two_trees_share_a_whole_row_of_pages_that_are_the_same() {
     let [mut one, mut other] = [Tree::default(), Tree::default()];
@@ -193,16 +195,16 @@ fn two_trees_share_a_whole_row_of_pages_that_are_the_same() {
     assert!(
         paths
             .iter()
-            .all(|path| place(&one, path) == place(&other, path))
+            .all(|path| position(&one, path) == position(&other, path))
     );
 }
 
 #[test]
-fn what_is_beside_the_bytes_of_a_znode_is_compared_and_hashed() {
+fn acl_and_long_data_are_compared_and_hashed() {
     let tree = |acl: &AclList, byte: u8| {
         let mut tree = Tree::default();
-        // The digest, which is among the bytes, has nothing of what is below `/zookeeper`.
-        let data = vec![byte; SHORT + 1];
+        // The packed bytes include the digest, but the digest excludes znodes below `/zookeeper`.
+        let data = vec![byte; MAX_INLINE_BYTES + 1];
         let data = data.as_slice().into();
         tree.insert(
             "/zookeeper/a",
@@ -223,9 +225,17 @@ fn what_is_beside_the_bytes_of_a_znode_is_compared_and_hashed() {
 }
 
 #[test]
-fn what_is_long_is_not_copied_when_a_neighbour_changes() {
-    let (long_name, mut tree) = (format!("/d{}", "d".repeat(SHORT)), Tree::default());
-    let body = create_body("/b", vec![7; SHORT + 1], Lifetime::Persistent, -1);
+fn large_znodes_are_not_copied_when_a_neighbour_changes() {
+    let (long_name, mut tree) = (
+        format!("/d{}", "d".repeat(MAX_INLINE_BYTES)),
+        Tree::default(),
+    );
+    let body = create_body(
+        "/b",
+        vec![7; MAX_INLINE_BYTES + 1],
+        Lifetime::Persistent,
+        -1,
+    );
     tree.apply(zxid(1), &txn(7, 0, body));
     create(&mut tree, 2, &long_name);
     let before = tree.clone();
@@ -235,11 +245,11 @@ fn what_is_long_is_not_copied_when_a_neighbour_changes() {
         tree.apply(zxid(4), &txn(7, 0, delete_body(path)));
     }
     for path in ["/b", &long_name] {
-        assert_eq!(place(&tree, path), place(&before, path));
+        assert_eq!(position(&tree, path), position(&before, path));
     }
 }
 
-/// In whatever order they come, and however few are left.
+/// This holds for any creation order, and after most znodes are deleted.
 #[test]
 fn pages_are_not_left_nearly_empty() {
     const COUNT: u32 = 1 << 14;

@@ -40,7 +40,7 @@ pub const REQUESTS: Door = Door {
         }
         let _ = jute::decode_request_in(jute::Dialect::Keeper, bytes);
         let _ = jute::decode_request_header(bytes);
-        let _ = jute::glimpse(bytes);
+        let _ = jute::peek_operation(bytes);
     },
     room: (BUFFERS, GROWTH),
 };

@@ -1,9 +1,12 @@
-//! Searches by several members, all in this process: what they find does not depend on how many they are.
+//! Tests distributed searches with all members in one process. The results must not depend on the
+//! number of members.
 
-use super::connect::Greeting;
+use super::connect::Handshake;
 use super::{Hosts, Member, connect, members};
-use search::engine::{self, End, Expand, Keep, Limits, Outcome, Progress, Trail};
-use search::team::{Failure, Team};
+use search::engine::{
+    self, CheckpointConfig, CheckpointInfo, End, Expand, Limits, Outcome, Progress,
+};
+use search::workers::{Failure, WorkerGroup};
 use stateright::{Model, Property};
 use std::path::Path;
 use std::sync::Arc;
@@ -11,22 +14,22 @@ use std::thread;
 use std::time::Duration;
 use timely_communication::Config;
 
-/// Numbers below a limit: each leads to two others, and most are reached in many ways.
+/// A model whose states are numbers below a limit. Most are reachable by many paths.
 #[derive(Clone, Copy)]
-struct Numbers {
+struct NumberModel {
     below: u64,
     forbidden: u64,
 }
 
 const ALL: u64 = 60_000;
 
-/// All of them allowed.
-const FREE: Numbers = Numbers {
+/// The model without a forbidden state.
+const FREE: NumberModel = NumberModel {
     below: ALL,
     forbidden: ALL,
 };
 
-impl Model for Numbers {
+impl Model for NumberModel {
     type State = u64;
     type Action = u64;
 
@@ -52,7 +55,7 @@ impl Model for Numbers {
     }
 }
 
-impl Expand for Numbers {
+impl Expand for NumberModel {
     type Memory = ();
 
     fn pack(&self, states: &[u64]) -> Option<Vec<u8>> {
@@ -65,7 +68,7 @@ impl Expand for Numbers {
         Some(words.iter().map(|word| u64::from_le_bytes(*word)).collect())
     }
 
-    /// Of some and not of others, so that both forms wait side by side.
+    /// Encodes only some batches, so that the frontier contains both forms.
     fn numbers(&self, states: &[u64]) -> Option<Vec<u32>> {
         let numbers = states.iter().map(|state| *state as u32);
         (states.len() % 2 == 1).then(|| numbers.collect())
@@ -76,9 +79,9 @@ impl Expand for Numbers {
     }
 }
 
-/// What is told of a search.
+/// The reported results of a search.
 #[derive(Debug, PartialEq)]
-struct Told {
+struct Report {
     distinct: usize,
     generated: usize,
     depth: usize,
@@ -86,12 +89,13 @@ struct Told {
     paths: Vec<(&'static str, usize, Vec<u64>)>,
 }
 
-impl Told {
-    fn of(model: &Numbers, outcome: &Outcome) -> Self {
+impl Report {
+    fn of(model: &NumberModel, outcome: &Outcome) -> Self {
         let paths = outcome.discoveries.iter().map(|found| {
-            let steps = match outcome.knows_way(found) {
-                true => outcome.path(model, found).steps,
-                false => Vec::new(),
+            let steps = if outcome.has_path(found) {
+                outcome.path(model, found).steps
+            } else {
+                Vec::new()
             };
             let steps = steps.into_iter().map(|step| step.state);
             (found.property, found.depth, steps.collect())
@@ -106,7 +110,7 @@ impl Told {
     }
 }
 
-fn team(count: usize) -> Vec<&'static Member> {
+fn workers(count: usize) -> Vec<&'static Member> {
     let (builders, _) = Config::Process(count).try_build().expect("threads");
     let members = members(builders, count, &Arc::default()).expect("threads");
     members
@@ -115,45 +119,47 @@ fn team(count: usize) -> Vec<&'static Member> {
         .collect()
 }
 
-/// What each of so many members finds within limits.
-fn search_together(count: usize, model: Numbers, limits: Limits) -> Told {
-    let searches = team(count).into_iter().map(|member| {
+/// Runs a search with `count` members and checks that they all report the same results.
+fn search_distributed(count: usize, model: NumberModel, limits: Limits) -> Report {
+    let searches = workers(count).into_iter().map(|member| {
         thread::spawn(move || {
-            let team = Some(member as &'static dyn Team);
-            let outcome = engine::search(&model, Limits { team, ..limits }, &Progress::default());
-            Told::of(&model, &outcome)
+            let workers = Some(member as &'static dyn WorkerGroup);
+            let outcome =
+                engine::search(&model, Limits { workers, ..limits }, &Progress::default());
+            Report::of(&model, &outcome)
         })
     });
     let searches: Vec<_> = searches.collect();
-    let told = searches
+    let report = searches
         .into_iter()
         .map(|search| search.join().expect("no panic"));
-    let told: Vec<Told> = told.collect();
+    let report: Vec<Report> = report.collect();
     assert!(
-        told.iter().all(|other| *other == told[0]),
-        "{count}: {told:?}"
+        report.iter().all(|other| *other == report[0]),
+        "{count}: {report:?}"
     );
-    told.into_iter().next().expect("at least one")
+    report.into_iter().next().expect("at least one")
 }
 
 #[test]
-fn what_is_found_does_not_depend_on_how_many_search() {
+fn results_do_not_depend_on_the_number_of_members() {
     for forbidden in [ALL, 3_456] {
-        let model = Numbers { forbidden, ..FREE };
-        let told = |count| search_together(count, model, Limits::none_in_tests(2));
-        let alone = told(1);
+        let model = NumberModel { forbidden, ..FREE };
+        let report = |count| search_distributed(count, model, Limits::none_in_tests(2));
+        let alone = report(1);
         let known = engine::search(&model, Limits::none_in_tests(1), &Progress::default());
         assert_eq!(
             (alone.distinct, alone.generated, alone.depth),
             (known.distinct, known.generated, known.depth)
         );
-        let lengths = |told: &Told| {
-            told.paths
+        let lengths = |report: &Report| {
+            report
+                .paths
                 .iter()
                 .map(|(name, depth, steps)| (*name, *depth, steps.len()))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(lengths(&alone), lengths(&Told::of(&model, &known)));
+        assert_eq!(lengths(&alone), lengths(&Report::of(&model, &known)));
         assert_eq!(
             alone.end,
             if forbidden == ALL {
@@ -163,46 +169,53 @@ fn what_is_found_does_not_depend_on_how_many_search() {
             }
         );
         for count in [2, 3, 4, 8] {
-            assert_eq!(told(count), alone, "{count} members");
+            assert_eq!(report(count), alone, "{count} members");
         }
     }
 }
 
 #[test]
-fn a_way_that_was_forgotten_is_found_by_a_second_search() {
-    let model = Numbers {
-        forbidden: 53, // At a depth where most are known.
+fn second_search_recovers_the_path() {
+    let model = NumberModel {
+        forbidden: 53, // The search reaches this state late.
         ..FREE
     };
     let all = Limits::none_in_tests(2);
     let few = Limits {
-        ways_within: 1_000,
+        max_states_with_parents: 1_000,
         ..all
     };
     let alone = |limits| engine::search(&model, limits, &Progress::default());
     let (known, again) = (alone(all), alone(few));
-    assert!(known.distinct > 10_000, "so many that it has forgotten");
-    assert_eq!(Told::of(&model, &again), Told::of(&model, &known));
+    assert!(
+        known.distinct > 10_000,
+        "the search must have dropped its parents"
+    );
+    assert_eq!(Report::of(&model, &again), Report::of(&model, &known));
     for count in [1, 3] {
-        let told = search_together(count, model, few);
-        assert!(told.paths.iter().all(|(.., steps)| !steps.is_empty()));
-        assert_eq!(told, search_together(count, model, all), "{count} members");
+        let report = search_distributed(count, model, few);
+        assert!(report.paths.iter().all(|(.., steps)| !steps.is_empty()));
+        assert_eq!(
+            report,
+            search_distributed(count, model, all),
+            "{count} members"
+        );
     }
 }
 
 #[test]
-fn a_search_that_was_stopped_goes_on_and_finds_the_same() {
-    // Once with what came before each state, and once without.
-    for (count, ways_within) in [(1, 1_000), (3, 1_000), (3, usize::MAX)] {
+fn resumed_search_finds_the_same_results() {
+    // Test with and without recorded parents.
+    for (count, max_states_with_parents) in [(1, 1_000), (3, 1_000), (3, usize::MAX)] {
         let common = Limits {
-            ways_within,
+            max_states_with_parents,
             ..Limits::none_in_tests(2)
         };
-        let expected = search_together(count, FREE, common);
+        let expected = search_distributed(count, FREE, common);
         let directory = tempfile::tempdir().expect("a directory");
         let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
         let keep = |resume| {
-            Some(Keep {
+            Some(CheckpointConfig {
                 directory,
                 every: Duration::ZERO,
                 resume,
@@ -214,15 +227,15 @@ fn a_search_that_was_stopped_goes_on_and_finds_the_same() {
             keep: keep(false),
             ..common
         };
-        assert_eq!(search_together(count, FREE, stopped).end, End::Stopped);
-        let kept = Trail::all_in(directory);
+        assert_eq!(search_distributed(count, FREE, stopped).end, End::Stopped);
+        let kept = CheckpointInfo::all_in(directory);
         let [trail] = &*Vec::from_iter(&kept) else {
             panic!("one level of one search: {kept:?}");
         };
         assert_eq!((&*trail.what, trail.processes), ("numbers", count));
         assert!(trail.depth > 1, "{trail:?}");
-        // It is called the same, but leads elsewhere.
-        let others = Numbers {
+        // This model has the same description but different states.
+        let others = NumberModel {
             below: ALL - 1,
             ..FREE
         };
@@ -230,42 +243,45 @@ fn a_search_that_was_stopped_goes_on_and_finds_the_same() {
             keep: keep(true),
             ..common
         };
-        assert_eq!(search_together(count, others, resumed).end, End::Failed);
+        assert_eq!(search_distributed(count, others, resumed).end, End::Failed);
         let files = std::fs::read_dir(directory).expect("readable").count();
-        assert_eq!(files, 1, "one search is kept");
+        assert_eq!(files, 1, "one checkpoint exists");
         let resumed = Limits {
             keep: keep(true),
             ..common
         };
-        assert_eq!(search_together(count, FREE, resumed), expected);
+        assert_eq!(search_distributed(count, FREE, resumed), expected);
         let left = std::fs::read_dir(directory).expect("readable").count();
-        assert_eq!(left, 0, "what is finished is not kept");
+        assert_eq!(left, 0, "a finished search deletes its checkpoint");
         std::fs::remove_dir(directory).expect("it is empty");
     }
 }
 
 #[test]
-fn states_that_are_put_aside_are_explored_in_their_turn() {
+fn spilled_states_are_explored_in_order() {
     let directory = tempfile::tempdir().expect("a directory");
     let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
     let few = Limits {
-        slab: 32, // So that only some thousand states are in memory.
+        batch_size: 32, // This keeps only a few thousand states in memory.
         ..Limits::none_in_tests(1)
     };
     let spill = Some(directory);
-    let model = Numbers {
+    let model = NumberModel {
         below: 3 * ALL,
         forbidden: 3 * ALL,
     };
     let alone = |limits| {
-        Told::of(
+        Report::of(
             &model,
             &engine::search(&model, limits, &Progress::default()),
         )
     };
     assert_eq!(alone(Limits { spill, ..few }), alone(few));
-    let expected = search_together(2, model, few);
-    assert_eq!(search_together(2, model, Limits { spill, ..few }), expected);
+    let expected = search_distributed(2, model, few);
+    assert_eq!(
+        search_distributed(2, model, Limits { spill, ..few }),
+        expected
+    );
     let missing: &'static Path = Box::leak(directory.join("missing").into_boxed_path());
     let spill = Some(missing);
     assert_eq!(alone(Limits { spill, ..few }).end, End::Failed);
@@ -273,12 +289,12 @@ fn states_that_are_put_aside_are_explored_in_their_turn() {
 }
 
 #[test]
-fn nobody_goes_on_from_a_damaged_file() {
+fn corrupt_checkpoint_is_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
     let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
     let limits = |resume| Limits {
         max_states: Some(ALL as usize / 2),
-        keep: Some(Keep {
+        keep: Some(CheckpointConfig {
             directory,
             every: Duration::ZERO,
             resume,
@@ -286,7 +302,7 @@ fn nobody_goes_on_from_a_damaged_file() {
         }),
         ..Limits::none_in_tests(1)
     };
-    assert_eq!(search_together(1, FREE, limits(false)).end, End::Stopped);
+    assert_eq!(search_distributed(1, FREE, limits(false)).end, End::Stopped);
     let search = std::fs::read_dir(directory).expect("readable").next();
     let search = search.expect("one search").expect("readable").path();
     let file = std::fs::read_dir(search).expect("readable").next();
@@ -295,22 +311,22 @@ fn nobody_goes_on_from_a_damaged_file() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&file, bytes).expect("writable");
-    assert_eq!(search_together(1, FREE, limits(true)).end, End::Failed);
+    assert_eq!(search_distributed(1, FREE, limits(true)).end, End::Failed);
     std::fs::remove_dir_all(directory).expect("removable");
 }
 
 #[test]
-fn who_gives_up_tells_the_others_why() {
-    let [first, second] = team(2)[..] else {
+fn abort_reason_reaches_the_other_processes() {
+    let [first, second] = workers(2)[..] else {
         panic!("there are two");
     };
-    let gives_up = thread::spawn(|| second.give_up(&Failure("the disk is full".to_owned())));
-    let why = Failure("process 1 has given up: the disk is full".to_owned());
+    let aborts = thread::spawn(|| second.abort(&Failure("the disk is full".to_owned())));
+    let why = Failure("process 1 aborted: the disk is full".to_owned());
     assert_eq!(first.exchange(vec![vec![7]; 2]), Err(why));
-    gives_up.join().expect("no panic");
+    aborts.join().expect("no panic");
 }
 
-/// Free ports on this machine, as hosts.
+/// Returns addresses with free ports on the loopback interface.
 fn hosts(count: usize) -> Hosts {
     let listeners: Vec<_> = (0..count)
         .map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port"))
@@ -338,7 +354,7 @@ fn processes_meet_over_the_network() {
             .iter()
             .map(|member| {
                 let index = member.index() as u64;
-                // More than a buffer holds.
+                // The message is larger than a socket buffer.
                 let words = (0..3).map(|to| vec![10 * index + to; 300_000]).collect();
                 scope.spawn(move || member.exchange(words))
             })
@@ -348,57 +364,60 @@ fn processes_meet_over_the_network() {
             .map(|call| call.join().expect("no panic").expect("all are there"))
             .collect::<Vec<_>>()
     });
-    for (index, answers) in (0..).zip(exchanged) {
-        let first: Vec<u64> = answers.iter().map(|words| words[0]).collect();
+    for (index, responses) in (0..).zip(exchanged) {
+        let first: Vec<u64> = responses.iter().map(|words| words[0]).collect();
         assert_eq!(first, [index, 10 + index, 20 + index]);
-        assert!(answers.iter().all(|words| words.len() == 300_000));
+        assert!(responses.iter().all(|words| words.len() == 300_000));
     }
 }
 
 #[test]
-fn who_searches_something_else_is_told() {
+fn process_with_a_different_search_is_rejected() {
     let hosts = hosts(2);
     let meet = |index: usize| {
         let hosts = hosts.clone();
         thread::spawn(move || connect(&hosts, index, index as u64, &mut || Ok(())).map(drop))
     };
     let (first, second) = (meet(0), meet(1));
-    let told = second
+    let report = second
         .join()
         .expect("no panic")
         .expect_err("another purpose");
-    assert!(told.contains("searches something else"), "{told}");
+    assert!(
+        report.to_string().contains("runs a different search"),
+        "{report}"
+    );
     assert!(first.join().expect("no panic").is_err());
 }
 
 #[test]
-fn who_has_gone_is_named_and_nobody_waits_for_it() {
+fn disconnected_process_is_reported() {
     let hosts = hosts(2);
     let waits = {
         let hosts = hosts.clone();
         thread::spawn(move || connect(&hosts, 0, 7, &mut || Ok(())).expect("they meet"))
     };
-    // Another process that greets, and goes.
+    // Simulate a process that completes the handshake and then disconnects.
     let mut stream = loop {
         match std::net::TcpStream::connect(hosts.address(0)) {
             Ok(stream) => break stream,
             Err(_) => thread::yield_now(),
         }
     };
-    let greeting = Greeting {
+    let handshake = Handshake {
         purpose: 7,
         index: 1,
         count: 2,
     };
-    greeting.exchange(&mut stream).expect("a greeting");
-    // A machine that has lost its power closes nothing.
+    handshake.exchange(&mut stream).expect("a greeting");
+    // Keepalives must be enabled to detect a machine that loses power.
     let is_watched = socket2::SockRef::from(&stream).keepalive();
     assert!(is_watched.expect("it is a socket"));
     let member = waits.join().expect("no panic");
     drop(stream);
     let lost = member
         .exchange(vec![Vec::new(); 2])
-        .expect_err("nobody answers");
+        .expect_err("the other process has disconnected");
     assert!(
         lost.0
             .contains(&format!("process 1 at {}", hosts.address(1))),

@@ -1,14 +1,14 @@
-//! The places under [loom](https://docs.rs/loom), which tries the orders in which threads may take their steps, and the old values that
-//! the memory may still show them.
+//! Tests a cache line with [loom](https://docs.rs/loom), which explores thread interleavings and
+//! stale reads.
 
 use super::Word;
 use loom::thread::spawn;
 use std::sync::Arc;
 
-/// The same code with other atomics.
-#[path = "line.rs"]
+/// The production code, compiled with loom's atomics.
+#[path = "../line.rs"]
 #[allow(dead_code, clippy::duplicate_mod)]
-// What only a table needs; and it is there twice on purpose.
+// The tests do not use every function, and the module is included twice on purpose.
 mod line;
 
 mod atomics {
@@ -16,7 +16,7 @@ mod atomics {
     use loom::sync::atomic::{AtomicUsize, Ordering::Relaxed};
     use std::sync::Mutex;
 
-    /// A value of any kind: loom knows the number of each one that it ever had.
+    /// An atomic cell for any type. It stores each value in a list and lets loom track the index.
     pub struct AtomicCell<T> {
         number: AtomicUsize,
         values: Mutex<Vec<T>>,
@@ -34,11 +34,11 @@ mod atomics {
     impl<T: Copy> AtomicCell<T> {
         pub fn load(&self) -> T {
             let number = self.number.load(Relaxed);
-            self.values.lock().expect("nobody panics")[number]
+            self.values.lock().expect("no thread panics")[number]
         }
 
         pub fn store(&self, value: T) {
-            let mut values = self.values.lock().expect("nobody panics");
+            let mut values = self.values.lock().expect("no thread panics");
             values.push(value);
             let number = values.len() - 1;
             drop(values);
@@ -47,7 +47,7 @@ mod atomics {
     }
 }
 
-/// The result for a key, which tells the key.
+/// A result from which its key can be derived.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Result(u64);
 
@@ -61,23 +61,24 @@ fn result(key: u64) -> Result {
     Result(key + 100)
 }
 
-/// How often a thread may lose its turn before it has to wait: a torn pair takes two.
+/// The maximum number of preemptions. Tearing a slot takes two.
 const PREEMPTIONS: usize = 2;
 
-/// The key that is there at the beginning.
+/// The key that the line contains at the start.
 const BEFORE: u64 = 1;
 
-/// Results are written, each by a thread, into so many places, where another one was before; meanwhile a thread looks for one of them.
+/// Writes each key from its own thread into a line that has one entry, while another thread looks
+/// up `sought`.
 ///
-/// The one that looks is started last. Of all who have read a word loom remembers the last one alone: had the writer, which reads before it
-/// writes, come after the one that looks, loom would not try them the other way round.
-fn write_side_by_side<const PLACES: usize>(keys: &'static [u64], sought: u64) {
+/// The reader starts last, because loom remembers only the last reader of each word. A writer also
+/// reads, so if it started after the reader, loom would not try the opposite order.
+fn write_side_by_side<const SLOTS: usize>(keys: &'static [u64], sought: u64) {
     let mut model = loom::model::Builder::new();
     model.preemption_bound = Some(PREEMPTIONS);
     model.check(move || {
-        let line = Arc::new(line::Line::<Result, PLACES>::default());
+        let line = Arc::new(line::Line::<Result, SLOTS>::default());
         line.insert(BEFORE, result(BEFORE));
-        let look = move |line: &line::Line<Result, PLACES>| {
+        let look = move |line: &line::Line<Result, SLOTS>| {
             let found = line.find(sought);
             assert!(found.is_none_or(|found| found == result(sought)));
         };
@@ -100,11 +101,11 @@ fn write_side_by_side<const PLACES: usize>(keys: &'static [u64], sought: u64) {
 }
 
 #[test]
-fn a_place_that_two_threads_write_holds_the_result_of_neither_or_the_right_one() {
+fn racing_writes_never_yield_a_wrong_result() {
     write_side_by_side::<1>(&[2, 3], 2);
 }
 
 #[test]
-fn a_result_that_is_moved_to_another_place_is_not_taken_for_another() {
+fn shifting_a_slot_never_yields_a_wrong_result() {
     write_side_by_side::<2>(&[2], BEFORE);
 }

@@ -1,7 +1,7 @@
-//! A connection that notes when the other side has gone.
+//! A connection that records when the other process disconnects.
 //!
-//! The threads that read and write panic if a connection breaks. To them it seems to be open for ever; who waits for the other side looks at
-//! [`Gone`].
+//! Timely's I/O threads panic if a connection breaks. This wrapper hides the failure from them and
+//! records it in [`Disconnect`], which the waiting thread checks.
 
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, Read, Write};
@@ -10,37 +10,38 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use timely_communication::allocator::zero_copy::stream::Stream;
 
-/// A machine that does not answer for so long is gone. Its system answers, however busy the process is.
-const SILENCE: Duration = Duration::from_secs(30);
+/// The time after which a silent machine counts as disconnected. Its kernel responds to keepalives
+/// even if the process is busy.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Lets a connection break when the other machine is silent: one that has lost its power or its network closes nothing.
+/// Enables TCP keepalives, because a machine that loses power or its network closes no connection.
 pub fn watch(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    // Without this, what is under way is sent again for a quarter of an hour.
+    // Without this option, Linux retransmits unacknowledged data for 15 minutes.
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(SILENCE))?;
-    let pause = SILENCE / 10;
+    socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT))?;
+    let pause = SILENCE_TIMEOUT / 10;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))
 }
 
-/// The first process that was found to have gone.
+/// A description of the first process that disconnected or aborted.
 #[derive(Debug, Default)]
-pub struct Gone(OnceLock<String>);
+pub struct Disconnect(OnceLock<String>);
 
-impl Gone {
-    /// Notes that one has, unless another one was before it.
-    pub fn note(&self, text: String) {
+impl Disconnect {
+    /// Records a disconnect, unless an earlier one is already recorded.
+    pub fn record(&self, text: String) {
         self.0.get_or_init(|| text);
     }
 
-    /// Whether one has.
+    /// Returns whether a process has disconnected.
     pub fn is_any(&self) -> bool {
         self.0.get().is_some()
     }
 
-    /// Which one.
-    pub fn who(&self) -> String {
-        let unknown = || "a process is gone".to_owned();
+    /// Returns the description of the first disconnect.
+    pub fn description(&self) -> String {
+        let unknown = || "a process disconnected".to_owned();
         self.0.get().cloned().unwrap_or_else(unknown)
     }
 }
@@ -48,25 +49,26 @@ impl Gone {
 /// A connection with another process.
 pub struct Link {
     pub stream: TcpStream,
-    /// The other process, in words.
+    /// The index and address of the other process, for error messages.
     pub name: Arc<str>,
-    pub gone: Arc<Gone>,
+    pub disconnect: Arc<Disconnect>,
 }
 
 impl Link {
-    fn note(&self, why: &str) {
-        self.gone.note(format!("{} is gone: {why}", self.name));
+    fn record(&self, why: &str) {
+        self.disconnect
+            .record(format!("{} disconnected: {why}", self.name));
     }
 }
 
 impl Read for Link {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let why = match self.stream.read(buffer) {
-            Ok(0) => "it has closed the connection".to_owned(),
+            Ok(0) => "it closed the connection".to_owned(),
             Err(error) if error.kind() != io::ErrorKind::Interrupted => error.to_string(),
             other => return other,
         };
-        self.note(&why);
+        self.record(&why);
         loop {
             std::thread::park();
         }
@@ -77,7 +79,7 @@ impl Write for Link {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self.stream.write(bytes) {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                self.note(&error.to_string());
+                self.record(&error.to_string());
                 Ok(bytes.len())
             }
             other => other,
@@ -94,7 +96,7 @@ impl Stream for Link {
         Ok(Self {
             stream: self.stream.try_clone()?,
             name: Arc::clone(&self.name),
-            gone: Arc::clone(&self.gone),
+            disconnect: Arc::clone(&self.disconnect),
         })
     }
 
@@ -103,7 +105,7 @@ impl Stream for Link {
     }
 
     fn shutdown(&self, how: Shutdown) -> io::Result<()> {
-        // Where the other side has gone, there is nothing left to shut down.
+        // This fails harmlessly if the other process has already disconnected.
         let _: io::Result<()> = self.stream.shutdown(how);
         Ok(())
     }

@@ -1,72 +1,79 @@
-//! One search by several processes.
+//! A search that is distributed over several processes.
 //!
-//! Every hash belongs to one process, which alone knows whether its state was visited. A state stays with the process that has found it: what
-//! travels is its hash with that of the state before it, and the answer whether it is new. A level is worked off in rounds. In each of them a
-//! process expands some states, offers what they lead to to the owners of the hashes, and keeps what is new. While the offers of one round are
-//! under way it expands the states of the next, so that nobody waits for who is a little slower. Nobody begins a level before all
-//! have ended the one before, so a counterexample is a shortest one. In between, who has many states gives some to the others
-//! (`models/search/engine/balance.rs`).
+//! Each hash belongs to one process, its owner, which alone knows whether that state was visited. A
+//! state stays with the process that found it. Only its hash and its parent's hash are sent to the
+//! owner, which responds with one bit that is set if the state is new.
 //!
-//! Who finds what depends on how many processes there are. So nothing that is told of a search is what was found first: of several states
-//! before a new one the one with the least hash is noted, and of several states of a depth that discover a property the same one is told.
+//! A level is processed in rounds. In each round, a process expands a batch, offers the successors
+//! to their owners, and keeps those that are new. It expands the next batch while the offers are in
+//! flight, so a slightly slower process delays no other. All processes finish a level before the
+//! next one starts, so a counterexample is a shortest one. Between levels, `balance.rs` evens out
+//! the frontier.
+//!
+//! The order in which states are found depends on the number of processes, so no result depends on
+//! that order. A state's recorded parent is the one with the smallest hash, and a discovery is the
+//! state with the smallest hash at its depth.
 
-use super::kept::{Known, Place};
-use super::level::{BATCH, Search, most_in_memory, share, share_out};
-use super::waiting::{Batch, Level};
+use super::checkpoint::{CheckpointFiles, SearchSummary};
+use super::frontier::{Batch, Level};
+use super::level::{PREFETCH_STATES, Search, most_in_memory, run_parallel, share};
 use super::{Discovery, End, Expand, Successor, fingerprint, touch};
-use crate::team::{Failure, Team};
 use crate::visited::{Visited, owner};
+use crate::workers::{Failure, WorkerGroup};
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
-/// Levels with fewer states are explored by every process by itself: that is quicker than to ask the others.
-pub const ENOUGH: usize = 1 << 12;
+/// The level size below which every process explores the whole level, because that is faster than
+/// communicating.
+pub const MIN_DISTRIBUTED_LEVEL: usize = 1 << 12;
 
-/// What some states lead to.
+/// The successors of one share of a batch.
 struct Offers<S> {
-    /// Each with whether it is new, and this process keeps it.
+    /// Each successor, with a flag that is set if it is new and this process keeps it.
     states: Vec<(S, bool)>,
-    /// By the process that the hash belongs to: hash, hash of the state before, and place among the states.
+    /// For each owner: the hash, the parent's hash and the index in `states` of each successor.
     keys: Vec<Vec<(u64, u64, usize)>>,
-    /// For each property the least hash of a state that discovers it.
+    /// For each property, the smallest hash of a state that discovers it.
     least: Vec<u64>,
 }
 
-/// What each process tells all others in a round, after its offers and answers: the fields of [`Standing`], its load, and how many words are
-/// answers.
-const TOLD: usize = 6;
+/// The number of words at the end of each message: the fields of [`RoundProgress`], the sender's load,
+/// and the number of response words.
+const TRAILER_WORDS: usize = 6;
 
-/// Where the whole search stands, once all have told their part.
+/// The progress of one process in a round, or the sum over all processes.
 #[derive(Default)]
-struct Standing {
-    /// States of this level that are still to be expanded.
+struct RoundProgress {
+    /// The number of states of this level that remain to be expanded.
     left: usize,
-    /// Which of the states that were offered in the last round were new.
+    /// The number of states that were offered in the previous round and were new.
     found: usize,
-    /// Successors that were found in this round.
+    /// The number of successors that were generated in this round.
     generated: usize,
     end: Option<End>,
 }
 
-/// What one process has told this one in a round.
-struct Told<'a> {
+/// The message that one process sent to this process in a round.
+struct RoundMessage<'a> {
     offered: &'a [u64],
-    answers: &'a [u64],
-    standing: Standing,
+    responses: &'a [u64],
+    progress_report: RoundProgress,
     load: u64,
 }
 
-impl<'a> Told<'a> {
+impl<'a> RoundMessage<'a> {
     fn of(words: &'a [u64]) -> Self {
-        let (words, told) = words.split_last_chunk::<TOLD>().expect("all tell so much");
-        let [left, found, generated, load, answers, end] = *told;
-        let (offered, answers) = words.split_at(words.len() - answers as usize);
+        let (words, message) = words
+            .split_last_chunk::<TRAILER_WORDS>()
+            .expect("every message has a trailer");
+        let [left, found, generated, load, responses, end] = *message;
+        let (offered, responses) = words.split_at(words.len() - responses as usize);
         Self {
             offered,
-            answers,
-            standing: Standing {
+            responses,
+            progress_report: RoundProgress {
                 left: left as usize,
                 found: found as usize,
                 generated: generated as usize,
@@ -77,24 +84,25 @@ impl<'a> Told<'a> {
     }
 }
 
-/// A search with others.
-pub struct Shared<'s, 'a, M: Expand> {
+/// One process's part of a distributed search.
+pub struct DistributedSearch<'s, 'a, M: Expand> {
     pub search: &'s mut Search<'a, M>,
-    pub team: &'static dyn Team,
-    /// The states that were found in this level, of the hashes that belong to this process.
+    pub workers: &'static dyn WorkerGroup,
+    /// The states of the next level whose hashes this process owns.
     fresh: Visited,
-    /// How many states of the next level each process has: who has least is given what several have found.
+    /// The size of each process's next level. If several find a state, the least loaded keeps it.
     loads: Vec<u64>,
-    /// Empty ones, with the room that they had in earlier rounds.
+    /// Empty buffers from earlier rounds, for reuse.
     spare: Vec<Offers<M::State>>,
 }
 
-/// The process that a hash belongs to. (The first bits say where it stands in a table.)
+/// Returns the process that owns a hash. It uses the low bits, because the high bits select a
+/// shard.
 const fn owner_of(hash: u64, count: usize) -> usize {
     (hash % count as u64) as usize
 }
 
-/// Why a search ends, as a number for the others. More serious reasons are higher.
+/// Encodes the reason why a search ends. A more serious reason has a higher number.
 const fn code(end: Option<End>) -> u64 {
     match end {
         None => 0,
@@ -117,22 +125,23 @@ const fn end_of(code: u64) -> Option<End> {
     }
 }
 
-impl<'s, 'a, M> Shared<'s, 'a, M>
+impl<'s, 'a, M> DistributedSearch<'s, 'a, M>
 where
     M: Expand + Sync,
     M::State: Hash + Send + Sync,
 {
-    pub fn new(search: &'s mut Search<'a, M>, team: &'static dyn Team) -> Self {
+    pub fn new(search: &'s mut Search<'a, M>, workers: &'static dyn WorkerGroup) -> Self {
         Self {
             search,
-            team,
+            workers,
             fresh: Visited::default(),
-            loads: vec![0; team.count()],
+            loads: vec![0; workers.count()],
             spare: Vec::new(),
         }
     }
 
-    /// Explores what is left, after every process has explored the first levels by itself. The result is the same for all of them.
+    /// Explores the remaining levels, after each process has explored the first levels on its own.
+    /// All processes return the same result.
     pub fn explore(
         &mut self,
         level: &mut Level<M::State>,
@@ -143,44 +152,46 @@ where
         if let Some(end) = end {
             return Ok(end);
         }
-        // Everybody has counted these.
+        // All processes have counted the first levels, so these counts must be added only once.
         let common = self.counts();
         let keep = self.search.limits.keep;
-        let place = keep.map(|keep| Place::new(keep, digest, self.team.index(), self.team.count()));
-        if let Some(place) = place
+        let files = keep.map(|keep| {
+            CheckpointFiles::new(keep, digest, self.workers.index(), self.workers.count())
+        });
+        if let Some(files) = files
             .as_ref()
             .filter(|_| keep.is_some_and(|keep| keep.resume))
         {
-            self.resume(place, level, depth)?;
+            self.resume(files, level, depth)?;
         }
-        let mut kept = Instant::now();
+        let mut last_checkpoint = Instant::now();
         let end = loop {
             *depth += 1;
             self.search.progress.depth.store(*depth, Relaxed);
             let end = self.explore_level(level, *depth)?;
-            let is_due = keep.is_some_and(|keep| kept.elapsed() >= keep.every);
-            let all = self.tell_all(&[is_due.into(), level.len() as u64])?;
+            let is_due = keep.is_some_and(|keep| last_checkpoint.elapsed() >= keep.every);
+            let all = self.broadcast(&[is_due.into(), level.len() as u64])?;
             let is_due = all.iter().any(|words| words[0] != 0);
             if end.is_none() {
                 let sizes: Vec<usize> = all.iter().map(|words| words[1] as usize).collect();
                 self.even_out(level, &sizes)?;
             }
-            match (end, &place) {
-                (Some(end), Some(place)) if matches!(end, End::Complete | End::Violation) => {
-                    place.keep_only(None);
+            match (end, &files) {
+                (Some(end), Some(files)) if matches!(end, End::Complete | End::Violation) => {
+                    files.keep_only(None);
                     break end;
                 }
                 (Some(end), _) => break end,
-                (None, Some(place)) if is_due => {
-                    self.keep(place, level, *depth)?;
-                    kept = Instant::now();
+                (None, Some(files)) if is_due => {
+                    self.keep(files, level, *depth)?;
+                    last_checkpoint = Instant::now();
                 }
                 (None, _) => {}
             }
         };
-        let all = self.tell_all(&self.counts())?;
+        let all = self.broadcast(&self.counts())?;
         for (number, counter) in self.search.model.counters().into_iter().enumerate() {
-            // Threads may have counted a step twice in one process, and once in another.
+            // Threads may have counted a step twice in one process and once in another.
             let own = all
                 .iter()
                 .map(|counts| counts[number].saturating_sub(common[number]));
@@ -190,14 +201,19 @@ where
         Ok(end)
     }
 
-    /// What the model has counted in this process.
+    /// Returns the model's own counters in this process.
     fn counts(&self) -> Vec<u64> {
         let counters = self.search.model.counters().into_iter();
         counters.map(|counter| counter.load(Relaxed)).collect()
     }
 
-    /// Writes down how far the search has come. What an earlier level was like is forgotten when all have done it.
-    fn keep(&self, place: &Place, level: &Level<M::State>, depth: usize) -> Result<(), Failure> {
+    /// Writes a checkpoint, and deletes the previous one after all processes have written theirs.
+    fn keep(
+        &self,
+        files: &CheckpointFiles,
+        level: &Level<M::State>,
+        depth: usize,
+    ) -> Result<(), Failure> {
         let progress = self.search.progress;
         let discoveries = self.search.discoveries.iter().map(|found| {
             let mut properties = self.search.properties.iter();
@@ -210,43 +226,43 @@ where
                 found.fingerprint,
             ]
         });
-        let known = Known {
+        let known = SearchSummary {
             depth: depth as u64,
             distinct: progress.distinct.load(Relaxed) as u64,
             generated: progress.generated.load(Relaxed) as u64,
             discoveries: discoveries.collect(),
             counters: self.counts(),
         };
-        let written = place.write(self.search.model, &known, &self.search.visited, level);
-        let failed = self.tell_all(&[written.is_err().into()])?;
-        written.map_err(Failure)?;
+        let written = files.write(self.search.model, &known, &self.search.visited, level);
+        let failed = self.broadcast(&[written.is_err().into()])?;
+        written?;
         if let Some(other) = failed.iter().position(|words| words[0] != 0) {
             return Err(Failure(format!(
-                "process {other} cannot write down how far it has come"
+                "process {other} cannot write its checkpoint"
             )));
         }
-        place.keep_only(Some(known.depth));
+        files.keep_only(Some(known.depth));
         Ok(())
     }
 
-    /// Goes on from the deepest level that all have written down, if there is one.
+    /// Resumes from the deepest checkpoint that all processes have, if there is one.
     fn resume(
         &mut self,
-        place: &Place,
+        files: &CheckpointFiles,
         level: &mut Level<M::State>,
         depth: &mut usize,
     ) -> Result<(), Failure> {
-        let all = self.tell_all(&place.depths())?;
+        let all = self.broadcast(&files.depths())?;
         let shared = |depth: &&u64| all.iter().all(|depths| depths.contains(depth));
         let Some(deepest) = all[0].iter().filter(shared).max() else {
-            return self.begin_anew(place, &all);
+            return self.check_fresh_start(files, &all);
         };
-        let read = place.read(self.search.model, *deepest);
-        let failed = self.tell_all(&[read.is_err().into()])?;
-        let (known, visited, its_level) = read.map_err(Failure)?;
+        let read = files.read(self.search.model, *deepest);
+        let failed = self.broadcast(&[read.is_err().into()])?;
+        let (known, visited, its_level) = read?;
         if let Some(other) = failed.iter().position(|words| words[0] != 0) {
             return Err(Failure(format!(
-                "process {other} cannot read how far it had come"
+                "process {other} cannot read its checkpoint"
             )));
         }
         (*level, self.search.visited, *depth) = (its_level, visited, known.depth as usize);
@@ -272,31 +288,37 @@ where
         Ok(())
     }
 
-    /// Nobody has kept anything, because another search of the same run was under way: else that is an error.
-    fn begin_anew(&self, place: &Place, depths: &[Vec<u64>]) -> Result<(), Failure> {
-        let changed = self.tell_all(&[place.is_changed().into()])?;
+    /// Checks that starting from the beginning is correct. It is if no process has a checkpoint,
+    /// because the run was interrupted during another of its searches.
+    fn check_fresh_start(
+        &self,
+        files: &CheckpointFiles,
+        depths: &[Vec<u64>],
+    ) -> Result<(), Failure> {
+        let changed = self.broadcast(&[files.is_changed().into()])?;
         if changed.iter().any(|words| words[0] != 0) {
             return Err(Failure(
-                "the search that was kept had other hashes (--hash-seed), or is of another version of this program".to_owned(),
+                "the checkpoint was written with another --hash-seed or by another version of this program".to_owned(),
             ));
         }
         match depths.iter().position(Vec::is_empty) {
             Some(other) if depths.iter().any(|depths| !depths.is_empty()) => Err(Failure(format!(
-                "process {other} has kept nothing of this search in its directory, but others have: give it the directory that it had; or, if \
-                 it ended before it had kept anything, remove those of the others and begin anew"
+                "process {other} has no checkpoint of this search, but other processes do; give it its previous directory, or \
+                 delete the other checkpoints to start again"
             ))),
             _ => Ok(()),
         }
     }
 
-    /// Sees that all stand at the same level, and takes this process's part of it. Returns what tells this search from others, too.
+    /// Checks that all processes have reached the same level, and keeps this process's share of it.
+    /// It also returns a digest that identifies the search.
     fn assemble(
         &self,
         level: &mut Level<M::State>,
         depth: usize,
         end: Option<End>,
     ) -> Result<(Option<End>, u64), Failure> {
-        let all = std::mem::take(level).next_slab(self.search.model, usize::MAX)?;
+        let all = std::mem::take(level).next_batch(self.search.model, usize::MAX)?;
         let states = all
             .into_iter()
             .flat_map(|part| part.open(self.search.model));
@@ -304,21 +326,21 @@ where
         let sum = states.iter().fold(depth as u64, |sum, state| {
             sum.wrapping_add(fingerprint(state))
         });
-        let all = self.tell_all(&[code(end), sum])?;
+        let all = self.broadcast(&[code(end), sum])?;
         let end = all.iter().map(|words| words[0]).max().and_then(end_of);
         let is_cut_short = end.is_some_and(|end| !matches!(end, End::Complete | End::Violation));
         let other = all.iter().position(|words| *words != all[0]);
         if let Some(other) = other.filter(|_| !is_cut_short) {
             return Err(Failure(format!(
-                "process {other} explores something else than process 0"
+                "process {other} explores a different model than process 0"
             )));
         }
-        let (index, count) = (self.team.index(), self.team.count());
-        // States side by side share more of their parts than others.
+        let (index, count) = (self.workers.index(), self.workers.count());
+        // Adjacent states share more interned parts, so each process takes a contiguous range.
         let [first, next] = [index, index + 1].map(|index| states.len() * index / count);
         let own: Vec<_> = states.into_iter().take(next).skip(first).collect();
         let mut own = own.into_iter();
-        let share = share(self.search.limits.slab);
+        let share = share(self.search.limits.batch_size);
         while own.len() > 0 {
             let part = own.by_ref().take(share).collect();
             level.add(Batch::of(self.search.model, part), share);
@@ -326,90 +348,97 @@ where
         Ok((end, sum))
     }
 
-    /// Gives everybody the same words, and returns those of each.
-    fn tell_all(&self, words: &[u64]) -> Result<Vec<Vec<u64>>, Failure> {
-        self.team.exchange(vec![words.to_vec(); self.team.count()])
+    /// Sends the same words to all processes, and returns the words that each process sent.
+    fn broadcast(&self, words: &[u64]) -> Result<Vec<Vec<u64>>, Failure> {
+        self.workers
+            .exchange(vec![words.to_vec(); self.workers.count()])
     }
 
-    /// Visits every state of a level and puts the next one in its place. Says why the search ends, if it does.
+    /// Expands `level` and replaces it with the next level. Returns the reason if the search ends.
     fn explore_level(
         &mut self,
         level: &mut Level<M::State>,
         depth: usize,
     ) -> Result<Option<End>, Failure> {
-        let (model, slab) = (self.search.model, self.search.limits.slab);
+        let (model, batch_size) = (self.search.model, self.search.limits.batch_size);
         let progress = self.search.progress;
         let before = progress.distinct.load(Relaxed);
         let mut least = vec![u64::MAX; self.search.properties.len()];
         let mut waiting = std::mem::take(level);
         let (mut found, mut end) = (0, None);
         self.loads.fill(0);
-        let nothing = || (vec![Vec::new(); self.team.count()], 0);
-        // What others have offered is answered in the next round.
-        let (mut answers, mut new) = nothing();
-        let mut unanswered = VecDeque::from([Vec::new()]);
-        let mut round = self.expand_all(&waiting.next_slab(model, slab)?, depth, &mut least);
+        let nothing = || (vec![Vec::new(); self.workers.count()], 0);
+        // Responses to the offers of one round are sent in the next round.
+        let (mut responses, mut new) = nothing();
+        let mut in_flight = VecDeque::from([Vec::new()]);
+        let mut round = self.expand_all(&waiting.next_batch(model, batch_size)?, depth, &mut least);
         let mut is_last = false;
         loop {
-            let told = Standing {
+            let message = RoundProgress {
                 left: waiting.len(),
                 found: new,
                 generated: round.1,
                 end: self.search.must_stop(),
             };
-            self.tell(&round.0, answers, &told, level.len())?;
-            unanswered.push_back(round.0);
-            M::make_room(&mut self.search.memory);
-            let next = match is_last {
-                true => Vec::new(),
-                false => waiting.next_slab(model, slab)?,
+            self.send_round(&round.0, responses, &message, level.len())?;
+            in_flight.push_back(round.0);
+            M::grow_caches(&mut self.search.memory);
+            let next = if is_last {
+                Vec::new()
+            } else {
+                waiting.next_batch(model, batch_size)?
             };
             round = self.expand_all(&next, depth, &mut least);
             drop(next);
 
-            let come = self.team.take()?;
-            let come: Vec<Told<'_>> = come.iter().map(|words| Told::of(words)).collect();
-            self.keep_new(unanswered.pop_front().unwrap_or_default(), &come, level);
+            let received = self.workers.take()?;
+            let received: Vec<RoundMessage<'_>> = received
+                .iter()
+                .map(|words| RoundMessage::of(words))
+                .collect();
+            self.keep_new(in_flight.pop_front().unwrap_or_default(), &received, level);
             if let Some(directory) = self.search.limits.spill {
-                level.relieve(model, directory, most_in_memory(slab))?;
+                level.spill_if_large(model, directory, most_in_memory(batch_size))?;
             }
-            let standing = self.hear(&come);
-            found += standing.found;
-            progress.distinct.fetch_add(standing.found, Relaxed);
-            progress.generated.fetch_add(standing.generated, Relaxed);
-            progress.queue.store(standing.left + found, Relaxed);
-            end = end_of(code(standing.end).max(code(end)));
+            let progress_report = self.sum_progress(&received);
+            found += progress_report.found;
+            progress.distinct.fetch_add(progress_report.found, Relaxed);
+            progress
+                .generated
+                .fetch_add(progress_report.generated, Relaxed);
+            progress.queue.store(progress_report.left + found, Relaxed);
+            end = end_of(code(progress_report.end).max(code(end)));
             if is_last {
                 break;
             }
-            (answers, new) = self.judge(&come);
-            is_last = standing.left == 0 || end.is_some();
+            (responses, new) = self.look_up_offers(&received);
+            is_last = progress_report.left == 0 || end.is_some();
         }
         let end = end.or((found == 0).then_some(End::Complete));
         let fresh = std::mem::take(&mut self.fresh);
         let shards = self.search.visited.absorb(fresh);
-        share_out(self.search.limits.threads, shards, |shard| shard());
-        self.search.forget_ways();
-        self.note_discoveries(&least, depth, before)?;
-        match self.search.limits.stop_at_first && self.search.is_violated() {
-            true => Ok(Some(End::Violation)),
-            false => Ok(end),
+        run_parallel(self.search.limits.threads, shards, |shard| shard());
+        self.search.drop_parents_if_large();
+        self.record_discoveries(&least, depth, before)?;
+        if self.search.limits.stop_at_first && self.search.is_violated() {
+            return Ok(Some(End::Violation));
         }
+        Ok(end)
     }
 
-    /// What some states lead to, and how many successors there are.
+    /// Expands a batch. Returns the offers and the number of generated successors.
     fn expand_all(
         &mut self,
-        slab: &[Batch<M::State>],
+        batch: &[Batch<M::State>],
         depth: usize,
         least: &mut [u64],
     ) -> (Vec<Offers<M::State>>, usize) {
-        let share = share(self.search.limits.slab);
-        let shares: Vec<_> = slab.iter().flat_map(|part| part.pieces(share)).collect();
+        let share = share(self.search.limits.batch_size);
+        let shares: Vec<_> = batch.iter().flat_map(|part| part.pieces(share)).collect();
         let mut offers: Vec<Offers<M::State>> = shares.iter().map(|_| self.no_offers()).collect();
         let generated = AtomicUsize::new(0);
         let work = shares.into_iter().zip(&mut offers);
-        share_out(self.search.limits.threads, work, |(piece, offers)| {
+        run_parallel(self.search.limits.threads, work, |(piece, offers)| {
             let expand = |states: &[M::State]| self.expand(states, depth, offers);
             generated.fetch_add(piece.open(self.search.model, expand), Relaxed);
         });
@@ -421,41 +450,50 @@ where
         (offers, generated.into_inner())
     }
 
-    /// Gives each process what it is offered, the answers to what it has offered, and how far this process is.
-    fn tell(
+    /// Sends each process its offers, the responses to its earlier offers, and this process's
+    /// progress.
+    fn send_round(
         &self,
         offers: &[Offers<M::State>],
-        answers: Vec<Vec<u64>>,
-        told: &Standing,
+        responses: Vec<Vec<u64>>,
+        message: &RoundProgress,
         load: usize,
     ) -> Result<(), Failure> {
         let size = self.size_of_offer();
-        let words = answers.into_iter().enumerate().map(|(owner, answers)| {
+        let words = responses.into_iter().enumerate().map(|(owner, responses)| {
             let keys = || offers.iter().flat_map(|offers| &offers.keys[owner]);
-            let mut words = Vec::with_capacity(size * keys().count() + answers.len() + TOLD);
+            let mut words =
+                Vec::with_capacity(size * keys().count() + responses.len() + TRAILER_WORDS);
             keys().for_each(|(hash, parent, _)| words.extend(&[*hash, *parent][..size]));
-            let numbers = [told.left, told.found, told.generated, load, answers.len()];
-            words.extend(answers);
+            let numbers = [
+                message.left,
+                message.found,
+                message.generated,
+                load,
+                responses.len(),
+            ];
+            words.extend(responses);
             words.extend(numbers.map(|number| number as u64));
-            words.push(code(told.end));
+            words.push(code(message.end));
             words
         });
-        self.team.give(words.collect())
+        self.workers.give(words.collect())
     }
 
-    /// Adds to the next level what is new of the states that were offered.
+    /// Adds the offered states that their owners reported as new to the next level.
     fn keep_new(
         &mut self,
         mut offers: Vec<Offers<M::State>>,
-        come: &[Told<'_>],
+        received: &[RoundMessage<'_>],
         next: &mut Level<M::State>,
     ) {
-        for (owner, told) in come.iter().enumerate() {
-            let mut place = 0;
+        for (owner, message) in received.iter().enumerate() {
+            let mut index = 0;
             for offers in &mut offers {
                 for (_, _, state) in &offers.keys[owner] {
-                    offers.states[*state].1 = told.answers[place / 64] & (1 << (place % 64)) != 0;
-                    place += 1;
+                    offers.states[*state].1 =
+                        message.responses[index / 64] & (1 << (index % 64)) != 0;
+                    index += 1;
                 }
             }
         }
@@ -464,7 +502,7 @@ where
             let mut new = Vec::with_capacity(offers.states.iter().filter(|o| is_kept(o)).count());
             let kept = offers.states.drain(..).filter(is_kept);
             new.extend(kept.map(|(state, _)| state));
-            let share = share(self.search.limits.slab);
+            let share = share(self.search.limits.batch_size);
             next.add(Batch::of(self.search.model, new), share);
             offers.keys.iter_mut().for_each(Vec::clear);
             offers.least.fill(u64::MAX);
@@ -472,20 +510,22 @@ where
         }
     }
 
-    /// Adds up how far all processes are.
-    fn hear(&mut self, come: &[Told<'_>]) -> Standing {
-        let mut standing = Standing::default();
-        for (load, told) in self.loads.iter_mut().zip(come) {
-            *load = told.load;
-            standing.left += told.standing.left;
-            standing.found += told.standing.found;
-            standing.generated += told.standing.generated;
-            standing.end = end_of(code(told.standing.end).max(code(standing.end)));
+    /// Sums the progress of all processes and records their loads.
+    fn sum_progress(&mut self, received: &[RoundMessage<'_>]) -> RoundProgress {
+        let mut progress_report = RoundProgress::default();
+        for (load, message) in self.loads.iter_mut().zip(received) {
+            *load = message.load;
+            progress_report.left += message.progress_report.left;
+            progress_report.found += message.progress_report.found;
+            progress_report.generated += message.progress_report.generated;
+            progress_report.end =
+                end_of(code(message.progress_report.end).max(code(progress_report.end)));
         }
-        standing
+        progress_report
     }
 
-    /// How many words are told of a state that is offered: its hash, and that of the state before while that is noted.
+    /// Returns the number of words per offer: the hash, and the parent's hash if parents are
+    /// recorded.
     fn size_of_offer(&self) -> usize {
         1 + usize::from(self.search.visited.has_parents())
     }
@@ -493,17 +533,17 @@ where
     fn no_offers(&mut self) -> Offers<M::State> {
         self.spare.pop().unwrap_or_else(|| Offers {
             states: Vec::new(),
-            keys: vec![Vec::new(); self.team.count()],
+            keys: vec![Vec::new(); self.workers.count()],
             least: vec![u64::MAX; self.search.properties.len()],
         })
     }
 
-    /// Finds what some states lead to, and how many successors there are.
+    /// Adds the successors of `states` to `offers`, and returns the number of generated successors.
     fn expand(&self, states: &[M::State], depth: usize, offers: &mut Offers<M::State>) -> usize {
         let search = &*self.search;
-        let (index, count) = (self.team.index(), self.team.count());
+        let (index, count) = (self.workers.index(), self.workers.count());
         let (mut found, mut generated) = (Vec::new(), 0);
-        for states in states.chunks(BATCH) {
+        for states in states.chunks(PREFETCH_STATES) {
             states.iter().for_each(|state| (search.look)(state, depth));
             let discovered =
                 search
@@ -535,44 +575,46 @@ where
         generated
     }
 
-    /// Says of each state that was offered whether the process that has found it is to keep it, as a bit in the words for that process; and how
-    /// many are new.
-    fn judge(&mut self, come: &[Told<'_>]) -> (Vec<Vec<u64>>, usize) {
-        let offered: Vec<&[u64]> = come.iter().map(|told| told.offered).collect();
-        // Who has least comes first.
+    /// Looks up the offered states in the visited set. Returns a bit set for each process, which
+    /// marks the states that it must keep, and the number of new states.
+    fn look_up_offers(&mut self, received: &[RoundMessage<'_>]) -> (Vec<Vec<u64>>, usize) {
+        let offered: Vec<&[u64]> = received.iter().map(|message| message.offered).collect();
+        // The least loaded process comes first, so it keeps a state that several have offered.
         let mut order: Vec<usize> = (0..offered.len()).collect();
         order.sort_by_key(|process| (self.loads[*process], *process));
         let size = self.size_of_offer();
         let words = |offered: &[u64]| (offered.len() / size).div_ceil(64);
-        let answers: Vec<Vec<AtomicU64>> = offered
+        let responses: Vec<Vec<AtomicU64>> = offered
             .iter()
             .map(|offered| (0..words(offered)).map(|_| AtomicU64::new(0)).collect())
             .collect();
         let found = AtomicUsize::new(0);
         let threads = self.search.limits.threads;
-        // Of a state of this level another one may be noted that came before it. Where none is, no state has to stand apart.
-        let (visited, fresh) = match self.search.visited.has_parents() {
-            true => (Some(&self.search.visited), &mut self.fresh),
-            false => (None, &mut self.search.visited),
+        // A new state may get a smaller parent later in this level, so it goes into a separate set.
+        // Without parents, one set is enough.
+        let (visited, fresh) = if self.search.visited.has_parents() {
+            (Some(&self.search.visited), &mut self.fresh)
+        } else {
+            (None, &mut self.search.visited)
         };
         let work = fresh.split(threads).enumerate();
-        share_out(threads, work, |(part_number, mut part)| {
+        run_parallel(threads, work, |(part_number, mut part)| {
             let mut new = 0;
             for process in &order {
-                for (first, keys) in offered[*process].chunks(size * BATCH).enumerate() {
+                for (first, keys) in offered[*process].chunks(size * PREFETCH_STATES).enumerate() {
                     let keys = || {
                         let numbered = keys.chunks(size).enumerate();
                         numbered.filter(|(_, key)| owner(key[0], threads) == part_number)
                     };
                     let known = |hash| visited.map_or(0, |visited| visited.touch(hash));
                     touch(keys().map(|(_, key)| known(key[0]) ^ part.touch(key[0])));
-                    for (place, key) in keys() {
+                    for (index, key) in keys() {
                         let (hash, parent) = (key[0], key[size - 1]);
                         if !visited.is_some_and(|visited| visited.contains(hash))
                             && part.insert_least(hash, parent)
                         {
-                            let place = first * BATCH + place;
-                            answers[*process][place / 64].fetch_or(1 << (place % 64), Relaxed);
+                            let index = first * PREFETCH_STATES + index;
+                            responses[*process][index / 64].fetch_or(1 << (index % 64), Relaxed);
                             new += 1;
                         }
                     }
@@ -580,20 +622,21 @@ where
             }
             found.fetch_add(new, Relaxed);
         });
-        let answers = answers
+        let responses = responses
             .into_iter()
             .map(|words| words.into_iter().map(AtomicU64::into_inner).collect());
-        (answers.collect(), found.into_inner())
+        (responses.collect(), found.into_inner())
     }
 
-    /// Notes which properties are discovered by a state of this depth, when `states` were known.
-    fn note_discoveries(
+    /// Records the discoveries of all processes at this depth. `states` is the number of known
+    /// states.
+    fn record_discoveries(
         &mut self,
         least: &[u64],
         depth: usize,
         states: usize,
     ) -> Result<(), Failure> {
-        let all = self.tell_all(least)?;
+        let all = self.broadcast(least)?;
         for number in 0..least.len() {
             let least = all.iter().map(|least| least[number]).min();
             if let Some(fingerprint) = least.filter(|least| *least != u64::MAX) {
@@ -609,7 +652,8 @@ where
         Ok(())
     }
 
-    /// Asks the owners for the ways to all that was discovered. After that this process knows these, and no other states.
+    /// Fetches the paths to all discoveries from their owners, and replaces the visited set with
+    /// them.
     fn fetch_paths(&mut self) -> Result<(), Failure> {
         if !self.search.visited.has_parents() {
             return Ok(());
@@ -618,7 +662,7 @@ where
         let found = self.search.discoveries.iter();
         let mut wanted: BTreeSet<u64> = found.map(|found| found.fingerprint).collect();
         while !wanted.is_empty() {
-            // Each with what is noted of the state before it, by whoever knows it.
+            // Each owner sends the parent entries of the wanted states.
             let visited = &self.search.visited;
             let noted = wanted
                 .iter()
@@ -626,7 +670,7 @@ where
             let noted: Vec<u64> = noted
                 .flat_map(|(hash, parent)| [hash, parent.into()])
                 .collect();
-            let all = self.tell_all(&noted)?;
+            let all = self.broadcast(&noted)?;
             let mut parents = BTreeSet::new();
             for [hash, parent] in all.iter().flat_map(|noted| noted.as_chunks().0) {
                 if !known.contains(*hash) {
@@ -634,8 +678,10 @@ where
                     parents.insert(*parent as u32);
                 }
             }
-            let meant = parents.iter().flat_map(|parent| visited.meant_by(*parent));
-            let all = self.tell_all(&meant.collect::<Vec<_>>())?;
+            let meant = parents
+                .iter()
+                .flat_map(|parent| visited.candidate_parents(*parent));
+            let all = self.broadcast(&meant.collect::<Vec<_>>())?;
             let meant = all.into_iter().flatten();
             wanted = meant.filter(|hash| !known.contains(*hash)).collect();
         }

@@ -1,9 +1,11 @@
-//! The children of one znode, in [pages](super::page) and in the order of their names: a list of them is sent as it is.
+//! The children of one znode, stored in [pages](super::page) and sorted by name.
 //!
-//! The path of their parent is kept once, in the key of the family. That begins with a hash, because paths begin alike and
-//! [an index](super::index) decides by the first bytes. Two with the same hash are told apart by what follows.
+//! The parent's path is stored once, in the key of the child list. The key starts with a hash of
+//! the path, because paths often share a prefix and the [index](super::index) compares the first
+//! bytes. The path after the hash resolves collisions. Page boundaries are never visible to
+//! callers.
 //!
-//! Spec: `spec/5-service.md`, "The tree". What it must never do: let it be seen where a page ends.
+//! Spec: `spec/5-service.md`.
 
 use super::index::{Index, Item};
 use super::packed::{Packed, Znode};
@@ -14,14 +16,15 @@ use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use triomphe::ThinArc;
 
-/// A clone shares everything.
+/// The children of one znode. A clone shares all pages.
 #[derive(Clone)]
-pub(super) struct Family {
+pub(super) struct ChildList {
     key: Key,
     pages: Index<Page>,
 }
 
-/// The hash of a prefix, which is the same for every tree of one process, and the prefix: a path up to and with its last slash.
+/// The hash of a prefix, followed by the prefix. A prefix is a path up to and including its last
+/// slash. All trees of one process use the same hash function.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key(ThinArc<(), u8>);
 
@@ -30,13 +33,13 @@ impl Key {
         Self::with(prefix, |key| Self(ThinArc::from_header_and_slice((), key)))
     }
 
-    /// Hands on the bytes of a key, for who only looks for it.
+    /// Calls `take` with the bytes of a key. A lookup uses this function to avoid an allocation.
     pub(super) fn with<R>(prefix: &str, take: impl FnOnce(&[u8]) -> R) -> R {
         let hash = FixedState::default().hash_one(prefix).to_be_bytes();
-        pieces::join::<{ pieces::USUAL }, _>(&[&hash, prefix.as_bytes()], take)
+        pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&[&hash, prefix.as_bytes()], take)
     }
 
-    /// Keys are in the order of these, as far as they differ.
+    /// Returns the hash. Keys with different hashes are ordered by their hashes.
     pub(super) fn hash(&self) -> u64 {
         self.0
             .slice
@@ -49,8 +52,8 @@ impl Key {
     }
 }
 
-impl Family {
-    /// The znodes of these pages, which are in order.
+impl ChildList {
+    /// Creates a child list from pages that are already sorted.
     pub(super) fn of(key: Key, pages: impl IntoIterator<Item = Page>) -> Self {
         let pages = Index::of(pages);
         Self { key, pages }
@@ -72,35 +75,36 @@ impl Family {
         self.pages.at(name)?.find(name).map(|(znode, _)| znode)
     }
 
-    /// Adds a znode where there is none.
+    /// Adds a znode, which must not exist yet.
     pub(super) fn insert(&mut self, znode: Znode<'_>) {
         self.change(znode.name, |page| {
             Some(page.with(page.gap(znode.name), Some(znode)))
         });
     }
 
-    /// Changes a znode, if it is there. Its name and its ACL stay.
+    /// Changes a znode if it exists. The name and the ACL must stay the same.
     pub(super) fn edit(&mut self, name: &[u8], change: impl FnOnce(Znode<'_>) -> Packed) {
         self.change(name, |page| {
-            let (before, place) = page.find(name)?;
+            let (before, position) = page.find(name)?;
             let after = change(before);
-            if page.overwrite(place.clone(), &after) {
+            if page.overwrite(position.clone(), &after) {
                 return None;
             }
-            Some(page.with(place, Some(after.znode(page.acl()))))
+            Some(page.with(position, Some(after.znode(page.acl()))))
         });
     }
 
-    /// Takes away a znode, if it is there, after a last look at it.
+    /// Removes a znode if it exists, after passing it to `look`.
     pub(super) fn remove(&mut self, name: &[u8], look: impl FnOnce(Znode<'_>)) {
         self.change(name, |page| {
-            let (znode, place) = page.find(name)?;
+            let (znode, position) = page.find(name)?;
             look(znode);
-            Some(page.with(place, None))
+            Some(page.with(position, None))
         });
     }
 
-    /// Replaces the page in which a name belongs, if `change` says by what.
+    /// Calls `change` with the page for `name`, and replaces the page if `change` returns new
+    /// pages.
     fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Page) -> Option<Pages>) {
         let Some(page) = self.pages.at_mut(name) else {
             return;
@@ -114,8 +118,9 @@ impl Family {
         }
     }
 
-    /// Keeps once for both families what a change of one znode has made, where that is the same in both: its page, and those that were cut
-    /// off it. A page that the other has changed again has its turn when this one follows.
+    /// Shares pages with `other` after the znode `name` has changed in both lists. This covers the
+    /// znode's page and the pages that were split from it, if they are equal in both lists. If
+    /// `other` has changed a page again, the page is shared once this list applies the same change.
     pub(super) fn share_with(&mut self, other: &Self, name: &[u8]) {
         const ITS_OWN: usize = 1;
         if !std::ptr::eq(self.prefix(), other.prefix()) {
@@ -124,7 +129,7 @@ impl Family {
         let mut same = SmallVec::<[&Page; 3]>::new();
         let around = self.pages.around(name).into_iter();
         for (side, (mut own, mut theirs)) in around.zip(other.pages.around(name)).enumerate() {
-            // Most neighbours are shared already, which their addresses tell.
+            // Most neighbours are already shared, which a pointer comparison detects.
             while let Some(page) = own.filter(|own| theirs.is_none_or(|theirs| !theirs.is(own))) {
                 let around = other.pages.around(page.key());
                 let Some(twin) = around[ITS_OWN].filter(|twin| !twin.is(page) && *twin == page)
@@ -146,13 +151,13 @@ impl Family {
     }
 }
 
-impl Item for Family {
+impl Item for ChildList {
     fn key(&self) -> &[u8] {
         &self.key.0.slice
     }
 }
 
-impl PartialEq for Family {
+impl PartialEq for ChildList {
     fn eq(&self, other: &Self) -> bool {
         self.key == other.key && (self.pages.is(&other.pages) || self.znodes().eq(other.znodes()))
     }

@@ -1,90 +1,93 @@
-//! A search that is kept in files, so that it can go on after an interruption.
+//! Checkpoints, from which an interrupted search can resume.
 //!
-//! Between two levels each process writes what it knows: the visited states of its hashes, and the states that it is to expand next. The files of
-//! the level before are removed once all have written theirs, so there is always one level that all have.
-//!
-//! What it must never do: go on from a file that is damaged, or with a part of another search.
+//! Between two levels, each process writes its part of the visited set and its frontier. The
+//! previous checkpoint is deleted only after all processes have written the new one, so one
+//! complete checkpoint always exists. A process refuses to resume from a corrupt file or from a
+//! checkpoint of another search.
 
 use super::Expand;
-use super::waiting::{Batch, Level};
+use super::frontier::{Batch, Level};
 use crate::visited::{NO_PARENT, Visited};
+use crate::workers::Failure;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where a search is kept, and how often.
+/// The checkpoint settings of a search.
 #[derive(Clone, Copy, Debug)]
-pub struct Keep {
+pub struct CheckpointConfig {
+    /// The directory for the checkpoint files.
     pub directory: &'static Path,
-    /// At most so often.
+    /// The minimum interval between two checkpoints.
     pub every: Duration,
-    /// Whether to go on with what is there.
+    /// Whether to resume from an existing checkpoint.
     pub resume: bool,
-    /// What is searched, as the command line says it: written beside what is known.
+    /// A description of the search in command-line form, which is stored in the checkpoint.
     pub what: &'static str,
 }
 
-/// What a directory has of a search.
+/// A summary of one checkpoint on disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Trail {
-    /// See [`Keep::what`].
+pub struct CheckpointInfo {
+    /// The description of the search, from the settings with which it was written.
     pub what: String,
-    /// How many processes have searched.
+    /// The number of processes that took part in the search.
     pub processes: usize,
+    /// The last level that the search had completed.
     pub depth: u64,
     digest: String,
 }
 
-impl Trail {
-    /// All that are kept in a directory. What cannot be read is none.
+impl CheckpointInfo {
+    /// Lists the checkpoints in a directory. Unreadable files are skipped.
     pub fn all_in(directory: &Path) -> BTreeSet<Self> {
-        let files = |place: &Path| fs::read_dir(place).into_iter().flatten().flatten();
+        let files = |location: &Path| fs::read_dir(location).into_iter().flatten().flatten();
         let searches = files(directory).map(|search| search.path());
         let kept = searches.flat_map(|search| files(&search).map(|file| file.path()));
         kept.filter_map(|file| Self::of(&file)).collect()
     }
 
     fn of(file: &Path) -> Option<Self> {
-        let (_, place) = file.file_name()?.to_str()?.split_once("-of-")?;
-        let (processes, depth) = place.split_once(".level-")?;
-        let mut input = Summed::new(BufReader::new(File::open(file).ok()?));
+        let (_, location) = file.file_name()?.to_str()?.split_once("-of-")?;
+        let (processes, depth) = location.split_once(".level-")?;
+        let mut input = Checksummed::new(BufReader::new(File::open(file).ok()?));
         Some(Self {
             processes: processes.parse().ok()?,
             depth: depth.parse().ok()?,
-            what: input.read_what().ok()?,
+            what: input.read_header().ok()?,
             digest: file.parent()?.file_name()?.to_str()?.to_owned(),
         })
     }
 }
 
-/// What is known of a search between two levels, beside the states.
+/// The counters and discoveries of a search between two levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct SearchSummary {
     pub depth: u64,
     pub distinct: u64,
     pub generated: u64,
-    /// Property, depth, states and hash of each discovery.
+    /// The property index, depth, state count and state hash of each discovery.
     pub discoveries: Vec<[u64; 4]>,
-    /// What the model has counted in this process.
+    /// The model's own counters in this process.
     pub counters: Vec<u64>,
 }
 
-/// The first word of a file, which has the version of its format.
+/// The first word of a checkpoint file. Its last character is the format version.
 const MAGIC: u64 = u64::from_le_bytes(*b"keptsea3");
 
-/// The place of one process of a search.
-pub struct Place {
-    keep: Keep,
+/// The checkpoint files of one process.
+pub struct CheckpointFiles {
+    keep: CheckpointConfig,
     digest: String,
     directory: PathBuf,
     name: String,
 }
 
-impl Place {
-    /// `digest` tells searches apart.
-    pub fn new(keep: Keep, digest: u64, index: usize, count: usize) -> Self {
+impl CheckpointFiles {
+    /// Locates the files of process `index` of `count`. `digest` identifies the search.
+    pub fn new(keep: CheckpointConfig, digest: u64, index: usize, count: usize) -> Self {
         let digest = format!("{digest:016x}");
         Self {
             directory: keep.directory.join(&digest),
@@ -94,9 +97,9 @@ impl Place {
         }
     }
 
-    /// Whether a search that is called the same has begun otherwise.
+    /// Returns whether a checkpoint has the same description but a different digest.
     pub fn is_changed(&self) -> bool {
-        let mut all = Trail::all_in(self.keep.directory).into_iter();
+        let mut all = CheckpointInfo::all_in(self.keep.directory).into_iter();
         all.any(|trail| trail.what == self.keep.what && trail.digest != self.digest)
     }
 
@@ -104,7 +107,7 @@ impl Place {
         self.directory.join(format!("{}{depth}", self.name))
     }
 
-    /// The depths of which there is a file.
+    /// Returns the depths for which this process has a checkpoint file.
     pub fn depths(&self) -> Vec<u64> {
         let files = fs::read_dir(&self.directory)
             .into_iter()
@@ -117,33 +120,33 @@ impl Place {
         files.filter_map(depth).collect()
     }
 
-    /// Removes all files but that of one depth.
+    /// Deletes this process's checkpoint files, except the one for `depth`.
     pub fn keep_only(&self, depth: Option<u64>) {
         for other in self
             .depths()
             .into_iter()
             .filter(|other| Some(*other) != depth)
         {
-            // One that stays only takes room.
+            // A file that cannot be deleted only wastes disk space.
             let _removed = fs::remove_file(self.file(other));
         }
-        // It stays if somebody else has a file there.
+        // This fails harmlessly if the directory still has files.
         let _removed = fs::remove_dir(&self.directory);
     }
 
-    /// Writes all that is known.
+    /// Writes a checkpoint atomically.
     pub fn write<M: Expand>(
         &self,
         model: &M,
-        known: &Known,
+        known: &SearchSummary,
         visited: &Visited,
         level: &Level<M::State>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let file = self.file(known.depth);
         let unfinished = self.directory.join(format!("{}unfinished", self.name));
         let write = || {
             fs::create_dir_all(&self.directory)?;
-            let mut out = Summed::new(BufWriter::new(File::create(&unfinished)?));
+            let mut out = Checksummed::new(BufWriter::new(File::create(&unfinished)?));
             out.words([MAGIC, self.keep.what.len() as u64])?;
             out.write_all(self.keep.what.as_bytes())?;
             let words = [known.depth, known.distinct, known.generated];
@@ -167,25 +170,25 @@ impl Place {
             file.into_inner()?.sync_all()?;
             fs::rename(&unfinished, self.file(known.depth))
         };
-        write().map_err(|error: io::Error| format!("{}: {error}", file.display()))
+        write().map_err(|error: io::Error| Failure(format!("{}: {error}", file.display())))
     }
 
-    /// Reads what was known at a depth.
+    /// Reads and verifies the checkpoint for `depth`.
     pub fn read<M: Expand>(
         &self,
         model: &M,
         depth: u64,
-    ) -> Result<(Known, Visited, Level<M::State>), String> {
+    ) -> Result<(SearchSummary, Visited, Level<M::State>), Failure> {
         let file = self.file(depth);
         let read = || {
-            let mut input = Summed::new(BufReader::new(File::open(&file)?));
-            input.read_what()?;
+            let mut input = Checksummed::new(BufReader::new(File::open(&file)?));
+            input.read_header()?;
             let [depth, distinct, generated, discoveries] = input.read_words()?;
             let discoveries = (0..discoveries).map(|_| input.read_words());
             let discoveries = discoveries.collect::<io::Result<_>>()?;
             let [counters] = input.read_words()?;
             let counters = (0..counters).map(|_| input.read_words().map(|[count]| count));
-            let known = Known {
+            let known = SearchSummary {
                 depth,
                 distinct,
                 generated,
@@ -204,7 +207,7 @@ impl Place {
                     _ => input.read_words()?,
                 };
                 if hash == NO_PARENT {
-                    return Err(damaged());
+                    return Err(corrupt());
                 }
                 visited.restore(hash, parent as u32);
             }
@@ -216,32 +219,32 @@ impl Place {
                 }
                 let mut bytes = Vec::new();
                 input.by_ref().take(length).read_to_end(&mut bytes)?;
-                let states = model.unpack(&bytes).ok_or_else(damaged)?;
+                let states = model.unpack(&bytes).ok_or_else(corrupt)?;
                 level.add(Batch::of(model, states), 0);
             }
             let sum = input.sum.finalize();
             let mut expected = [0; 4];
             input.inner.read_exact(&mut expected)?;
-            match expected == sum.to_le_bytes() {
-                true => Ok((known, visited, level)),
-                false => Err(damaged()),
+            if expected != sum.to_le_bytes() {
+                return Err(corrupt());
             }
+            Ok((known, visited, level))
         };
-        read().map_err(|error| format!("{}: {error}", file.display()))
+        read().map_err(|error| Failure(format!("{}: {error}", file.display())))
     }
 }
 
-fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "it is damaged")
+fn corrupt() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the checkpoint is corrupt")
 }
 
-/// Bytes with their checksum.
-struct Summed<T> {
+/// A reader or writer that computes a CRC-32 of the bytes that pass through it.
+struct Checksummed<T> {
     inner: T,
     sum: crc32fast::Hasher,
 }
 
-impl<T> Summed<T> {
+impl<T> Checksummed<T> {
     fn new(inner: T) -> Self {
         Self {
             inner,
@@ -250,23 +253,23 @@ impl<T> Summed<T> {
     }
 }
 
-impl<T: Write> Summed<T> {
+impl<T: Write> Checksummed<T> {
     fn words(&mut self, words: impl IntoIterator<Item = u64>) -> io::Result<()> {
         let mut words = words.into_iter();
         words.try_for_each(|word| self.write_all(&word.to_le_bytes()))
     }
 }
 
-impl<T: Read> Summed<T> {
-    /// What a file begins with: what was searched.
-    fn read_what(&mut self) -> io::Result<String> {
+impl<T: Read> Checksummed<T> {
+    /// Reads the file header and returns the description of the search.
+    fn read_header(&mut self) -> io::Result<String> {
         let [magic, length] = self.read_words()?;
         if magic != MAGIC {
-            return Err(damaged());
+            return Err(corrupt());
         }
         let mut what = Vec::new();
         self.by_ref().take(length).read_to_end(&mut what)?;
-        String::from_utf8(what).map_err(|_| damaged())
+        String::from_utf8(what).map_err(|_| corrupt())
     }
 
     fn read_words<const N: usize>(&mut self) -> io::Result<[u64; N]> {
@@ -280,7 +283,7 @@ impl<T: Read> Summed<T> {
     }
 }
 
-impl<T: Write> Write for Summed<T> {
+impl<T: Write> Write for Checksummed<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
         self.sum.update(&bytes[..count]);
@@ -292,7 +295,7 @@ impl<T: Write> Write for Summed<T> {
     }
 }
 
-impl<T: Read> Read for Summed<T> {
+impl<T: Read> Read for Checksummed<T> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.sum.update(&buffer[..count]);

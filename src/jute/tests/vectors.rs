@@ -1,16 +1,9 @@
-//! The bytes of records against those that others write: kazoo, and ZooKeeper's own definitions of
-//! its records, from which these snapshots and transactions were made by hand.
+//! Test vectors: bytes that kazoo and ClickHouse send, and snapshots and transactions that were
+//! encoded by hand from ZooKeeper's record definitions.
 
-use super::tests::unhex;
 use super::*;
-use bytes::Bytes;
-use types::Zxid;
-use znode::{
-    Acl, AuthId, Data, ErrorCode, Lifetime, Node, Numbers, Perms, SessionId, Stat, TreeBuilder, Ttl,
-};
-use znode::{Txn, TxnBody, acl};
 
-/// What kazoo 2.11 sends, byte for byte.
+/// These are the exact bytes that kazoo 2.11 sends.
 #[test]
 fn the_requests_of_kazoo_are_read() {
     let open = acl::open_unsafe().to_vec();
@@ -120,7 +113,7 @@ fn the_requests_of_kazoo_are_read() {
     }
 }
 
-/// The records of ClickHouse Keeper, as ClickHouse 26.9 sends them; for a server of ZooKeeper they are none.
+/// These are the bytes that ClickHouse 26.9 sends. The ZooKeeper dialect does not accept them.
 #[test]
 fn the_requests_of_clickhouse_are_read_where_they_are_served() {
     let path = || "/a".to_owned();
@@ -192,8 +185,7 @@ fn the_requests_of_clickhouse_are_read_where_they_are_served() {
     }
 }
 
-/// The bytes that kazoo 2.11 takes for a `RolledBackError`, a `NoNodeError` and a
-/// `RuntimeInconsistency`.
+/// kazoo 2.11 decodes these bytes as `RolledBackError`, `NoNodeError` and `RuntimeInconsistency`.
 #[test]
 fn a_multi_that_failed_is_a_reply_without_an_error_whose_results_are_errors() {
     let results = vec![
@@ -233,12 +225,12 @@ fn the_transactions_of_other_zookeepers_are_read() {
         lifetime: Lifetime::Persistent,
         parent_cversion: -1,
     };
-    // Old: without the parent's version. New: create2 is a create.
+    // Old releases omit the parent's version. `create2` is read as a create.
     assert_eq!(read(1, create), Ok(body.clone()));
     assert_eq!(read(15, &format!("{create} ffffffff")), Ok(body));
     let ephemerals = Vec::new();
     assert_eq!(read(-11, ""), Ok(TxnBody::CloseSession { ephemerals }));
-    // A multi that failed, as ZooKeeper's leader writes it: what came before the error is whole.
+    // ZooKeeper's leader writes the operations before the failed one unchanged.
     let multi = "00000003 00000002 00000006 000000022f61 \
                  ffffffff 00000004 ffffff9b ffffffff 00000004 fffffffe";
     let failed = TxnBody::FailedMulti(vec![
@@ -247,7 +239,7 @@ fn the_transactions_of_other_zookeepers_are_read() {
         Some(ErrorCode::RuntimeInconsistency),
     ]);
     assert_eq!(read(14, multi), Ok(failed));
-    // And what comes after it, if it is no error itself, cannot have taken effect either.
+    // An operation after the failed one has no effect, even if it is not marked as an error.
     let multi = "00000002 ffffffff 00000004 ffffff9b 00000002 00000006 000000022f61";
     let failed = TxnBody::FailedMulti(vec![
         Some(ErrorCode::NoNode),
@@ -272,7 +264,7 @@ fn the_transactions_of_other_zookeepers_are_read() {
     ));
     let delete = TxnBody::Delete { path: "/a".into() };
     assert_eq!(read(20, "000000022f61"), Ok(delete));
-    // A multi holds no multi.
+    // A multi cannot contain a multi.
     let nested = "00000001 0000000e 00000004 00000000";
     assert!(matches!(
         read(14, nested),
@@ -340,7 +332,7 @@ fn a_transaction_has_the_bytes_of_zookeepers_log() {
 
 #[test]
 fn a_snapshot_has_the_bytes_of_zookeepers_files() {
-    // The root has the ACL -1, which stands for everybody without being listed.
+    // The root has the ACL number -1, which means the open ACL and is not listed.
     let file = unhex(
         "5a4b534e00000002ffffffffffffffff00000001000000000001000000007530000000010000\
          00000000000500000001000000010000000664696765737400000003753a7800000000000000\
@@ -357,7 +349,7 @@ fn a_snapshot_has_the_bytes_of_zookeepers_files() {
     builder.node("/", root).unwrap();
     let who = AuthId::new("digest", "u:x");
     let perms = Perms::READ;
-    let numbers = Numbers {
+    let numbers = Metadata {
         czxid: Zxid(7),
         mzxid: Zxid(8),
         pzxid: Zxid(7),
@@ -392,11 +384,11 @@ fn a_snapshot_has_the_bytes_of_zookeepers_files() {
         pzxid: Zxid(7),
     };
     assert_eq!(tree.stat("/e"), Some(expected));
-    // 3 creates, of which 2 were undone.
+    // Three children were created, and two of them were deleted.
     assert_eq!(tree.stat("/").unwrap().cversion, 5);
     assert_eq!(tree.ephemerals(SessionId(0x10000)), ["/e"]);
 
-    // What we write differs only in that every ACL is listed, by numbers of its own.
+    // keepright's output differs only in that it lists every ACL and numbers them differently.
     let mut written = Vec::new();
     write_snapshot(&tree, false, &mut written).unwrap();
     assert_eq!(written[..32], file[..32]);

@@ -1,40 +1,41 @@
-//! The states of one depth, in the order in which they were found: in memory, or most of them in a file.
+//! The frontier: the states of one level in the order of discovery, in memory or spilled to a file.
 //!
-//! In memory they are numbers, if the model has such a form: a state shares its parts with many others, so a number says which one it has.
+//! If the model supports it, a state is stored as the numbers of its interned parts.
 
 use super::Expand;
-use crate::team::Failure;
+use crate::workers::Failure;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::Path;
 
-/// States that wait to be explored.
+/// The states of one level that wait to be expanded.
 pub struct Level<S> {
-    parts: VecDeque<Part<S>>,
+    parts: VecDeque<Segment<S>>,
     states: usize,
-    /// How many of them are in memory: the last ones.
-    here: usize,
-    /// It has no name, so it is gone when nobody reads it any more.
+    /// The number of states in memory. They are the most recently added ones.
+    in_memory: usize,
+    /// The spill file. It has no name, so the system deletes it when it is closed.
     file: Option<File>,
     written: u64,
 }
 
-enum Part<S> {
-    Here(Batch<S>),
-    Away(Away),
+enum Segment<S> {
+    InMemory(Batch<S>),
+    Spilled(Spilled),
 }
 
-/// Where a [`Batch`] stands in the file. No other process reads that, so numbers stay numbers.
-struct Away {
+/// The location of a spilled [`Batch`]. Only this process reads the file, so the compact form is
+/// valid there.
+struct Spilled {
     offset: u64,
     bytes: usize,
-    /// How many states these are, if they are numbers; else they are packed.
+    /// The number of states if they are in the compact form, or `None` if they are serialized.
     numbered: Option<usize>,
 }
 
-/// Some states in memory.
+/// A list of states in memory.
 pub enum Batch<S> {
     Whole(Vec<S>),
     /// See [`Expand::numbers`].
@@ -44,14 +45,14 @@ pub enum Batch<S> {
     },
 }
 
-/// States that stand side by side in a [`Batch`].
+/// A contiguous range of a [`Batch`].
 pub enum Piece<'a, S> {
     Whole(&'a [S]),
     Numbered(&'a [u32]),
 }
 
 impl<S> Batch<S> {
-    /// In as little room as the model knows.
+    /// Stores the states in the most compact form that the model supports.
     pub fn of<M: Expand<State = S>>(model: &M, states: Vec<S>) -> Self {
         match model.numbers(&states) {
             Some(numbers) => Self::Numbered {
@@ -76,23 +77,23 @@ impl<S> Batch<S> {
         }
     }
 
-    /// All of them, at most so many at a time.
+    /// Iterates over the states in ranges of at most `size` states.
     pub fn pieces(&self, size: usize) -> impl Iterator<Item = Piece<'_, S>> {
         let first = (0..self.len()).step_by(size);
         first.map(move |first| self.piece(first..self.len().min(first + size)))
     }
 
-    fn piece(&self, places: Range<usize>) -> Piece<'_, S> {
+    fn piece(&self, range: Range<usize>) -> Piece<'_, S> {
         match self {
-            Self::Whole(states) => Piece::Whole(&states[places]),
+            Self::Whole(states) => Piece::Whole(&states[range]),
             Self::Numbered { states, numbers } => {
                 let width = numbers.len() / states;
-                Piece::Numbered(&numbers[places.start * width..places.end * width])
+                Piece::Numbered(&numbers[range.start * width..range.end * width])
             }
         }
     }
 
-    /// Adds others at the end, if they have the same form; else gives them back.
+    /// Appends `others` if they have the same form, and otherwise returns them.
     fn append(&mut self, others: Self) -> Option<Self> {
         match (self, others) {
             (Self::Whole(states), Self::Whole(others)) => states.extend(others),
@@ -114,7 +115,7 @@ impl<S> Batch<S> {
 }
 
 impl<S> Piece<'_, S> {
-    /// Gives the states to `work`.
+    /// Decodes the states and passes them to `work`.
     pub fn open<M: Expand<State = S>, R>(&self, model: &M, work: impl FnOnce(&[S]) -> R) -> R {
         match self {
             Self::Whole(states) => work(states),
@@ -123,7 +124,7 @@ impl<S> Piece<'_, S> {
     }
 }
 
-/// How many are packed at a time.
+/// The number of states that are serialized at a time.
 pub const CHUNK: usize = 1 << 15;
 
 impl<S> Default for Level<S> {
@@ -131,14 +132,14 @@ impl<S> Default for Level<S> {
         Self {
             parts: VecDeque::new(),
             states: 0,
-            here: 0,
+            in_memory: 0,
             file: None,
             written: 0,
         }
     }
 }
 
-/// States of a model that has no form for files.
+/// Returns the error for a model that cannot serialize its states.
 fn unpackable() -> io::Error {
     io::Error::other("the states of this model cannot be written to files")
 }
@@ -148,27 +149,28 @@ impl<S> Level<S> {
         self.states
     }
 
-    /// Adds a part: by itself, unless it is small.
+    /// Adds a batch. It is merged with the previous batch if both together have at most `share`
+    /// states.
     pub fn add(&mut self, part: Batch<S>, share: usize) {
         self.states += part.len();
-        self.here += part.len();
+        self.in_memory += part.len();
         let part = match self.parts.back_mut() {
-            Some(Part::Here(last)) if last.len() + part.len() <= share => last.append(part),
+            Some(Segment::InMemory(last)) if last.len() + part.len() <= share => last.append(part),
             _ => Some(part),
         };
-        self.parts.extend(part.map(Part::Here));
+        self.parts.extend(part.map(Segment::InMemory));
     }
 
-    /// Takes states away that were added last, so many if these are in memory.
+    /// Removes up to `count` of the most recently added states that are in memory.
     pub fn take_last<M: Expand<State = S>>(&mut self, model: &M, count: usize) -> Vec<S> {
         let mut taken = Vec::new();
         while taken.len() < count
             && let Some(part) = self.parts.pop_back()
         {
             let part = match part {
-                Part::Here(part) => part,
-                away => {
-                    self.parts.push_back(away);
+                Segment::InMemory(part) => part,
+                spilled => {
+                    self.parts.push_back(spilled);
                     break;
                 }
             };
@@ -176,27 +178,28 @@ impl<S> Level<S> {
             let left = states.len().saturating_sub(count - taken.len());
             taken.extend(states.drain(left..));
             if left > 0 {
-                self.parts.push_back(Part::Here(Batch::of(model, states)));
+                self.parts
+                    .push_back(Segment::InMemory(Batch::of(model, states)));
             }
         }
         self.states -= taken.len();
-        self.here -= taken.len();
+        self.in_memory -= taken.len();
         taken
     }
 
-    /// Writes what is in memory to a file in this directory, if these are more than `most` states.
-    pub fn relieve<M: Expand<State = S>>(
+    /// Spills the states in memory to a file in `directory` if there are more than `most`.
+    pub fn spill_if_large<M: Expand<State = S>>(
         &mut self,
         model: &M,
         directory: &Path,
         most: usize,
     ) -> Result<(), Failure> {
-        if self.here <= most {
+        if self.in_memory <= most {
             return Ok(());
         }
         self.write(model, directory).map_err(|error| {
             Failure(format!(
-                "{}: states cannot be put aside: {error}",
+                "{}: cannot spill states to disk: {error}",
                 directory.display()
             ))
         })
@@ -207,63 +210,68 @@ impl<S> Level<S> {
             Some(file) => file,
             None => tempfile::tempfile_in(directory)?,
         };
-        let is_away = |part: &Part<S>| matches!(part, Part::Away(_));
-        let first = self.parts.iter().take_while(|part| is_away(part)).count();
+        let is_spilled = |part: &Segment<S>| matches!(part, Segment::Spilled(_));
+        let first = self
+            .parts
+            .iter()
+            .take_while(|part| is_spilled(part))
+            .count();
         for part in self.parts.range_mut(first..) {
             let (bytes, numbered) = match part {
-                Part::Here(Batch::Numbered { states, numbers }) => {
+                Segment::InMemory(Batch::Numbered { states, numbers }) => {
                     let bytes = numbers.iter().flat_map(|number| number.to_le_bytes());
                     (bytes.collect(), Some(*states))
                 }
-                Part::Here(Batch::Whole(states)) => {
+                Segment::InMemory(Batch::Whole(states)) => {
                     (model.pack(states).ok_or_else(unpackable)?, None)
                 }
-                Part::Away(_) => continue,
+                Segment::Spilled(_) => continue,
             };
             file.write_all(&bytes)?;
-            *part = Part::Away(Away {
+            *part = Segment::Spilled(Spilled {
                 offset: self.written,
                 bytes: bytes.len(),
                 numbered,
             });
             self.written += bytes.len() as u64;
         }
-        self.here = 0;
+        self.in_memory = 0;
         self.file = Some(file);
         Ok(())
     }
 
-    /// Takes the first states, in parts: about so many.
-    pub fn next_slab<M: Expand<State = S>>(
+    /// Removes whole batches from the front until they contain at least `limit` states or none are
+    /// left.
+    pub fn next_batch<M: Expand<State = S>>(
         &mut self,
         model: &M,
         limit: usize,
     ) -> Result<Vec<Batch<S>>, Failure> {
-        let (mut size, mut slab) = (0, Vec::new());
+        let (mut size, mut batch) = (0, Vec::new());
         while size < limit
             && let Some(part) = self.parts.pop_front()
         {
             let part = match part {
-                Part::Here(part) => {
-                    self.here -= part.len();
+                Segment::InMemory(part) => {
+                    self.in_memory -= part.len();
                     part
                 }
-                Part::Away(away) => self.fetch(model, &away).map_err(|error| {
+                Segment::Spilled(spilled) => self.fetch(model, &spilled).map_err(|error| {
                     Failure(format!(
-                        "states that were put aside cannot be read: {error}"
+                        "cannot read the states that were spilled to disk: {error}"
                     ))
                 })?,
             };
             size += part.len();
-            slab.push(part);
+            batch.push(part);
         }
         self.states -= size;
-        Ok(slab)
+        Ok(batch)
     }
 
-    fn fetch<M: Expand<State = S>>(&self, model: &M, away: &Away) -> io::Result<Batch<S>> {
-        let bytes = self.read(away.offset, away.bytes)?;
-        let Some(states) = away.numbered else {
+    fn fetch<M: Expand<State = S>>(&self, model: &M, spilled: &Spilled) -> io::Result<Batch<S>> {
+        let bytes = self.read(spilled.offset, spilled.bytes)?;
+        let Some(states) = spilled.numbered else {
             let states = model.unpack(&bytes).ok_or(io::ErrorKind::InvalidData)?;
             return Ok(Batch::Whole(states));
         };
@@ -281,13 +289,13 @@ impl<S> Level<S> {
         Ok(packed)
     }
 
-    /// The same where there are no such files.
+    /// Spilling is not supported on this platform.
     #[cfg(not(unix))]
     fn read(&self, _: u64, _: usize) -> io::Result<Vec<u8>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Hands all states over, packed.
+    /// Serializes all states and passes them to `take` in chunks.
     pub fn pack<M: Expand<State = S>>(
         &self,
         model: &M,
@@ -295,8 +303,8 @@ impl<S> Level<S> {
     ) -> io::Result<()> {
         for part in &self.parts {
             let part = match part {
-                Part::Here(part) => part,
-                Part::Away(away) => &self.fetch(model, away)?,
+                Segment::InMemory(part) => part,
+                Segment::Spilled(spilled) => &self.fetch(model, spilled)?,
             };
             for piece in part.pieces(CHUNK) {
                 let packed = piece.open(model, |states| model.pack(states));

@@ -1,0 +1,39 @@
+//! The interface through which the processes of a distributed search communicate.
+
+use std::fmt::Debug;
+
+/// An error that ends a search. The field is a message for the user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure(pub String);
+
+/// The processes of a distributed search, from the point of view of one process.
+///
+/// All processes must make the same calls in the same order.
+pub trait WorkerGroup: Debug + Sync {
+    /// Returns the index of this process, starting at 0.
+    fn index(&self) -> usize;
+
+    /// Returns the number of processes.
+    fn count(&self) -> usize;
+
+    /// Sends `words[i]` to process `i`, including this process, without waiting.
+    ///
+    /// # Errors
+    /// Fails if another process has disconnected.
+    fn give(&self, words: Vec<Vec<u64>>) -> Result<(), Failure>;
+
+    /// Waits for the next message from every process. Call it once for each [`Self::give`].
+    ///
+    /// # Errors
+    /// Fails if another process has disconnected or aborted.
+    fn take(&self) -> Result<Vec<Vec<u64>>, Failure>;
+
+    /// Sends a message to every process, and then receives one from every process.
+    ///
+    /// # Errors
+    /// Fails if another process has disconnected or aborted.
+    fn exchange(&self, words: Vec<Vec<u64>>) -> Result<Vec<Vec<u64>>, Failure> {
+        self.give(words)?;
+        self.take()
+    }
+}
