@@ -555,9 +555,9 @@ fn what_would_forbid_or_record_something_is_obeyed_or_stops_the_start() {
         let problem = problem(&format!("{line}\n"));
         let key = line.split('=').next().unwrap_or_default();
         match outcome {
-            Some("stops the start") => assert!(problem.contains(key), "{row}: `{problem}`"),
-            Some("obeyed") => assert_eq!(nearest(key).as_deref(), Some(key), "{row}"),
-            Some("nothing to forbid") => assert_eq!(problem, "", "{row}"),
+            Some("prevents startup") => assert!(problem.contains(key), "{row}: `{problem}`"),
+            Some("enforced") => assert_eq!(nearest(key).as_deref(), Some(key), "{row}"),
+            Some("not applicable") => assert_eq!(problem, "", "{row}"),
             _ => panic!("{row}"),
         }
         count += 1;

@@ -1,6 +1,6 @@
 //! Collects the metrics of a server: those of ZooKeeper that apply, and a few additional ones.
 //!
-//! Only measured values are reported. `docs/src/reference/words.md` describes each metric.
+//! Only measured values are reported. `docs/src/reference/metrics.md` describes each metric.
 //!
 //! Spec: `spec/6-server.md`.
 

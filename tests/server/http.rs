@@ -359,7 +359,7 @@ fn idle_http_connections_do_not_block_clients() {
 fn every_metric_is_in_the_book() {
     let mut ensemble = Ensemble::start(|_, _| String::new());
     ensemble.all_serve();
-    let book = support::root().join("docs/src/reference/words.md");
+    let book = support::root().join("docs/src/reference/metrics.md");
     let book = fs::read_to_string(book).unwrap();
     for server in &ensemble.servers {
         for line in server.word("mntr").lines() {
