@@ -1,6 +1,6 @@
-//! `check induct`: are the lemmas true after one step from everything that could be?
+//! `check induct`: checks that the lemmas hold after one step from every state that satisfies them.
 //!
-//! Spec: `spec/14-induction.md`. What it must never do: say that the induction holds where a part of it was left out.
+//! Spec: `spec/14-induction.md`.
 
 use crate::mutants::cases;
 use clap::Args;
@@ -13,27 +13,28 @@ use search::engine::Limits;
 use std::time::Instant;
 use zab::Mutant;
 
-/// What is asked, and of which protocol.
+/// The options of `check induct`.
 #[derive(Args)]
 pub struct Options {
-    /// A mutant or a bug instead of the unmodified protocol: a step that breaks a lemma is looked for
+    /// Check a mutant or a historical bug, and search for a step that violates a lemma
     #[arg(long, value_name = "NAME")]
     mutant: Option<String>,
-    /// How many epochs may be promised
+    /// Highest epoch that a server can have promised
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=3))]
     epochs: u8,
-    /// How many transactions a history may have
+    /// Maximum number of transactions in a history
     #[arg(long = "max-history", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
     max_history: u8,
-    /// Saves become durable later, and a crash may come before
+    /// Make saves durable in a later step, so that a crash can lose them
     #[arg(long)]
     pending_saves: bool,
-    /// Services take snapshots, and what is before them is dropped
+    /// Let servers take snapshots and discard older transactions
     #[arg(long)]
     snapshots: bool,
 }
 
-/// `Ok(true)` if the induction holds; of a mutant if it does not.
+/// Runs the induction. Returns `Ok(true)` if it holds for the unmodified protocol or fails for the
+/// selected mutant.
 pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     let variant = match &options.mutant {
         None => Mutant::Unmodified,
@@ -67,11 +68,11 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     for (times, first) in report.violations.values() {
         outln!("{first}");
         if *times > 1 {
-            errln!("That is the first of {}.\n", grouped(*times));
+            errln!("This is the first of {} violations.\n", grouped(*times));
         }
     }
     outln!(
-        "{} pasts of three servers. {} servers and {} datagrams satisfy the lemmas; {} steps in {}.",
+        "{} ghost states of three servers. {} server states and {} messages satisfy the lemmas; {} steps in {}.",
         grouped(report.ghosts),
         grouped(report.servers),
         grouped(report.datagrams),
@@ -100,24 +101,25 @@ fn of_faithful(report: &Report, options: &Options) -> Conclusion {
     }
     if !report.is_complete {
         let reason = match report.steps {
-            0 => "no step was taken: there was no time to list what there is to begin from",
-            _ => "every lemma was true after every step so far, but not all were taken",
+            0 => "the run was stopped while it enumerated the states, so no step was checked",
+            _ => "no lemma was violated, but the run was stopped before all steps were checked",
         };
         return Conclusion::new(Verdict::Incomplete, reason);
     }
     let reason = format!(
-        "every lemma is true at first and after every step, and {} invariants follow: in runs of any length with {} and \
-         histories of {}{}{}",
+        "the lemmas are inductive and imply {} invariants, in runs of any length with 3 voters, an election oracle, at most {} and histories of at most {}{}{}",
         induction::consequences::IDS.len(),
         counted(*epochs, "epoch"),
         counted(*max_history, "transaction"),
-        match pending_saves {
-            true => ", on slow disks",
-            false => "",
+        if *pending_saves {
+            ", with pending saves"
+        } else {
+            ", with instant saves"
         },
-        match snapshots {
-            true => ", with snapshots",
-            false => "",
+        if *snapshots {
+            " and snapshots"
+        } else {
+            " and no snapshots"
         },
     );
     Conclusion::new(Verdict::Passed, reason)
@@ -132,14 +134,14 @@ fn counted(number: u8, thing: &str) -> String {
 
 fn of_mutant(report: &Report) -> Conclusion {
     match (report.violations.is_empty(), report.is_complete) {
-        (false, _) => Conclusion::new(Verdict::Passed, "it was caught, as it should be"),
+        (false, _) => Conclusion::new(Verdict::Passed, "the mutant was caught"),
         (true, true) => Conclusion::new(
             Verdict::Failed,
-            "no step breaks a lemma here; it may take more --epochs, --max-history, --pending-saves or --snapshots, or what only check mutants has",
+            "no step violates a lemma; try more --epochs or --max-history, --pending-saves or --snapshots, or use check mutants",
         ),
         (true, false) => Conclusion::new(
             Verdict::Incomplete,
-            "no step was found so far that breaks a lemma",
+            "no lemma was violated before the run was stopped",
         ),
     }
 }

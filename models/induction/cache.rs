@@ -1,6 +1,5 @@
-//! Steps that were taken before: very many chronicles have the same servers and datagrams.
-//!
-//! What it must never do: take two servers for one.
+//! Interns servers and messages and caches their steps. Many ghost states share the same servers
+//! and messages.
 
 use crate::Writes;
 use crate::step::{Datagram, Disks, Input, Server, taken};
@@ -11,26 +10,27 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use zab::{Zab, invariants};
 
-/// A server or a datagram, by number.
+/// The index of an interned server or message.
 pub type Number = u32;
 
+/// The interned servers and messages of one thread, with their steps.
 pub struct StepCache {
     pub zab: Zab<Writes>,
     pub universe: Universe,
     servers: IndexSet<Server, RandomState>,
     datagrams: IndexSet<Datagram, RandomState>,
-    /// By server and input.
+    /// The computed steps, keyed by server and input.
     steps: HashMap<(Number, Input<Number>), Option<Arc<Step>>, RandomState>,
 }
 
-/// What has come of a step.
+/// The result of a step.
 #[derive(Clone, Debug)]
 pub struct Step {
     pub after: Number,
     pub sent: Vec<Number>,
-    /// Whether a leader has not told a follower of everything: see [`invariants::leaves_behind`].
+    /// Whether a leader failed to send a learner all the proposals that it needs.
     pub leaves_behind: bool,
-    /// Whether it says something that is not durable: see [`invariants::is_durable`].
+    /// Whether the server sent a message that depends on data that is not durable yet.
     pub sends_too_early: bool,
 }
 
@@ -61,7 +61,7 @@ impl StepCache {
         self.datagrams.insert_full(datagram).0 as Number
     }
 
-    /// What an input makes of a server; `None` if nothing.
+    /// Returns the step that an input causes, or `None` if the input has no effect.
     pub fn step(&mut self, server: Number, input: Input<Number>) -> Option<Arc<Step>> {
         if let Some(known) = self.steps.get(&(server, input)) {
             return known.clone();
@@ -74,9 +74,10 @@ impl StepCache {
     fn new_step(&mut self, number: Number, input: Input<Number>) -> Option<Step> {
         let before = &self.servers[number as usize];
         let input = input.map(|datagram| &self.datagrams[datagram as usize]);
-        let disks = match self.universe.pending_saves {
-            true => Disks::Slow,
-            false => Disks::Fast,
+        let disks = if self.universe.pending_saves {
+            Disks::Slow
+        } else {
+            Disks::Fast
         };
         let mut outcome = taken(&self.zab, before, input, disks)?;
         if self.universe.snapshots {

@@ -1,6 +1,10 @@
-//! A chronicle with everything that there can be then, and one step from there.
+//! The inductive step for one ghost state.
 //!
-//! Spec: `spec/14-induction.md`, "The induction". What it must never do: leave out a step, or what it does to somebody else's lemma.
+//! Each enumerated server takes each possible step. The lemmas are then evaluated for that server
+//! and its messages. If the ghost state changed, they are also evaluated for all other servers and
+//! messages.
+//!
+//! Spec: `spec/14-induction.md`.
 
 use crate::cache::{Number, Step, StepCache};
 use crate::consequences;
@@ -18,21 +22,22 @@ use std::sync::Arc;
 use types::ServerId;
 use zab::Timer;
 
+/// A ghost state with all servers and messages that satisfy the lemmas.
 pub struct Candidates {
     facts: Facts,
-    /// Everything of which the lemmas are true.
+    /// The servers that satisfy the lemmas.
     servers: Vec<Number>,
     datagrams: Vec<Number>,
     listed: Listed,
 }
 
-/// The same, to be looked up.
+/// The same servers and messages as sets, for membership tests.
 struct Listed {
     servers: HashSet<Number, RandomState>,
     datagrams: HashSet<Number, RandomState>,
 }
 
-/// A step, by numbers.
+/// A step with its interned source server and input.
 struct TakenStep {
     number: Number,
     input: Input<Number>,
@@ -40,7 +45,7 @@ struct TakenStep {
 }
 
 impl TakenStep {
-    /// The chronicle after this step.
+    /// Returns the ghost state after this step.
     fn observed(&self, cache: &StepCache, before: &Ghost) -> Ghost {
         let server = cache.server(self.number);
         let kept = match self.input {
@@ -53,7 +58,7 @@ impl TakenStep {
     }
 }
 
-/// What the chronicle says after a step, and what there can be then, if that is asked for.
+/// The ghost state after a step, with its candidates if the check is thorough.
 struct NextGhost {
     facts: Facts,
     all: Option<Candidates>,
@@ -83,12 +88,12 @@ impl Candidates {
         &self.facts.ghost
     }
 
-    /// Whether a server satisfies the lemmas, and is looked at.
+    /// Returns whether the enumeration contains this server.
     pub fn lists_server(&self, number: Number) -> bool {
         self.listed.servers.contains(&number)
     }
 
-    /// Whether a datagram does.
+    /// Returns whether the enumeration contains this message.
     pub fn lists_datagram(&self, number: Number) -> bool {
         self.listed.datagrams.contains(&number)
     }
@@ -105,9 +110,10 @@ impl Candidates {
             let all = self.datagrams.iter().copied();
             let for_it = all.filter(|sent| cache.datagram(*sent).dst == id);
             let crashes = crashes(cache.zab.config.variant, cache.server(number));
-            let snapshots = match cache.universe.snapshots {
-                true => snapshots(cache.server(number)),
-                false => Vec::new(),
+            let snapshots = if cache.universe.snapshots {
+                snapshots(cache.server(number))
+            } else {
+                Vec::new()
             };
             let own = own(id).chain(crashes.into_iter().map(Input::Crash));
             let own = own.chain(snapshots);
@@ -142,9 +148,10 @@ impl Candidates {
             self.found(cache, "durable_before_sent", taken, None, report);
         }
         let before = self.facts.ghost;
-        let next = match step.after == taken.number {
-            true => before,
-            false => taken.observed(cache, &before),
+        let next = if step.after == taken.number {
+            before
+        } else {
+            taken.observed(cache, &before)
         };
         if next == before {
             return self.check_outcome(cache, taken, &self.facts, Some(&self.listed), report);
@@ -163,7 +170,7 @@ impl Candidates {
         self.check_outcome(cache, taken, facts, listed, report);
     }
 
-    /// Whether the lemmas are true of a server that has taken a step, and of what it has sent.
+    /// Checks the lemmas for the server that took a step and for the messages that it sent.
     fn check_outcome(
         &self,
         cache: &StepCache,
@@ -175,7 +182,8 @@ impl Candidates {
         let after = taken.step.after;
         let is_listed = listed.map(|listed| listed.servers.contains(&after));
         let after = cache.server(after);
-        // A promise that is on its way to the disk is nothing that has happened yet, so a server may be ahead of its past.
+        // The ghost state ignores pending promises, so a server can leave the universe before the
+        // ghost state does.
         let is_within_universe = after.state.storage().accepted_epoch.0 <= cache.universe.epochs;
         let listed = listed.filter(|_| is_within_universe);
         let is_listed = is_listed.filter(|_| is_within_universe);
@@ -192,7 +200,8 @@ impl Candidates {
         }
     }
 
-    /// Whether the lemmas are still true of all others when a step has changed the chronicle.
+    /// Checks the lemmas for the new ghost state, the other servers and all messages, after a step
+    /// changed the ghost state.
     fn check_others(
         &self,
         cache: &StepCache,
@@ -250,7 +259,8 @@ impl Candidates {
     }
 }
 
-/// What is broken by a thing, if it is known whether it was listed. What was listed satisfies the lemmas.
+/// Returns the violated id for a server or message. An enumerated value satisfies the lemmas, so
+/// they are not evaluated again. `is_listed` is `None` if no enumeration is available.
 fn verdict(
     is_listed: Option<bool>,
     violated: impl FnOnce() -> Option<&'static str>,
@@ -262,7 +272,7 @@ fn verdict(
     }
 }
 
-/// What may happen to a server without a datagram.
+/// Returns the inputs of a server other than messages, crashes and snapshots.
 fn own(id: ServerId) -> impl Iterator<Item = Input<Number>> {
     let peers = SERVERS.into_iter().filter(move |peer| *peer != id);
     let of_peers = peers.map(Timer::Peer);

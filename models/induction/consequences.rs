@@ -1,6 +1,8 @@
-//! What follows from the lemmas: the invariants that `check run` asks for.
+//! Checks that the lemmas imply the invariants of `check run`.
 //!
-//! Spec: `spec/14-induction.md`, "What follows". The same predicates as there. What it must never do: ask them of less than everything.
+//! The same predicates are evaluated on every combination of servers that satisfies the lemmas.
+//!
+//! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
 use crate::cache::{Number, StepCache};
@@ -13,7 +15,7 @@ use types::quorum::ServerSet;
 use zab::invariants::{self, Ensemble, Invariant, Record, Scope, Server};
 use zab::{Role, Stage};
 
-/// Those that follow.
+/// The ids of the invariants that follow from the lemmas.
 pub const IDS: &[&str] = &[
     "leadership1",
     "leadership2",
@@ -35,7 +37,7 @@ pub const IDS: &[&str] = &[
     "commit_held",
 ];
 
-/// Asks for the invariants wherever the lemmas are true.
+/// Evaluates the invariants on all combinations of `servers`, and adds violations to `report`.
 pub fn check(facts: &Facts, cache: &StepCache, servers: &[Number], report: &mut Report) {
     let record = record(facts);
     let representatives = SERVERS.map(|id| representatives(cache, servers, id));
@@ -92,7 +94,8 @@ fn context() -> impl Iterator<Item = Invariant<Writes>> {
     all.filter(|invariant| IDS.contains(&invariant.id))
 }
 
-/// One of all servers that are the same to the invariants: these look at disks, at what is committed, and at epochs that are led.
+/// Returns one server from each class that the invariants cannot distinguish. The invariants read
+/// only the histories, the epochs, the committed zxid and a leader's acknowledgements.
 fn representatives(cache: &StepCache, servers: &[Number], id: ServerId) -> Vec<Number> {
     let mut representatives = BTreeMap::new();
     for number in servers {
@@ -116,7 +119,7 @@ fn representatives(cache: &StepCache, servers: &[Number], id: ServerId) -> Vec<N
     representatives.into_values().collect()
 }
 
-/// What an observer would have written down.
+/// Converts the ghost state into the record that the invariants read.
 fn record(facts: &Facts) -> Record<u8> {
     let known = &facts.ghost;
     let begun = known.begun();

@@ -1,24 +1,28 @@
-//! What speaks against the induction.
+//! The result of the induction, and counterexamples to it.
 
 use crate::ghost::Ghost;
 use crate::step::{Datagram, Input, Server};
 use std::collections::BTreeMap;
 
-/// What is said to be broken if a step leads to what satisfies the lemmas and was not listed: then the induction has a gap.
+/// The id that is reported if a step reaches a state that satisfies the lemmas but was not
+/// enumerated. It indicates a bug in the enumeration.
 pub const NOT_LISTED: &str = "everything_is_listed";
 
-/// Something that is false, though every lemma was true before.
+/// A violation that occurs although all lemmas held before.
 #[derive(Clone, Debug)]
 pub struct Counterexample {
+    /// The id of the violated lemma or invariant.
     pub violated: &'static str,
+    /// The ghost state before the step.
     pub before: Ghost,
-    /// `None` if it is false without any step: of new servers, or an invariant that does not follow from the lemmas.
+    /// The step. `None` for a violation in the base case, or for an invariant that does not follow
+    /// from the lemmas.
     pub step: Option<Taken>,
-    /// Of what it is false; nothing if of the chronicle.
+    /// The servers or messages that violate the lemma. Empty if the ghost state itself violates it.
     pub of: Vec<Subject>,
 }
 
-/// A step in full.
+/// A step with its source and target states.
 #[derive(Clone, Debug)]
 pub struct Taken {
     pub before: Server,
@@ -28,6 +32,7 @@ pub struct Taken {
     pub then: Ghost,
 }
 
+/// A server or message that violates a lemma.
 #[derive(Clone, Debug)]
 pub enum Subject {
     Server(Box<Server>),
@@ -46,27 +51,31 @@ impl From<&Datagram> for Subject {
     }
 }
 
-/// What the induction has come to.
+/// The result of the induction.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Whether every step was taken.
+    /// Whether every step was checked.
     pub is_complete: bool,
+    /// The number of ghost states checked.
     pub ghosts: usize,
+    /// The number of server states, summed over all ghost states.
     pub servers: usize,
+    /// The number of messages, summed over all ghost states.
     pub datagrams: usize,
+    /// The number of steps checked.
     pub steps: usize,
-    /// By what is broken: how often, and the first time.
+    /// For each violated id, the number of violations and the first counterexample.
     pub violations: BTreeMap<&'static str, (usize, Counterexample)>,
 }
 
 impl Report {
-    /// Notes that something is broken.
+    /// Counts a violation. Calls `first` only for the first violation of this id.
     pub fn found(&mut self, violated: &'static str, first: impl FnOnce() -> Counterexample) {
         let known = self.violations.entry(violated);
         known.or_insert_with(|| (0, first())).0 += 1;
     }
 
-    /// Adds what came of another part of the induction, which is later in the order of chronicles.
+    /// Merges the report for a later batch of ghost states.
     pub fn add(&mut self, other: Self) {
         self.ghosts += other.ghosts;
         self.servers += other.servers;

@@ -1,6 +1,7 @@
-//! Every datagram that satisfies the lemmas of a chronicle.
+//! Enumerates every message that satisfies the lemmas for a ghost state.
 //!
-//! What it must never do: leave one out. (`induct.rs` looks for each one that is sent among these.)
+//! The enumeration must be complete. `candidates.rs` checks that it contains every message that a
+//! step sends.
 
 use crate::Writes;
 use crate::facts::{Facts, KnownHistory};
@@ -10,7 +11,7 @@ use crate::step::Datagram;
 use types::{Epoch, EpochId, ServerId, Zxid};
 use zab::{Difference, DiskState, Entry, History, Message, Report, StateSummary};
 
-/// All that may be on its way.
+/// Returns all messages that can be in flight.
 pub fn datagrams(facts: &Facts) -> Vec<Datagram> {
     let mut all = Vec::new();
     for src in SERVERS {
@@ -25,7 +26,8 @@ pub fn datagrams(facts: &Facts) -> Vec<Datagram> {
 
 fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>> {
     let known = &facts.ghost;
-    // What a server follows with may be a promise that a crash has taken from it. Nothing rests on it.
+    // FollowerInfo can report a promise that a crash later loses, so allow any epoch. No lemma
+    // depends on it.
     let latest = known
         .servers
         .iter()
@@ -77,7 +79,7 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
     all
 }
 
-/// What the leader of an epoch may say.
+/// Returns the candidate messages from the leader of an epoch.
 fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
     let known = &facts.ghost;
     let mut all = Vec::new();
@@ -133,7 +135,8 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
     all
 }
 
-/// Each snapshot that the leader of an epoch may send, with what comes after it in the initial history.
+/// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
+/// that follows the snapshot.
 pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
     let begun = facts.ghost.beginning(epoch);
     let with = |begun: EpochStart| {
@@ -153,7 +156,7 @@ pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
     begun.into_iter().flat_map(with).collect()
 }
 
-/// The transactions up to `end` that come after `after`.
+/// Returns the transactions after `after` in the history that ends at `end`.
 pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
     let known_history = facts.known_history(end);
     let entries =
@@ -161,7 +164,7 @@ pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
     entries.unwrap_or_default()
 }
 
-/// A history without a snapshot, and one with each.
+/// Returns the form of a history without a snapshot, and one form for each possible snapshot.
 pub fn one_of_each_snapshot(
     known_history: &KnownHistory,
 ) -> impl Iterator<Item = &History<Writes>> {
@@ -172,7 +175,7 @@ pub fn one_of_each_snapshot(
     known_history.forms.iter().filter(is_least)
 }
 
-/// What a server may have had when it promised an epoch.
+/// Returns the candidates for the current epoch and last zxid of a server when it promised `epoch`.
 pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<StateSummary> {
     let current_epoch = facts.ghost.server_ghost(id).before(epoch);
     let had = facts
@@ -185,7 +188,7 @@ pub fn had(facts: &Facts, id: ServerId, epoch: Epoch) -> Vec<StateSummary> {
     had.collect()
 }
 
-/// What a server may have reported to one that proposes an epoch.
+/// Returns the candidate AckEpoch reports from server `id` to the server that proposed `epoch`.
 pub fn reports(facts: &Facts, id: ServerId, leader: ServerId, epoch: Epoch) -> Vec<Report<Writes>> {
     let known = &facts.ghost;
     let server_ghost = known.server_ghost(id);

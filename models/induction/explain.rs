@@ -1,4 +1,4 @@
-//! A counterexample to the induction in words: what was true before, the step, and what is false now.
+//! Formats a counterexample: the state before the step, the step, and the violated lemma.
 
 use crate::Writes;
 use crate::counterexample::{Counterexample, Subject, Taken};
@@ -9,14 +9,14 @@ use types::{ServerId, Zxid};
 use zab::Timer;
 use zab::display::entries;
 
-/// Where a history ends.
+/// Formats a history by its last zxid.
 struct End(Zxid);
 
 impl Display for End {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Zxid::ZERO => f.write_str("nothing"),
-            end => write!(f, "everything up to {end}"),
+            Zxid::ZERO => f.write_str("an empty history"),
+            end => write!(f, "the history up to {end}"),
         }
     }
 }
@@ -25,12 +25,9 @@ impl Display for Ghost {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (epoch, beginning) in self.begun() {
             let (leader, initial) = (beginning.leader, End(beginning.initial));
-            write!(
-                f,
-                "  Server {leader} has begun epoch {epoch} with {initial}"
-            )?;
+            write!(f, "  Server {leader} started epoch {epoch} with {initial}")?;
             match self.end(epoch) {
-                Some(end) if end > beginning.initial => writeln!(f, ", and written up to {end}")?,
+                Some(end) if end > beginning.initial => writeln!(f, ", and proposed up to {end}")?,
                 _ => writeln!(f)?,
             }
         }
@@ -38,16 +35,20 @@ impl Display for Ghost {
             let server_ghost = self.server_ghost(id);
             write!(f, "  Server {id} has promised ")?;
             match server_ghost.accepted.0 {
-                0 => f.write_str("nothing")?,
+                0 => f.write_str("no epoch")?,
                 epoch => write!(f, "epoch {epoch}")?,
             }
             for (epoch, _) in self.begun() {
                 if let Some(held) = server_ghost.held(epoch) {
-                    write!(f, ", had {} in epoch {epoch}", End(held))?;
+                    write!(f, ", held {} in epoch {epoch}", End(held))?;
                 }
             }
             if let Some(proposal) = self.proposal(id) {
-                write!(f, ", has proposed that with {}", End(proposal.end))?;
+                write!(
+                    f,
+                    ", proposed its accepted epoch with {}",
+                    End(proposal.end)
+                )?;
                 proposal
                     .promised_by
                     .iter()
@@ -76,7 +77,7 @@ impl Display for Server {
         self.unsaved.iter().try_for_each(|save| {
             write!(
                 f,
-                "; on its way to the disk: accepted epoch {}, current epoch {}, history {}",
+                "; pending save: accepted epoch {}, current epoch {}, history {}",
                 save.accepted_epoch,
                 save.current_epoch,
                 entries::<Writes>(save.history.entries())
@@ -92,7 +93,7 @@ impl Display for Datagram {
     }
 }
 
-/// What happens to a server.
+/// Formats an input to a server.
 struct Event<'a>(ServerId, &'a Input<Datagram>);
 
 impl Display for Event<'_> {
@@ -101,23 +102,25 @@ impl Display for Event<'_> {
         match input {
             Input::Arrives(datagram) => write!(f, "{datagram}"),
             Input::Elected(leader) if leader == id => write!(f, "server {id} is elected"),
-            Input::Elected(leader) => write!(f, "server {id} is told that {leader} is elected"),
-            Input::Write => write!(f, "a client writes to server {id}"),
-            Input::Fires(Timer::Heartbeat) => write!(f, "server {id} repeats its status"),
+            Input::Elected(leader) => {
+                write!(f, "server {id} learns that server {leader} is elected")
+            }
+            Input::Write => write!(f, "a client sends a write to server {id}"),
+            Input::Fires(Timer::Heartbeat) => write!(f, "server {id} sends a heartbeat"),
             Input::Fires(timer) => write!(f, "server {id}: the timer {timer:?} fires"),
-            Input::AllTimeouts => write!(f, "server {id} hears from nobody for long"),
+            Input::AllTimeouts => write!(f, "server {id} times out"),
             Input::Snapshot(zxid, _) => {
                 write!(f, "the service of server {id} takes a snapshot at {zxid}")
             }
             Input::Saved => write!(f, "server {id}: the oldest save is durable"),
             Input::Crash(CrashOutcome { kept: 0, torn: 0 }) => {
-                write!(f, "server {id} crashes, and starts again")
+                write!(f, "server {id} crashes and restarts")
             }
             Input::Crash(CrashOutcome { kept, torn }) => write!(
                 f,
-                "server {id} crashes when {kept} of its saves are durable{}, and starts again",
+                "server {id} crashes after {kept} of its saves are durable{}, and restarts",
                 if *torn > 0 {
-                    " and a part of the next"
+                    " and the next is partly written"
                 } else {
                     ""
                 }
@@ -150,17 +153,17 @@ impl Display for Counterexample {
             then,
         }) = step
         {
-            writeln!(f, "  Now {before}")?;
+            writeln!(f, "  State of {before}")?;
             writeln!(f, "\nThe step: {}", Event(before.id, input))?;
-            writeln!(f, "  Now {after}")?;
+            writeln!(f, "  State of {after}")?;
             sent.iter()
                 .try_for_each(|sent| writeln!(f, "  Sent {sent}"))?;
             writeln!(f, "\nAfter:\n{then}")?;
         }
         of.iter().try_for_each(|subject| match subject {
-            Subject::Server(server) => writeln!(f, "It is false of {server}"),
+            Subject::Server(server) => writeln!(f, "Violated by {server}"),
             Subject::Datagram(datagram) => {
-                writeln!(f, "It is false of what is on its way {datagram}")
+                writeln!(f, "Violated by the message {datagram}")
             }
         })
     }

@@ -1,4 +1,5 @@
-//! What follows from a chronicle, found once: histories with their lineages, and what is committed.
+//! Values that are derived once from a ghost state: the possible histories, their lineages, and
+//! which of them are committed.
 
 use crate::Writes;
 use crate::ghost::{Ghost, SERVERS};
@@ -8,20 +9,22 @@ use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Zxid};
 use zab::{Entry, EpochRecord, History, Lineage, Snapshot};
 
+/// A ghost state with its derived values.
 pub struct Facts {
     pub universe: Universe,
     pub ghost: Ghost,
-    /// Every history that there can be.
+    /// Every history that a server can have.
     histories: Vec<KnownHistory>,
 }
 
-/// A history as a leader has made it.
+/// A prefix of the history of some leader.
 pub struct KnownHistory {
     pub end: Zxid,
     pub history: History<Writes>,
-    /// The same as servers may have it: whole, or with a part of what is committed in a snapshot.
+    /// The forms in which a server can store this history: in full, or with a committed prefix in a
+    /// snapshot.
     pub forms: Vec<History<Writes>>,
-    /// The epochs that it has transactions of.
+    /// The lineage of the epochs that have transactions in this history.
     pub lineage: Lineage,
     pub is_committed: bool,
 }
@@ -38,9 +41,10 @@ impl Facts {
             KnownHistory {
                 end,
                 lineage: lineage(&ghost, end),
-                forms: match universe.snapshots {
-                    true => forms(&ghost, &history),
-                    false => vec![history.clone()],
+                forms: if universe.snapshots {
+                    forms(&ghost, &history)
+                } else {
+                    vec![history.clone()]
                 },
                 history,
                 is_committed: ghost.is_committed(end, Epoch(u32::MAX)),
@@ -57,14 +61,14 @@ impl Facts {
         &self.histories
     }
 
-    /// The history that ends there, if there is one.
+    /// Returns the history that ends at `end`, if one exists.
     pub fn known_history(&self, end: Zxid) -> Option<&KnownHistory> {
         self.histories
             .iter()
             .find(|known_history| known_history.end == end)
     }
 
-    /// The lineage of a server that has taken over an epoch.
+    /// Returns the lineage of a server that has joined `epoch`.
     pub fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
         let initial = self.ghost.beginning(epoch)?.initial;
         let known = &self.known_history(initial)?.lineage;
@@ -73,7 +77,7 @@ impl Facts {
         Some(Lineage::of(terms))
     }
 
-    /// The lineages of all epochs that go on from `end`.
+    /// Returns the lineages of all epochs whose initial history ends at `end`.
     pub fn lineages_from(&self, end: Zxid) -> impl Iterator<Item = Lineage> + '_ {
         let begun = self.ghost.begun();
         let from = begun.filter(move |(_, begun)| begun.initial == end);
@@ -81,7 +85,8 @@ impl Facts {
     }
 }
 
-/// A history with every snapshot that it may have, and everything that may be kept before that.
+/// Returns a history with every possible snapshot and every possible number of retained
+/// transactions before the snapshot.
 fn forms(ghost: &Ghost, history: &History<Writes>) -> Vec<History<Writes>> {
     let mut all = vec![history.clone()];
     let end = history.last_zxid();
@@ -96,7 +101,7 @@ fn forms(ghost: &Ghost, history: &History<Writes>) -> Vec<History<Writes>> {
     all
 }
 
-/// What the service makes of a history up to there.
+/// Returns the snapshot of a history at `zxid`.
 pub fn snapshot_at(history: &History<Writes>, zxid: Zxid) -> Snapshot<Vector<Entry<u8>>> {
     let mut state = history.snapshot().state.clone();
     let entries = history.after(history.snapshot().zxid);

@@ -1,7 +1,9 @@
-//! What has happened, as far as it bears on what may come. No server reads it.
+//! The ghost state: the facts about the past that the lemmas need. No server reads it.
 //!
-//! Spec: `spec/14-induction.md`, "The chronicle". Every lemma speaks of the chronicle and of one server or one datagram. So servers need
-//! not be looked at together. What it must never do: forget what a lemma would need.
+//! Each lemma relates the ghost state to at most one server or one message. The induction therefore
+//! never has to enumerate combinations of servers.
+//!
+//! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
 use crate::step::Server;
@@ -9,49 +11,52 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Role, Stage, Storage};
 
-/// Three servers: two of them are a quorum.
+/// The three servers. Any two form a quorum.
 pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 
-/// So many epochs can be told apart. No universe has as many, because a step may lead to one more.
+/// The number of epochs that the ghost state can hold. A universe has at most one fewer, because a
+/// step can start one more epoch.
 pub const MAX_EPOCHS: usize = 4;
 
-/// The past of the ensemble.
+/// The ghost state of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ghost {
-    /// How each epoch has begun, from epoch 1 on.
+    /// The start of each epoch, indexed by epoch minus 1, or `None` if it has not started.
     pub epochs: [Option<EpochStart>; MAX_EPOCHS],
     pub servers: [ServerGhost; 3],
-    /// The epochs that servers have proposed, and that may still begin.
+    /// For each server, its proposal of an epoch that can still start.
     pub proposals: [Option<EpochProposal>; 3],
-    /// Whether an epoch has begun twice.
+    /// Whether an epoch has started twice, with different leaders or initial histories.
     pub begun_twice: bool,
 }
 
-/// The past of a server.
+/// The ghost state of one server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerGhost {
-    /// The latest epoch that it has promised, to itself or to another.
+    /// The latest epoch that the server has durably promised, to itself or to another server.
     pub accepted: Epoch,
-    /// How far it had the history of each epoch, as long as it could acknowledge it; `None` if it has not been in the epoch.
+    /// For each epoch, the highest zxid that the server held durably while it could acknowledge in
+    /// that epoch. `None` if it never joined the epoch.
     pub held: [Option<Zxid>; MAX_EPOCHS],
 }
 
-/// What a server has proposed: to lead the latest epoch that it has promised.
+/// A server's proposal to lead its accepted epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EpochProposal {
-    /// Where its history ended then.
+    /// The last zxid of the server when it proposed the epoch.
     pub end: Zxid,
-    /// Who else has promised that epoch to it.
+    /// The other servers that have promised the epoch to this server.
     pub promised_by: ServerSet,
 }
 
-/// How an epoch has begun.
+/// An epoch that has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EpochStart {
     pub leader: ServerId,
-    /// Where the initial history ends.
+    /// The last zxid of the initial history.
     pub initial: Zxid,
-    /// Where the history ends that the leader has written since. It may have lost that again.
+    /// The last zxid that the leader has proposed, or `initial` if there is none. The leader itself
+    /// may have lost it in a crash.
     pub end: Zxid,
 }
 
@@ -64,20 +69,20 @@ fn slot(epoch: Epoch) -> Option<usize> {
 }
 
 impl ServerGhost {
-    /// The latest epoch that it was in.
+    /// Returns the latest epoch that the server has joined.
     pub fn current(&self) -> Epoch {
         let last = self.held.iter().rposition(Option::is_some);
         Epoch(last.map_or(0, |slot| slot as u32 + 1))
     }
 
-    /// The latest epoch that it was in before this one.
+    /// Returns the latest epoch below `epoch` that the server has joined.
     pub fn before(&self, epoch: Epoch) -> Epoch {
         let mut earlier = (1..epoch.0).rev().map(Epoch);
         let last = earlier.find(|epoch| self.held(*epoch).is_some());
         last.unwrap_or_default()
     }
 
-    /// How far it had the history of an epoch.
+    /// Returns the highest zxid that the server held in `epoch`.
     pub fn held(&self, epoch: Epoch) -> Option<Zxid> {
         slot(epoch).and_then(|slot| self.held[slot])
     }
@@ -96,23 +101,24 @@ impl Ghost {
         self.proposals[index(id)]
     }
 
-    /// How an epoch has begun, if it has.
+    /// Returns the start of an epoch, or `None` if it has not started.
     pub fn beginning(&self, epoch: Epoch) -> Option<EpochStart> {
         slot(epoch).and_then(|slot| self.epochs[slot])
     }
 
-    /// Every epoch that has begun.
+    /// Returns every epoch that has started.
     pub fn begun(&self) -> impl Iterator<Item = (Epoch, EpochStart)> + Clone + '_ {
         let all = (1..).map(Epoch).zip(&self.epochs);
         all.filter_map(|(epoch, beginning)| Some((epoch, (*beginning)?)))
     }
 
-    /// The end of an epoch's history, which is that of its leader.
+    /// Returns the last zxid of the history of an epoch.
     pub fn end(&self, epoch: Epoch) -> Option<Zxid> {
         self.beginning(epoch).map(|beginning| beginning.end)
     }
 
-    /// The transaction before this one, in every history that has it.
+    /// Returns the predecessor of a transaction. It is the same in every history that contains the
+    /// transaction.
     pub fn before(&self, zxid: Zxid) -> Zxid {
         match zxid.counter() {
             0 | 1 => self
@@ -122,7 +128,7 @@ impl Ghost {
         }
     }
 
-    /// Whether the history that ends at `end` has `zxid`.
+    /// Returns whether the history that ends at `end` contains `zxid`.
     pub fn has(&self, end: Zxid, zxid: Zxid) -> bool {
         let mut at = end;
         while at > zxid {
@@ -131,19 +137,19 @@ impl Ghost {
         at == zxid
     }
 
-    /// Whether a leader has proposed this transaction, or it is none.
+    /// Returns whether `zxid` is zero or a transaction that a leader has proposed.
     pub fn is_known(&self, zxid: Zxid) -> bool {
         let end = self.end(zxid.epoch());
         zxid == Zxid::ZERO || zxid.counter() > 0 && end.is_some_and(|end| end >= zxid)
     }
 
-    /// What a transaction is: it says who has proposed it.
+    /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
         let beginning = self.beginning(zxid.epoch());
         beginning.map_or(0, |beginning| beginning.leader.0)
     }
 
-    /// Where a history may end.
+    /// Returns every zxid at which a history can end.
     pub fn ends(&self) -> impl Iterator<Item = Zxid> + '_ {
         let of_epoch = |(epoch, _)| {
             let counters = 1..;
@@ -153,7 +159,7 @@ impl Ghost {
         std::iter::once(Zxid::ZERO).chain(self.begun().flat_map(of_epoch))
     }
 
-    /// The transactions of the history that ends at `end`, the last one first.
+    /// Returns the transactions of the history that ends at `end`, newest first.
     pub fn back_from(&self, end: Zxid) -> impl Iterator<Item = Zxid> + '_ {
         let first = (end > Zxid::ZERO).then_some(end);
         std::iter::successors(first, |zxid| {
@@ -162,7 +168,8 @@ impl Ghost {
         })
     }
 
-    /// The transactions of an epoch, the last one first, and at last the end of its initial history.
+    /// Returns the transactions proposed in an epoch, newest first, followed by the last zxid of
+    /// its initial history.
     pub fn written(&self, epoch: Epoch) -> impl Iterator<Item = Zxid> + '_ {
         let beginning = self.beginning(epoch);
         let initial = beginning.map(|beginning| beginning.initial);
@@ -173,7 +180,8 @@ impl Ghost {
             .chain(initial)
     }
 
-    /// How far a quorum has had the history of an epoch, or still may have it; `None` if no quorum is ever in that epoch.
+    /// Returns the highest zxid that a quorum has held or can still hold in an epoch. Returns
+    /// `None` if no quorum can ever join the epoch.
     pub fn possible(&self, epoch: Epoch) -> Option<Zxid> {
         let may_have = |zxid: &Zxid| {
             is_quorum(|id| {
@@ -185,13 +193,14 @@ impl Ghost {
         self.written(epoch).find(may_have)
     }
 
-    /// Whether the history that ends at `end` goes on from `zxid` with this epoch, or with a later one.
+    /// Returns whether the history that ends at `end` contains `zxid`, and all its later
+    /// transactions belong to `epoch` or a later epoch.
     pub fn extends_from(&self, end: Zxid, zxid: Zxid, epoch: Epoch) -> bool {
         let mut later = self.back_from(end).take_while(|later| *later > zxid);
         self.has(end, zxid) && later.all(|later| later.epoch() >= epoch)
     }
 
-    /// Whether a quorum has had a transaction in one epoch, up to the epoch `until`.
+    /// Returns whether a quorum has held `zxid` in a single epoch that is at most `until`.
     pub fn is_committed(&self, zxid: Zxid, until: Epoch) -> bool {
         let in_epoch = |epoch| {
             is_quorum(|id| {
@@ -203,18 +212,19 @@ impl Ghost {
         zxid == Zxid::ZERO || epochs.any(|(epoch, _)| in_epoch(epoch))
     }
 
-    /// Whether a quorum has been in an epoch.
+    /// Returns whether a quorum has joined an epoch.
     pub fn is_established(&self, epoch: Epoch) -> bool {
         is_quorum(|id| self.server_ghost(id).held(epoch).is_some())
     }
 
-    /// Whether a server has begun an epoch.
+    /// Returns whether `leader` has started `epoch`.
     pub fn has_begun(&self, leader: ServerId, epoch: Epoch) -> bool {
         let beginning = self.beginning(epoch);
         beginning.is_some_and(|beginning| beginning.leader == leader)
     }
 
-    /// Whether a server can begin this epoch no more: it has done so, or is in it, or has promised a later one.
+    /// Returns whether `leader` can no longer start `epoch`, because it has started it, has joined
+    /// it, or has promised a later epoch.
     pub fn is_over(&self, leader: ServerId, epoch: Epoch) -> bool {
         let server_ghost = self.server_ghost(leader);
         server_ghost.accepted > epoch
@@ -222,21 +232,22 @@ impl Ghost {
             || self.has_begun(leader, epoch)
     }
 
-    /// Whether a server has proposed an epoch.
+    /// Returns whether `leader` has proposed `epoch` or can no longer start it.
     pub fn has_proposed(&self, leader: ServerId, epoch: Epoch) -> bool {
         let proposals =
             || self.server_ghost(leader).accepted == epoch && self.proposal(leader).is_some();
         self.is_over(leader, epoch) || proposals()
     }
 
-    /// Whether a server has promised an epoch to this leader, or it makes no difference any more.
+    /// Returns whether server `id` has promised `epoch` to `leader`, or `leader` can no longer
+    /// start that epoch.
     pub fn has_promised(&self, id: ServerId, leader: ServerId, epoch: Epoch) -> bool {
         let proposal = self.proposal(leader);
         let is_recorded = || proposal.is_some_and(|proposal| proposal.promised_by.contains(id));
         self.is_over(leader, epoch) || self.server_ghost(leader).accepted == epoch && is_recorded()
     }
 
-    /// The chronicle once this is on the disk of a server.
+    /// Returns the ghost state after `disk` has become durable at server `id`.
     pub fn with_disk(&self, id: ServerId, disk: &Storage<Writes>) -> Self {
         let mut next = *self;
         if disk.accepted_epoch > next.server_ghost(id).accepted {
@@ -253,7 +264,7 @@ impl Ghost {
         next
     }
 
-    /// The chronicle after a step of a server.
+    /// Returns the ghost state after a step that resulted in `server`.
     pub fn observed(&self, server: &Server) -> Self {
         let Server {
             id, disk, state, ..
@@ -309,7 +320,7 @@ impl Ghost {
         }
     }
 
-    /// The same with other names for the servers: the name of each stands at its place.
+    /// Permutes the server ids. `names[i]` is the new id of server `i + 1`.
     pub fn renamed(&self, names: &[ServerId; 3]) -> Self {
         let name = |id: ServerId| names[index(id)];
         let mut next = *self;
@@ -330,13 +341,13 @@ impl Ghost {
     }
 }
 
-/// Whether those of whom something is true are a quorum.
+/// Returns whether the servers that satisfy the predicate form a quorum.
 pub fn is_quorum(is_it: impl Fn(ServerId) -> bool) -> bool {
     let servers = SERVERS.into_iter().filter(|id| is_it(*id));
     servers.count() * 2 > SERVERS.len()
 }
 
-/// Who votes.
+/// Returns the membership, in which all three servers vote.
 pub fn membership() -> Membership {
     Membership::majority(SERVERS.into_iter().collect())
 }

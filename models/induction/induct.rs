@@ -1,6 +1,6 @@
-//! The induction, shared out among threads.
+//! Runs the base case, and distributes the inductive step over threads.
 //!
-//! Spec: `spec/14-induction.md`, "The induction". What it must never do: call it complete if a chronicle was left out.
+//! Spec: `spec/14-induction.md`.
 
 use crate::cache::StepCache;
 use crate::candidates::Candidates;
@@ -14,25 +14,29 @@ use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use zab::{Mutant, Storage};
 
-/// So many chronicles are shared out at once. After each such round a search for one counterexample may end.
+/// The number of ghost states that the threads process between two checks for early termination.
 const BATCH_SIZE: usize = 256;
 
-/// What is asked of the induction.
+/// The parameters of an induction.
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
+    /// The limits on the enumerated states.
     pub universe: Universe,
+    /// The unmodified protocol or a mutant.
     pub variant: Mutant,
+    /// The number of worker threads.
     pub threads: usize,
-    /// Whether to go on when something was found.
+    /// Whether to continue after the first batch with a violation.
     pub finds_all: bool,
-    /// Whether to end early. It is asked now and then.
+    /// Returns true to cancel the induction. It is polled regularly.
     pub is_over: &'a (dyn Fn() -> bool + Sync),
-    /// Whether to look for what a step leads to among all that was listed even if the step has changed the chronicle. That takes long.
+    /// Whether to check that the result of a step was enumerated even if the step changes the ghost
+    /// state. This is slow.
     pub is_thorough: bool,
 }
 
 impl Options<'_> {
-    /// Everything about the protocol as it should be.
+    /// Returns options that check the unmodified protocol on one thread and report all violations.
     pub fn of(universe: Universe) -> Self {
         Self {
             universe,
@@ -45,21 +49,22 @@ impl Options<'_> {
     }
 }
 
-/// The question with all chronicles that there are.
+/// The options and the set of all enumerated ghost states.
 pub struct Context<'a> {
     pub options: Options<'a>,
     ghosts: HashSet<Ghost, RandomState>,
 }
 
 impl Context<'_> {
-    /// Whether a chronicle was listed, or is out of this universe.
+    /// Returns whether a ghost state was enumerated or lies outside the universe.
     pub fn covers(&self, ghost: &Ghost) -> bool {
         let is_within_universe = self.options.universe.contains(ghost);
         !is_within_universe || self.ghosts.contains(&canonical(ghost))
     }
 }
 
-/// Takes one step from everything that satisfies the lemmas.
+/// Checks the base case, and one step from every state that satisfies the lemmas. The report is
+/// complete only if every ghost state was checked.
 pub fn check(options: Options<'_>) -> Report {
     let Some(ghosts) = options.universe.ghosts(options.is_over) else {
         return Report::default();
@@ -105,8 +110,8 @@ fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -
     report
 }
 
-/// The lemmas must be true at first, of servers that are new; and these must be among those from which the induction begins. Otherwise it
-/// would hold of nothing.
+/// Checks that new servers satisfy the lemmas and are among the enumerated states. Without this
+/// check, the induction could hold vacuously.
 fn check_base_case(cache: &mut StepCache, context: &Context<'_>) -> Report {
     let mut report = Report::default();
     let server_ghost = Ghost::default();

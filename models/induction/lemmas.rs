@@ -1,7 +1,9 @@
-//! The lemmas: what is true of every state that could be, if each step keeps it true.
+//! The lemmas whose conjunction is the inductive invariant.
 //!
-//! Spec: `spec/14-induction.md` has a sentence for each id. Each speaks of the chronicle, and of one server or one datagram at most. What
-//! it must never do: be false of a state that is reached.
+//! Each lemma refers to the ghost state and to at most one server or one message. Every reachable
+//! state must satisfy all lemmas.
+//!
+//! Spec: `spec/14-induction.md` states each lemma.
 
 use crate::Writes;
 use crate::datagrams::between;
@@ -15,11 +17,11 @@ use zab::{
     Storage,
 };
 
-/// Of the past alone.
+/// A lemma about the ghost state.
 pub type GhostLemma = fn(&Ghost) -> bool;
-/// Of the past and a server.
+/// A lemma about the ghost state and one server.
 pub type ServerLemma = fn(&Facts, &Server) -> bool;
-/// Of the past and a datagram.
+/// A lemma about the ghost state and one message.
 pub type DatagramLemma = fn(&Facts, &Datagram) -> bool;
 
 macro_rules! named {
@@ -28,6 +30,7 @@ macro_rules! named {
     };
 }
 
+/// The lemmas about the ghost state, with their ids.
 pub const GHOST_LEMMAS: &[(&str, GhostLemma)] = named![GhostLemma:
     epoch_begins_once,
     epoch_has_one_history,
@@ -37,6 +40,7 @@ pub const GHOST_LEMMAS: &[(&str, GhostLemma)] = named![GhostLemma:
     committed_is_offered,
 ];
 
+/// The lemmas about a server, with their ids.
 pub const SERVER_LEMMAS: &[(&str, ServerLemma)] = named![ServerLemma:
     nothing_else_is_there,
     epochs_grow,
@@ -50,6 +54,7 @@ pub const SERVER_LEMMAS: &[(&str, ServerLemma)] = named![ServerLemma:
     counts_what_is_held,
 ];
 
+/// The lemmas about a message, with their ids.
 pub const DATAGRAM_LEMMAS: &[(&str, DatagramLemma)] = named![DatagramLemma:
     epochs_are_told,
     report_is_true,
@@ -60,13 +65,13 @@ pub const DATAGRAM_LEMMAS: &[(&str, DatagramLemma)] = named![DatagramLemma:
     commit_is_true,
 ];
 
-/// The first lemma that is false of a chronicle.
+/// Returns the id of the first lemma that a ghost state violates.
 pub fn violated_by_ghost(ghost: &Ghost) -> Option<&'static str> {
     let violated = GHOST_LEMMAS.iter().find(|(_, holds)| !holds(ghost));
     violated.map(|(id, _)| *id)
 }
 
-/// The first lemma that is false of a server.
+/// Returns the id of the first lemma that a server violates.
 pub fn violated_by_server(facts: &Facts, server: &Server) -> Option<&'static str> {
     let violated = SERVER_LEMMAS
         .iter()
@@ -74,7 +79,7 @@ pub fn violated_by_server(facts: &Facts, server: &Server) -> Option<&'static str
     violated.map(|(id, _)| *id)
 }
 
-/// The first lemma that is false of a datagram.
+/// Returns the id of the first lemma that a message violates.
 pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'static str> {
     if is_never_sent(&datagram.message) {
         return Some("nothing_else_is_there");
@@ -84,13 +89,14 @@ pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'stat
     violated.map(|(id, _)| *id)
 }
 
-/// Those of the chronicle that say nothing of offers.
+/// Evaluates the ghost lemmas that do not refer to epoch proposals. The enumeration uses this to
+/// prune early.
 pub fn of_beginnings(known: &Ghost) -> bool {
     let is_promised = |(epoch, _)| is_promised(known, epoch);
     known.begun().all(is_promised) && epoch_has_one_history(known) && committed_goes_on(known)
 }
 
-/// Whether a quorum has promised an epoch or a later one.
+/// Returns whether a quorum has promised `epoch` or a later epoch.
 fn is_promised(known: &Ghost, epoch: Epoch) -> bool {
     is_quorum(|id| known.server_ghost(id).accepted >= epoch)
 }
@@ -106,7 +112,7 @@ fn epoch_has_one_history(known: &Ghost) -> bool {
             initial,
             end,
         } = beginning;
-        // The leader writes once a quorum has what it has begun with.
+        // The leader proposes transactions only after a quorum holds the initial history.
         let is_written = end > initial;
         known.server_ghost(leader).accepted >= epoch
             && initial.epoch() < epoch
@@ -128,7 +134,7 @@ fn epoch_has_one_history(known: &Ghost) -> bool {
         })
 }
 
-/// The offers that may still be taken: of whom, of which epoch.
+/// Returns the open proposals, each with its proposer and epoch.
 fn proposals(known: &Ghost) -> impl Iterator<Item = (ServerId, Epoch, EpochProposal)> + Clone + '_ {
     let proposal = |id| Some((id, known.server_ghost(id).accepted, known.proposal(id)?));
     SERVERS.into_iter().filter_map(proposal)
@@ -182,7 +188,7 @@ fn epochs_grow(facts: &Facts, server: &Server) -> bool {
         == (server_ghost.accepted, server_ghost.current())
 }
 
-/// Whether a server may have this on its disk.
+/// Returns whether the lemmas allow server `id` to have this disk.
 pub fn is_disk(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
     is_a_leaders(facts, id, disk)
         && keeps_possible(
@@ -203,16 +209,18 @@ fn is_a_leaders(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
     };
     let (accepted, current) = (disk.accepted_epoch, disk.current_epoch);
     let lineage = &disk.lineage;
-    // Of the epoch that it was in last nothing may be left once a later leader has cut or replaced its history.
+    // Only a server with its full history must have the lineage of its current epoch. A later
+    // leader can truncate or replace all of that epoch.
     let is_whole = || facts.lineage_of(current).as_ref() == Some(lineage);
-    // It was told so in that epoch, or an earlier one.
+    // The server learned of the commit in its accepted epoch or an earlier one.
     let snapshot = disk.history.snapshot().zxid;
     let is_committed = facts.ghost.is_committed(snapshot, accepted);
     let has_all = Some(known_history.end) == facts.ghost.server_ghost(id).held(current);
-    // A snapshot of the next epoch may be there before that is taken over.
+    // A server can install a snapshot from its accepted epoch before it joins that epoch.
     let end = known_history.end.epoch();
     let is_earlier = end < accepted || end == accepted && snapshot == known_history.end;
-    // While it is replaced, a crash may leave the names of an epoch without any of its transactions.
+    // A crash during the replacement of a history can leave an epoch in the lineage without any of
+    // its transactions.
     let mut named = facts.lineages_from(known_history.end);
     let mut is_known = || known_history.lineage == *lineage || named.any(|named| named == *lineage);
     let mut is_left = || is_earlier && is_known();
@@ -224,8 +232,9 @@ fn is_a_leaders(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
         && (has_all && is_whole() || current < accepted && is_left() || is_new)
 }
 
-/// Whether a server has what may be committed, if its history ends at `last`, and `current` is the latest epoch that it was in:
-/// everything of earlier epochs, and of that one as much as it has had.
+/// Returns whether the history that ends at `last` contains every possibly committed transaction
+/// that the server must keep. These are all such transactions of epochs before `current`, and those
+/// of `current` that the server has held.
 fn keeps_possible(known: &Ghost, id: ServerId, current: Epoch, last: Zxid) -> bool {
     let earlier = known.begun().filter(|(epoch, _)| *epoch < current);
     let mut earlier = earlier.filter_map(|(epoch, _)| Some((epoch, known.possible(epoch)?)));
@@ -256,10 +265,12 @@ fn saves_go_on(facts: &Facts, server: &Server) -> bool {
 
 fn commits_what_is_committed(facts: &Facts, server: &Server) -> bool {
     let (known, committed) = (&facts.ghost, server.state.committed());
-    // It was told of it in an epoch, of whose history it was a part.
+    // The server learned of the commit in its current epoch, and the transaction is in the history
+    // of that epoch.
     let current = server.state.storage().current_epoch;
     let held = had(known, server, current).unwrap_or_default();
-    // Or it has a snapshot, which holds only that.
+    // Alternatively, the committed zxid is that of its snapshot, which contains only committed
+    // transactions.
     let snapshot = server.state.storage().history.snapshot().zxid;
     let is_justified = || {
         known.is_committed(committed, current)
@@ -269,7 +280,8 @@ fn commits_what_is_committed(facts: &Facts, server: &Server) -> bool {
     committed == snapshot || committed > snapshot && is_justified()
 }
 
-/// How far a server had the history of an epoch, be it on its disk or in memory; `None` if it has not been in the epoch.
+/// Returns the highest zxid that a server has held in an epoch, on disk or in a pending save.
+/// Returns `None` if it never joined the epoch.
 fn had(known: &Ghost, server: &Server, epoch: Epoch) -> Option<Zxid> {
     let saves = server.saves();
     let in_epoch = saves.filter(|save| (save.accepted_epoch, save.current_epoch) == (epoch, epoch));
@@ -277,7 +289,8 @@ fn had(known: &Ghost, server: &Server, epoch: Epoch) -> Option<Zxid> {
     last.max(known.server_ghost(server.id).held(epoch))
 }
 
-/// Whether a server may have had this when it promised an epoch, be it to itself.
+/// Returns whether a server can have had the current epoch and last zxid `had` when it promised
+/// `epoch`.
 fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let known = &facts.ghost;
     known.server_ghost(id).before(epoch) == had.current_epoch
@@ -286,7 +299,8 @@ fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) ->
         && keeps_possible(known, id, had.current_epoch, had.last_zxid)
 }
 
-/// Whether a server may have had this when it proposed an epoch.
+/// Returns whether a server can have had the current epoch and last zxid `had` when it proposed
+/// `epoch`.
 fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let proposal = facts.ghost.proposal(leader);
     let is_offer = || proposal.is_some_and(|proposal| proposal.end == had.last_zxid);
@@ -310,7 +324,8 @@ fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
                 && known.has_proposed(leader, epoch)
                 && (is_in
                     || (may_have_offered(facts, leader, epoch, follower.leader_summary)
-                        // What its leader has sent to it, that leader has.
+                        // After synchronization, the follower knows that the leader has the history
+                        // that it sent.
                         || known.has_begun(leader, epoch)
  && is_sync_target(facts, epoch, server.last())
                             && follower.leader_summary == server.state.summary())
@@ -324,7 +339,7 @@ fn serves_up_to_date(facts: &Facts, server: &Server) -> bool {
     let Some(leader) = server.state.leader(server.id) else {
         return true;
     };
-    // It goes on to serve while its leader goes on to a later epoch.
+    // A follower keeps serving while its leader moves to a later epoch.
     let mut epochs = known.begun().filter(|(epoch, beginning)| {
         beginning.leader == leader && had(known, server, *epoch).is_some()
     });
@@ -356,9 +371,10 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
             *epoch == accepted
                 && newest.current_epoch < accepted
                 && !serving
-                && match server.has_saved_promise() {
-                    true => proposal.is_some_and(|proposal| proposal.end == server.last()),
-                    false => reports.is_empty(),
+                && if server.has_saved_promise() {
+                    proposal.is_some_and(|proposal| proposal.end == server.last())
+                } else {
+                    reports.is_empty()
                 }
                 && *had == server.state.summary()
                 && is_lineage(own_lineage)
@@ -396,7 +412,8 @@ fn counts_what_is_held(facts: &Facts, server: &Server) -> bool {
     }
 }
 
-/// Whether a server has had the history of an epoch up to there.
+/// Returns whether a server has held the history of `epoch` up to `zxid`, which must cover the
+/// initial history.
 fn has_held(facts: &Facts, id: ServerId, epoch: Epoch, zxid: Zxid) -> bool {
     let known = &facts.ghost;
     let initial = known.beginning(epoch).map(|b| b.initial);
@@ -404,7 +421,8 @@ fn has_held(facts: &Facts, id: ServerId, epoch: Epoch, zxid: Zxid) -> bool {
     initial.is_some_and(|initial| initial <= zxid) && held.is_some_and(|held| known.has(held, zxid))
 }
 
-/// Whether a server may have reported this when an epoch was proposed to it.
+/// Returns whether server `id` can have sent `report` in response to the proposal of `epoch` by
+/// `leader`.
 fn is_accurate(
     facts: &Facts,
     id: ServerId,
@@ -432,12 +450,13 @@ fn is_accurate(
                 current_epoch: known.server_ghost(leader).current(),
                 last_zxid: proposal.end,
             };
-            match has > had {
-                true => brings(proposal.end),
-                false => report.newer.is_none(),
+            if has > had {
+                brings(proposal.end)
+            } else {
+                report.newer.is_none()
             }
         });
-    // It has been in the epoch of another leader, which has brought it to a snapshot.
+    // Another leader with the same epoch number has already sent this server a snapshot.
     let has_snapshot = || {
         has.last_zxid.epoch() == epoch
             && has.current_epoch == server_ghost.before(epoch)
@@ -506,7 +525,8 @@ fn report_is_true(facts: &Facts, datagram: &Datagram) -> bool {
     is_accurate(facts, *src, *dst, *epoch, &report)
 }
 
-/// Whether the leader of an epoch brings others to there: to the end of the initial history, or to a later snapshot.
+/// Returns whether the leader of `epoch` can synchronize a follower to `end`. That is the end of
+/// the initial history or a later committed snapshot.
 pub fn is_sync_target(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
     let known = &facts.ghost;
     known.beginning(epoch).is_some_and(|begun| {
@@ -516,7 +536,7 @@ pub fn is_sync_target(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
     })
 }
 
-/// The end of the initial history of an epoch, if this server has begun it.
+/// Returns the last zxid of the initial history of `epoch`, if `leader` started that epoch.
 fn begun_by(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
     let beginning = facts.ghost.beginning(epoch)?;
     (beginning.leader == leader).then_some(beginning.initial)
@@ -625,7 +645,8 @@ fn commit_is_true(facts: &Facts, datagram: &Datagram) -> bool {
         && known.is_committed(zxid, epoch)
 }
 
-/// Histories are one, there are no observers, and elections are held elsewhere.
+/// Returns whether the model excludes this message type. It has no diverged histories, no observers
+/// and no real election.
 fn is_never_sent(message: &Message<Writes>) -> bool {
     matches!(
         message,

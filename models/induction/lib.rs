@@ -1,6 +1,11 @@
-//! `check induct`: induction over everything that could be, not only what is reached.
+//! Checks an inductive invariant of Zab (`check induct`).
 //!
-//! Spec: `spec/14-induction.md`. May use: nothing but the protocol.
+//! The invariant is a conjunction of lemmas. [`check`] enumerates every state of a small
+//! [`Universe`] that satisfies the lemmas, whether or not it is reachable. It runs the production
+//! handlers for one step from each state and verifies that the lemmas still hold. This covers runs
+//! of any length within the universe.
+//!
+//! Spec: `spec/14-induction.md`.
 
 mod cache;
 mod candidates;
@@ -29,7 +34,7 @@ pub use universe::Universe;
 use types::persistent::Vector;
 use zab::{Entry, Payload};
 
-/// What is replicated: a transaction says who has proposed it.
+/// The replicated payload. A transaction is the id of the leader that proposed it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Writes;
 

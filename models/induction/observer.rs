@@ -1,7 +1,9 @@
-//! Somebody who sees every step of an ensemble that runs elsewhere, and keeps its chronicle.
+//! Maintains the ghost state for a run of another model.
 //!
-//! Spec: `spec/14-induction.md`, "The induction". So runs of another model can be held against what is listed here. What it must never do:
-//! take note of anything that the induction would not.
+//! Tests use this to check that the induction enumerates every state that the other model reaches.
+//! The observer updates the ghost state exactly as the induction does.
+//!
+//! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
 use crate::cache::StepCache;
@@ -14,7 +16,7 @@ use std::collections::HashSet;
 use types::{ServerId, Zxid};
 use zab::{Mutant, Storage};
 
-/// An observer of three servers that begin as new ones.
+/// Tracks the ghost state of three servers that start with empty disks.
 pub struct Observer {
     universe: Universe,
     ghosts: HashSet<Ghost, RandomState>,
@@ -23,6 +25,7 @@ pub struct Observer {
 }
 
 impl Observer {
+    /// Enumerates the ghost states of `universe` and starts the first run.
     pub fn new(universe: Universe) -> Self {
         let mut cache = StepCache::new(actor(Mutant::Unmodified), universe);
         let all = universe.ghosts(&|| false);
@@ -34,17 +37,17 @@ impl Observer {
         }
     }
 
-    /// Goes on to another run.
+    /// Starts a new run.
     pub fn reset(&mut self) {
         self.now = Candidates::of(&mut self.cache, Ghost::default());
     }
 
-    /// Notes what a step has made of a server.
+    /// Updates the ghost state after a step that resulted in `server`.
     pub fn observe(&mut self, server: &Server) {
         self.advance(self.now.ghost().observed(server));
     }
 
-    /// Notes that this was on the disk of a server for a moment.
+    /// Updates the ghost state for a save that became durable at server `id`.
     pub fn observe_disk(&mut self, id: ServerId, disk: &Storage<Writes>) {
         self.advance(self.now.ghost().with_disk(id, disk));
     }
@@ -55,31 +58,31 @@ impl Observer {
         }
     }
 
-    /// Whether the run is still within the universe.
+    /// Returns whether the run is still within the universe.
     pub fn is_within_universe(&self) -> bool {
         self.universe.contains(self.now.ghost())
     }
 
-    /// Whether the induction begins from this past, among others.
+    /// Returns whether the induction enumerates the current ghost state.
     pub fn lists_ghost(&self) -> bool {
         let known = canonical(self.now.ghost());
         self.ghosts.contains(&known)
     }
 
-    /// Whether it begins from this server.
+    /// Returns whether the induction enumerates this server for the current ghost state.
     pub fn lists_server(&mut self, server: Server) -> bool {
         let state = plain(server.id, server.state);
         let number = self.cache.number_of(Server { state, ..server });
         self.now.lists_server(number)
     }
 
-    /// Whether this datagram is among those that arrive.
+    /// Returns whether the induction enumerates this message for the current ghost state.
     pub fn lists_datagram(&mut self, datagram: Datagram) -> bool {
         let number = self.cache.number_of_datagram(datagram);
         self.now.lists_datagram(number)
     }
 
-    /// The transaction with this zxid: it says who has proposed it.
+    /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
         self.now.ghost().txn(zxid)
     }

@@ -1,6 +1,6 @@
-//! What a server hands to its disk, one save after the other.
+//! Defines the valid sequences of pending saves.
 //!
-//! Spec: `spec/14-induction.md`, "Slow disks". What it must never do: let a save pass that another one should have come before.
+//! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
 use crate::datagrams::{between, one_of_each_snapshot, snapshots_of};
@@ -10,7 +10,7 @@ use crate::step::Server;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, History, Storage};
 
-/// What may be on a disk, and on its way there: each list begins with the disk.
+/// Returns every valid sequence that consists of a disk state followed by pending saves.
 pub fn all(facts: &Facts, id: ServerId) -> Vec<Vec<Storage<Writes>>> {
     let mut all: Vec<_> = disks(facts, id)
         .into_iter()
@@ -31,7 +31,7 @@ pub fn all(facts: &Facts, id: ServerId) -> Vec<Vec<Storage<Writes>>> {
     all
 }
 
-/// Whether each save of a server goes on from the one before it.
+/// Returns whether each pending save of a server is a valid successor of the previous one.
 pub fn are_ordered(facts: &Facts, server: &Server) -> bool {
     let saves: Vec<_> = server.saves().cloned().collect();
     let mut indexes = 1..saves.len();
@@ -78,7 +78,7 @@ fn each_with_each<'a, A, B>(
     ones.iter().flat_map(with)
 }
 
-/// Every next save.
+/// Returns every valid next save.
 fn after(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<Writes>> {
     let Some(newest) = saves.last() else {
         return Vec::new();
@@ -91,7 +91,7 @@ fn after(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
     promises.chain(steps(facts, id, saves)).collect()
 }
 
-/// Whether nothing but a promise of a later epoch is new.
+/// Returns whether `save` differs from `before` only by a promise of a later epoch.
 fn is_promise(before: &Storage<Writes>, save: &Storage<Writes>) -> bool {
     let promise = Storage {
         accepted_epoch: save.accepted_epoch,
@@ -100,7 +100,8 @@ fn is_promise(before: &Storage<Writes>, save: &Storage<Writes>) -> bool {
     save.accepted_epoch > before.accepted_epoch && *save == promise
 }
 
-/// What a server can save next but a promise. An epoch begins for it once its promise is durable.
+/// Returns the valid next saves other than promises. A server synchronizes with an epoch only after
+/// its promise is durable.
 fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<Writes>> {
     let known = &facts.ghost;
     let (Some(disk), Some(before)) = (saves.first(), saves.last()) else {
@@ -131,13 +132,13 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
     }
     let next = match (is_in, begun.leader == id) {
         (true, _) => in_epoch(facts, epoch, last),
-        // The leader takes over a history once, be it the same.
+        // The leader saves the adopted history once, even if it equals its own history.
         (false, true) if saves.len() > 1 && saves[saves.len() - 2] == *before => Vec::new(),
         (false, true) => adopted(facts, last, begun.initial),
         (false, false) => led(facts, epoch, last),
     };
     for step in next {
-        // What is in a snapshot stays.
+        // Transactions in a snapshot cannot be truncated.
         let kept = before.history.snapshot().zxid;
         let Some(history) = before.history.apply(&step, kept) else {
             continue;
@@ -161,7 +162,7 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
     all
 }
 
-/// The same history with a later snapshot.
+/// Returns the forms of a history that have a later snapshot.
 fn compacted<'a>(
     facts: &'a Facts,
     history: &History<Writes>,
@@ -173,7 +174,8 @@ fn compacted<'a>(
     later.cloned()
 }
 
-/// In an epoch: the next transaction, or a snapshot of later ones.
+/// Returns the changes for a server that has joined the epoch: the next transaction, or a snapshot
+/// of later transactions.
 fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
     let known = &facts.ghost;
     let mut written = known.written(epoch);
@@ -189,7 +191,7 @@ fn in_epoch(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> 
     next.into_iter().chain(later).collect()
 }
 
-/// A leader: to the history with which its epoch begins.
+/// Returns the changes by which a leader adopts the initial history of its epoch.
 fn adopted(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> {
     let rest = Difference::Diff {
         after: last,
@@ -203,7 +205,7 @@ fn adopted(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> 
     rest.into_iter().chain(whole).collect()
 }
 
-/// A follower: one step towards that history.
+/// Returns the changes that move a follower one step towards the initial history.
 fn led(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
     let Some(begun) = facts.ghost.beginning(epoch) else {
         return Vec::new();

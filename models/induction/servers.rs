@@ -1,6 +1,7 @@
-//! Every server that satisfies the lemmas of a chronicle.
+//! Enumerates every server state that satisfies the lemmas for a ghost state.
 //!
-//! What it must never do: leave one out. (`induct.rs` looks for each state that a step leads to among these.)
+//! The enumeration must be complete. `candidates.rs` checks that it contains the result of each
+//! step.
 
 use crate::Writes;
 use crate::datagrams::{had, reports};
@@ -14,7 +15,7 @@ use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 use zab::{Broadcast, Follower, Leader, Lineage, Role, Stage, State, StateSummary, Storage, Zab};
 
-/// Everything that a server may be.
+/// Returns every state of server `id` that satisfies the lemmas.
 pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
     let mut all = Vec::new();
     for mut saves in saves::all(facts, id) {
@@ -107,7 +108,7 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
     };
     all.push(plain(Stage::Discovery { highest: epoch }));
     let last_zxid = disk.history.last_zxid();
-    // It has proposed the epoch once its own promise is durable.
+    // The ghost state records the proposal only after the leader's own promise is durable.
     let is_saved = epoch == facts.ghost.server_ghost(id).accepted;
     let proposal = facts.ghost.proposal(id);
     if !is_saved || proposal.is_some_and(|proposal| proposal.end == last_zxid) {
@@ -168,7 +169,7 @@ pub fn subsets(id: ServerId) -> Vec<ServerSet> {
     all
 }
 
-/// All that the others may have acknowledged.
+/// Returns every possible map of acknowledgements from the other servers.
 fn acknowledged(
     facts: &Facts,
     id: ServerId,

@@ -1,6 +1,4 @@
-//! One step of a server, by the handlers of the production actor.
-//!
-//! What it must never do: anything that the actor has not asked for.
+//! Runs one step of a server with the handlers of the production actor.
 
 use crate::Writes;
 use crate::facts::snapshot_at;
@@ -13,72 +11,78 @@ use types::{ServerId, Zxid};
 use zab::torn;
 use zab::{Config, Elections, Message, Msg, Mutant, Out, Role, Stage, State, Storage, Timer, Zab};
 
-/// A server that is up.
+/// A running server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Server {
+    /// The id of the server.
     pub id: ServerId,
-    /// What is durable.
+    /// The durable state.
     pub disk: Storage<Writes>,
-    /// What is on its way to the disk, oldest first.
+    /// The pending saves, oldest first.
     pub unsaved: Vec<Storage<Writes>>,
+    /// The state of the actor.
     pub state: State<Writes>,
 }
 
 impl Server {
-    /// The end of its history, as much of it as is in memory.
+    /// Returns the last zxid of the history in memory.
     pub fn last(&self) -> Zxid {
         self.state.storage().history.last_zxid()
     }
 
-    /// What is on its disk, and what will be.
+    /// Returns the durable state followed by the pending saves.
     pub fn saves(&self) -> impl Iterator<Item = &Storage<Writes>> + Clone {
         std::iter::once(&self.disk).chain(&self.unsaved)
     }
 
-    /// Whether the latest epoch that it has promised is on its disk.
+    /// Returns whether the latest promise of the server is durable.
     pub fn has_saved_promise(&self) -> bool {
         self.disk.accepted_epoch == self.state.storage().accepted_epoch
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Datagram {
+    /// The sender.
     pub src: ServerId,
+    /// The recipient.
     pub dst: ServerId,
+    /// The contents.
     pub message: Message<Writes>,
 }
 
-/// What a server reacts to.
+/// An input to a server. `D` is a message or a reference to one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Input<D> {
     Arrives(D),
-    /// The election, which is held elsewhere, says whom to follow.
+    /// The election oracle names a leader.
     Elected(ServerId),
-    /// A client writes.
+    /// A client sends a write.
     Write,
     Fires(Timer),
-    /// It has heard from nobody for long: every timer fires.
+    /// All peer timers and the establish timer fire.
     AllTimeouts,
-    /// The service takes a snapshot of everything up to there, while a leader hears from these.
+    /// The server takes a snapshot at this zxid. For a leader, the set lists its active learners.
     Snapshot(Zxid, ServerSet),
     /// The oldest save is durable.
     Saved,
-    /// It crashes, and starts again from its disk.
+    /// The server crashes and restarts from its disk.
     Crash(CrashOutcome),
 }
 
-/// What a crash leaves of the saves that are on their way to the disk.
+/// The part of a server's pending saves that survives a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CrashOutcome {
-    /// So many of the oldest turn out to be durable.
+    /// The number of pending saves that are completely durable, counted from the oldest.
     pub kept: u8,
-    /// How the next one is found: 0 if not at all, or one of the states of the disk on the way to it.
+    /// The state of the next save: 0 if none of it was written, otherwise the 1-based index of an
+    /// intermediate disk state.
     pub torn: u8,
 }
 
 impl<D> Input<D> {
-    /// The same with a datagram that is given in another way.
+    /// Converts the representation of the message.
     pub fn map<E>(self, given: impl FnOnce(D) -> E) -> Input<E> {
         match self {
             Self::Arrives(datagram) => Input::Arrives(given(datagram)),
@@ -93,15 +97,16 @@ impl<D> Input<D> {
     }
 }
 
-/// What has come of a step.
+/// The result of a step.
 pub struct Outcome {
     pub server: Server,
     pub sent: Vec<Datagram>,
 }
 
 impl Outcome {
-    /// Epochs have no names here. So a server that has a snapshot of an epoch takes what the leader had before that for another
-    /// history, if it hears of it again. It refuses to follow then, which is to nobody more than silence is.
+    /// Removes Refuse messages and clears the set of diverged peers. This model has no epoch ids,
+    /// so a server with a snapshot from an epoch can mistake a repeated NewEpoch for a different
+    /// history and reject it. For safety, a rejection is equivalent to a lost message.
     pub fn drop_refuse_messages(&mut self) {
         let is_refuse_message = |sent: &Datagram| matches!(sent.message, Message::Reject(_));
         self.sent.retain(|sent| !is_refuse_message(sent));
@@ -118,7 +123,7 @@ impl Outcome {
     }
 }
 
-/// The actor that all servers are.
+/// Returns the actor that all servers run.
 pub fn actor(variant: Mutant) -> Zab<Writes> {
     Zab::new(Config {
         elections: Elections::External,
@@ -128,7 +133,7 @@ pub fn actor(variant: Mutant) -> Zab<Writes> {
     })
 }
 
-/// Every snapshot that the service of a server may take.
+/// Returns every snapshot that a server can take.
 pub fn snapshots(server: &Server) -> Vec<Input<u32>> {
     let history = &server.state.storage().history;
     let entries = history.after(history.snapshot().zxid);
@@ -145,7 +150,7 @@ pub fn snapshots(server: &Server) -> Vec<Input<u32>> {
     committed.flat_map(|entry| at(entry.zxid)).collect()
 }
 
-/// Every crash of a server that leaves something else.
+/// Returns every possible outcome of a crash of this server.
 pub fn crashes(variant: Mutant, server: &Server) -> Vec<CrashOutcome> {
     let of = |(kept, before): (usize, &Storage<Writes>)| {
         let next = server.unsaved.get(kept);
@@ -158,7 +163,7 @@ pub fn crashes(variant: Mutant, server: &Server) -> Vec<CrashOutcome> {
     server.saves().enumerate().flat_map(of).collect()
 }
 
-/// What a server finds on its disk after a crash.
+/// Returns the disk contents of a server after a crash.
 fn found(variant: Mutant, server: &Server, left: CrashOutcome) -> Option<Storage<Writes>> {
     let mut saves = server.saves().skip(left.kept.into());
     let before = saves.next()?;
@@ -171,7 +176,7 @@ fn found(variant: Mutant, server: &Server, left: CrashOutcome) -> Option<Storage
     }
 }
 
-/// What a server that has just started is.
+/// Starts a server from `disk`. Returns `None` if transactions are missing from the disk.
 pub fn started(zab: &Zab<Writes>, id: ServerId, disk: Storage<Writes>) -> Option<Outcome> {
     if disk.incomplete_epoch().is_some() {
         return None;
@@ -187,16 +192,16 @@ pub fn started(zab: &Zab<Writes>, id: ServerId, disk: Storage<Writes>) -> Option
     Some(carried_out(zab, server, out, Disks::Slow))
 }
 
-/// When a save is durable.
+/// The time at which a save becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
-    /// At once.
+    /// In the step that requests it.
     Fast,
-    /// At some later time, if no crash comes before.
+    /// In a later step, unless the server crashes first.
     Slow,
 }
 
-/// What an input makes of a server; `None` if nothing.
+/// Runs the handlers for an input. Returns `None` if the input has no effect.
 pub fn taken(
     zab: &Zab<Writes>,
     server: &Server,
@@ -228,7 +233,7 @@ pub fn taken(
             if server.state.broadcast().is_some()
                 && let Role::Leading(leader) = state.to_mut().role_mut()
             {
-                leader.active = active; // Otherwise it keeps what the others have not acknowledged yet.
+                leader.active = active; // The leader retains the transactions that its active learners have not acknowledged.
             }
             let snapshot = snapshot_at(&server.state.storage().history, zxid);
             own(Msg::Snapshot(snapshot), &mut state, &mut out);
@@ -254,7 +259,7 @@ pub fn taken(
     Some(carried_out(zab, server, out, disks))
 }
 
-/// Sends and saves what the actor wants.
+/// Executes the actor's send and save commands.
 fn carried_out(
     zab: &Zab<Writes>,
     mut server: Server,
@@ -296,8 +301,9 @@ fn carried_out(
     }
 }
 
-/// The state without what no later step reads, or what may as well be otherwise: what the leader of a server had, once the
-/// server is in the epoch; and whom a leader has heard of since its epoch began, because it answers everybody.
+/// Normalizes fields that do not affect later steps. A follower that has joined the epoch forgets
+/// the leader's earlier history. A leader whose epoch has started treats all peers as active,
+/// because it responds to all of them.
 pub fn plain(id: ServerId, mut state: State<Writes>) -> State<Writes> {
     let others = SERVERS.into_iter().filter(|other| *other != id).collect();
     match state.role_mut() {

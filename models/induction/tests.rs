@@ -1,4 +1,4 @@
-//! Does the induction hold, of everything that there is, and of no broken protocol?
+//! Tests that the induction holds, that its enumeration is complete, and that it fails for mutants.
 
 use crate::counterexample::Report;
 use crate::induct::{Options, check};
@@ -14,7 +14,7 @@ const SMALL: Universe = Universe {
     snapshots: false,
 };
 
-/// Enough for most of what can go wrong between a save and the disk.
+/// A universe with pending saves. One epoch is enough for most durability bugs.
 const SLOW: Universe = Universe {
     epochs: 1,
     max_history: 1,
@@ -22,13 +22,14 @@ const SLOW: Universe = Universe {
     snapshots: false,
 };
 
-/// A leader may lack what another server needs next.
+/// A universe with snapshots, in which a leader may have discarded transactions that a follower
+/// needs.
 const WITH_SNAPSHOTS: Universe = Universe {
     snapshots: true,
     ..SMALL
 };
 
-/// Bugs of the past that the chapter names beside the mutants.
+/// The historical bugs that the tests and the lemma tables in the spec refer to.
 const BUGS: [(&str, Mutant); 5] = [
     ("zk1154", Mutant::DiffWithinRange),
     ("zk1264", Mutant::CurrentAtUpToDate),
@@ -52,12 +53,12 @@ fn assert_holds(report: &Report) {
 }
 
 #[test]
-fn every_lemma_is_true_after_every_step() {
+fn lemmas_are_inductive() {
     assert_holds(&context(Options::of(SMALL)));
 }
 
 #[test]
-fn every_lemma_is_true_with_slow_disks_too() {
+fn lemmas_are_inductive_with_pending_saves() {
     for (epochs, max_history) in [(1, 2), (2, 0)] {
         assert_holds(&context(Options::of(Universe {
             epochs,
@@ -68,13 +69,13 @@ fn every_lemma_is_true_with_slow_disks_too() {
 }
 
 #[test]
-fn every_lemma_is_true_with_snapshots_too() {
+fn lemmas_are_inductive_with_snapshots() {
     assert_holds(&context(Options::of(WITH_SNAPSHOTS)));
 }
 
-/// The induction rests on this: what satisfies the lemmas is looked at.
+/// The induction is sound only if it enumerates every state that satisfies the lemmas.
 #[test]
-fn no_state_is_left_out_that_a_step_leads_to() {
+fn enumeration_contains_the_result_of_every_step() {
     let of_two = Universe {
         epochs: 1,
         max_history: 2,
@@ -92,9 +93,9 @@ fn no_state_is_left_out_that_a_step_leads_to() {
     }
 }
 
-/// There may be more to begin from than there is time to list.
+/// Enumerating a large universe takes long, so the enumeration itself must be cancellable.
 #[test]
-fn it_ends_early_if_that_is_asked_for() {
+fn stops_when_cancelled() {
     let report = context(Options {
         is_over: &|| true,
         ..Options::of(Universe {
@@ -107,7 +108,7 @@ fn it_ends_early_if_that_is_asked_for() {
     assert!(!report.is_complete && report.steps == 0, "{report:?}");
 }
 
-/// The lemmas that fall first with a variant.
+/// Returns the ids that a mutant violates in the first batch that has a violation.
 fn violated_by(variant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
     let report = context(Options {
         variant,
@@ -117,7 +118,7 @@ fn violated_by(variant: Mutant, universe: Universe) -> BTreeSet<&'static str> {
     report.violations.into_keys().collect()
 }
 
-/// The variant with this name.
+/// Returns the mutant or historical bug with this name.
 fn variant(name: &str) -> Mutant {
     let letters = name.split('_').flat_map(|word| {
         let mut letters = word.chars();

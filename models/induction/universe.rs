@@ -1,21 +1,20 @@
-//! Every chronicle of a small universe.
-//!
-//! What it must never do: leave one out that satisfies the lemmas.
+//! Enumerates every ghost state of a small universe that satisfies the lemmas.
 
 use crate::ghost::{EpochProposal, EpochStart, Ghost, SERVERS};
 use crate::lemmas;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 
-/// How much there is.
+/// The limits on the enumerated states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Universe {
+    /// The highest epoch that a server can have promised, at most 3.
     pub epochs: u32,
-    /// Transactions of a history, after what all have.
+    /// The maximum number of transactions in a history.
     pub max_history: usize,
-    /// Whether a save takes time, and a crash may come before.
+    /// Whether saves become durable in a later step, so that a crash can lose them.
     pub pending_saves: bool,
-    /// Whether services take snapshots, and older transactions are dropped.
+    /// Whether servers take snapshots and discard older transactions.
     pub snapshots: bool,
 }
 
@@ -32,8 +31,8 @@ const RENAMINGS: [[ServerId; 3]; 6] = {
 };
 
 impl Universe {
-    /// Every chronicle that satisfies the lemmas, up to the names of the servers. `None` if it was over before all were found: with long
-    /// histories there are very many.
+    /// Returns every ghost state that satisfies the lemmas, up to a permutation of server ids.
+    /// Returns `None` if `is_over` cancels the enumeration.
     pub fn ghosts(self, is_over: &dyn Fn() -> bool) -> Option<Vec<Ghost>> {
         let mut all = vec![Ghost::default()];
         for epoch in (1..=self.epochs).map(Epoch) {
@@ -42,7 +41,8 @@ impl Universe {
         for id in SERVERS {
             all = each(&all, is_over, |known| self.with_server_ghost(known, id))?;
         }
-        // Offers come last in the order of chronicles. So what has a lesser name without them has one with them, too.
+        // Proposals are compared last. A ghost state that is not canonical without proposals is
+        // therefore not canonical with them.
         let is_right = |known: &&Ghost| lemmas::of_beginnings(known) && is_canonical(known);
         all = each(&all, is_over, |known| Some(known).filter(is_right).copied())?;
         for id in SERVERS {
@@ -53,7 +53,7 @@ impl Universe {
         each(&all, is_over, |known| Some(known).filter(is_right).copied())
     }
 
-    /// Whether a chronicle has no more epochs and no longer histories.
+    /// Returns whether a ghost state is within the limits on epochs and history length.
     pub fn contains(self, known: &Ghost) -> bool {
         let latest = known
             .servers
@@ -66,7 +66,7 @@ impl Universe {
                 .all(|end| known.back_from(end).count() <= self.max_history)
     }
 
-    /// With all ways in which an epoch may have begun, and gone on at its leader.
+    /// Extends a ghost state with every possible start and history of `epoch`, including no start.
     fn with_epoch(self, known: &Ghost, epoch: Epoch) -> Vec<Ghost> {
         let mut all = vec![*known];
         let index = epoch.0 as usize - 1;
@@ -94,7 +94,7 @@ impl Universe {
         all
     }
 
-    /// With all that a server may have promised and held.
+    /// Extends a ghost state with every possible accepted epoch and held history of server `id`.
     fn with_server_ghost(self, known: &Ghost, id: ServerId) -> Vec<Ghost> {
         let mut all = Vec::new();
         for accepted in (known.server_ghost(id).current().0..=self.epochs).map(Epoch) {
@@ -102,7 +102,7 @@ impl Universe {
             next.server_ghost_mut(id).accepted = accepted;
             all.push(next);
         }
-        // What a leader writes is on its disk at once, unless that is slow.
+        // With instant saves, the leader always holds the whole history of its epoch.
         let is_open = |beginning: &EpochStart| self.pending_saves || beginning.leader != id;
         for (epoch, beginning) in known.begun().filter(|(_, beginning)| is_open(beginning)) {
             let mut held: Vec<_> = known.back_from(beginning.end).collect();
@@ -126,7 +126,8 @@ impl Universe {
     }
 }
 
-/// What becomes of each chronicle; `None` if it is over before that.
+/// Applies `next` to each ghost state and concatenates the results. Returns `None` if `is_over`
+/// cancels it.
 fn each<Next: IntoIterator<Item = Ghost>>(
     all: &[Ghost],
     is_over: &dyn Fn() -> bool,
@@ -142,7 +143,7 @@ fn each<Next: IntoIterator<Item = Ghost>>(
     Some(found)
 }
 
-/// The same with those names of the servers that make it least.
+/// Returns the smallest ghost state among all permutations of server ids.
 pub fn canonical(known: &Ghost) -> Ghost {
     let renamed = RENAMINGS.iter().map(|names| known.renamed(names));
     renamed.fold(*known, Ghost::min)
@@ -152,7 +153,8 @@ fn is_canonical(known: &Ghost) -> bool {
     RENAMINGS.iter().all(|names| known.renamed(names) >= *known)
 }
 
-/// With all that a server may have proposed, and who may have promised it.
+/// Extends a ghost state with every possible proposal of server `id` and every set of promises for
+/// it.
 fn with_proposal(known: &Ghost, id: ServerId) -> Vec<Ghost> {
     let mut all = vec![*known];
     let server_ghost = known.server_ghost(id);

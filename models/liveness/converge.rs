@@ -1,6 +1,6 @@
-//! `check converge`: whether the ensemble converges from every state once faults end, and how long that takes.
+//! Runs the convergence check on the bounded models and prints its report and counterexamples.
 //!
-//! Spec: `spec/7-convergence.md`, "What is reported".
+//! Spec: `spec/7-convergence.md`.
 
 use super::convergence::{
     CONVERGES, ConvergenceModel, LED, MAX_ROUNDS, Measurements, SCHEDULES, UNDISTURBED,
@@ -25,7 +25,7 @@ use search::engine::{End, Limits, Outcome};
 use std::fmt::Write as _;
 use zab::Mutant;
 
-/// The models and bounds in which `check` looks for convergence by default.
+/// The models and bounds in which convergence is checked by default.
 pub const DEFAULT: &[(&str, Bounds)] = &[
     ("election", Bounds::new(3, 0, 0, 1)),
     ("zab", Bounds::new(3, 1, 1, 1)),
@@ -77,14 +77,14 @@ pub const DEFAULT: &[(&str, Bounds)] = &[
     ),
 ];
 
-/// One model within one set of bounds, explored.
+/// The result of checking one model within one set of bounds.
 struct Explored {
     checked: ConvergenceModel,
     outcome: Outcome,
     found: Vec<Measurements>,
 }
 
-/// The model, asked for convergence alone.
+/// Builds a model that checks only the convergence properties that apply to it.
 pub fn model(spec: &Spec, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     let ids: &[&str] = match spec.setting {
         Setting {
@@ -98,7 +98,7 @@ pub fn model(spec: &Spec, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     ConvergenceModel::new(model, ids)
 }
 
-/// The default models and bounds, or only those of one model.
+/// Returns the default configurations of `model`, or of all models if it is `None`.
 pub fn runs(model: Option<&str>) -> Vec<(&'static Spec, Bounds)> {
     let spec = |name| catalogue::find(name).expect("a model of the catalogue");
     DEFAULT
@@ -108,8 +108,8 @@ pub fn runs(model: Option<&str>) -> Vec<(&'static Spec, Bounds)> {
         .collect()
 }
 
-/// Explores each model within its bounds and prints the report, but for the conclusion: whether the ensemble converges from
-/// every state of all of them. Adds the handlers that were exercised to `tally`.
+/// Checks each configuration and prints the tables. Returns the conclusion without printing it.
+/// Adds the handler coverage to the given counters.
 pub fn run_all(
     runs: &[(&'static Spec, Bounds)],
     worst: bool,
@@ -138,7 +138,7 @@ pub fn run_all(
             break;
         }
     }
-    outln!("\nStates by the rounds that they take at most, if all servers start:\n");
+    outln!("\nShare of states by rounds until convergence, with the schedule restart:\n");
     outln!("{}", distribution(&done));
     for explored in &done {
         explored.print_violation();
@@ -178,7 +178,7 @@ impl Explored {
         format!("{} {}", environment.setting.name, environment.bounds)
     }
 
-    /// A row for each schedule.
+    /// Prints one row per schedule.
     fn print_lengths(&self, table: &StreamingTable) {
         let found = self.found.iter();
         for (i, found) in found
@@ -216,7 +216,7 @@ impl Explored {
             return;
         };
         let path = self.outcome.path_to(&self.checked.model, found.fingerprint);
-        let title = format!("the worst state of {}", self.name());
+        let title = format!("the slowest state of {}", self.name());
         let trace = Trace::of(&self.checked.model, &path, None);
         console::write_stdout(format_args!("{}", trace.text(&title, Palette::of_stdout())));
         let last = path.steps.last().map_or(&path.init, |step| &step.state);
@@ -230,21 +230,21 @@ impl Explored {
     }
 }
 
-/// What stands above the first table.
+/// The text above the first table.
 const TABLE_INTRO: &str = "\
-Convergence: in every state faults end, and from there messages and timers come in a fair
-order. After how many rounds do all servers serve? In a round saves become durable, the
-messages of the last round arrive, and due timers fire. The schedules:
-  restart    servers that are down start again; messages in flight are lost
-  reversed   the same, and messages come from the highest server first
+Convergence: from every state, the faults end and a fair scheduler continues the run. The table
+shows the most rounds until all servers serve clients. In each round, saves become durable, the
+messages of the previous round arrive, and due timers fire. The schedules are:
+  restart    servers that are down restart; messages in flight are lost
+  reversed   like restart, but messages from the highest server id arrive first
   down       servers that are down stay down
-  delayed    as restart, and the messages in flight arrive in round 3
-  very late  as restart, and they arrive after the ensemble has converged
-  any links  as restart, in each graph of who hears whom: there is a leader if one server
-             and a quorum hear each other, and none otherwise
+  delayed    like restart, but the messages in flight arrive in round 3
+  very late  like restart, but the messages in flight arrive after convergence
+  any links  like restart, for every graph of working links; there must be a leader if and
+             only if some server has two-way links to a quorum
 ";
 
-/// The table with a row for each run and schedule: how long it takes at most.
+/// Returns the table of worst-case convergence times, with one row per configuration and schedule.
 fn lengths() -> StreamingTable {
     let columns = vec![
         text_column("model", 8),
@@ -259,10 +259,10 @@ fn lengths() -> StreamingTable {
     StreamingTable::new(columns, 1)
 }
 
-/// The upper ends of the classes of the distribution, in rounds.
+/// The inclusive upper end of each histogram bucket, in rounds.
 const BUCKET_ENDS: [usize; 8] = [0, 5, 10, 15, 20, 25, 30, MAX_ROUNDS];
 
-/// How many of a hundred states take how long.
+/// Formats the percentage of states in each histogram bucket.
 fn distribution(done: &[Explored]) -> String {
     let mut header = vec!["rounds".to_owned()];
     let mut from = 0;
@@ -300,7 +300,7 @@ fn distribution(done: &[Explored]) -> String {
 }
 
 impl Schedule {
-    /// As the table above has it.
+    /// Returns the name of the schedule in the table.
     fn name(self) -> &'static str {
         if self.graph != LinkGraph::COMPLETE {
             return "any links";
@@ -336,11 +336,11 @@ impl std::fmt::Display for Schedule {
     }
 }
 
-/// How many rounds of a walk without end are told.
+/// The number of rounds that are printed for a run that does not converge.
 const PRINTED_ROUNDS: usize = 16;
 
 impl Scheduler<'_> {
-    /// The run of a schedule from a state in which a property of convergence falls, in words.
+    /// Describes, round by round, the fault-free run that violates `property`.
     pub fn aftermath(&self, world: &World, property: &str) -> String {
         let schedule = self
             .violating_schedule(property, world)
@@ -353,7 +353,7 @@ impl Scheduler<'_> {
         self.describe_rounds(world, schedule, rounds)
     }
 
-    /// Why a property of convergence falls in a state; `None` if it holds.
+    /// Describes why `property` is violated from `world`. Returns `None` if it holds.
     pub fn explain(&self, property: &str, world: &World) -> Option<String> {
         let schedule = self.violating_schedule(property, world)?;
         if let Some(leader) = self.stable_leader(&self.start_from(world))
@@ -371,7 +371,7 @@ impl Scheduler<'_> {
         ))
     }
 
-    /// The rounds of a schedule from a state, at most so many.
+    /// Describes up to `rounds` rounds of a schedule, and stops when the state repeats.
     fn describe_rounds(&self, world: &World, schedule: Schedule, rounds: usize) -> String {
         let mut text = format!("\nWithout faults from here ({schedule}):\n");
         let mut ensemble = self.start_from(world);
@@ -403,20 +403,23 @@ impl Scheduler<'_> {
             if let Some(first) = seen.iter().position(|known| *known == key) {
                 let _ = writeln!(
                     text,
-                    "after round {round} all is as after round {first}, and so on for ever"
+                    "the state after round {round} equals the state after round {first}, so the run repeats forever"
                 );
                 return text;
             }
             seen.push(key);
         }
         if rounds == MAX_ROUNDS {
-            let _ = writeln!(text, "and so on: not converged after {MAX_ROUNDS} rounds");
+            let _ = writeln!(
+                text,
+                "the ensemble has not converged after {MAX_ROUNDS} rounds"
+            );
         }
         text
     }
 }
 
-/// The servers that a round has changed, a line each.
+/// Returns one line for each server that changed in a round.
 fn changes(before: &RoundState, after: &RoundState) -> String {
     let mut text = String::new();
     for ((id, process), old) in after.servers().zip(&before.members) {

@@ -1,9 +1,10 @@
-//! Whether an ensemble that is left in peace gets to work again, from every state of a model.
+//! Checks that the ensemble converges from every state of a bounded model once the faults end.
 //!
-//! Spec: `spec/7-convergence.md`, "What is checked". The fair schedule of `models/liveness/scheduler.rs` is a function from
-//! the ensemble at one round to the ensemble at the next, so what becomes of a state is found by walking; where
-//! two walks meet, the rest is known. What it must never do: take an ensemble for one that works because nothing
-//! moves any more.
+//! The scheduler in `scheduler.rs` is deterministic, so each state has one run per schedule. The
+//! check follows that run until it repeats or joins a run whose result is cached. A run converges
+//! only if every state of its final cycle has converged, so a deadlock does not count as success.
+//!
+//! Spec: `spec/7-convergence.md`.
 
 use super::scheduler::{
     Inbox, OldMessages, RoundState, Schedule, Scheduler, ServerRound, has_write,
@@ -22,26 +23,26 @@ use types::quorum::ServerSet;
 use zab::invariants::delivered;
 use zab::{History, Mutant, Role, State};
 
-/// A walk of so many rounds that has not come to work never will.
+/// A run that has not converged after this many rounds counts as a violation.
 pub const MAX_ROUNDS: usize = 250;
 
-/// The ids of what is checked here.
+/// The ids of the convergence properties.
 pub const CONVERGES: &str = "converges";
 pub const UNDISTURBED: &str = "leader_undisturbed";
 pub const LED: &str = "led_if_possible";
 pub const IDS: [&str; 3] = [CONVERGES, UNDISTURBED, LED];
 
-/// How long a walk takes until the ensemble works, and does so for ever.
+/// The time until a run converges permanently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Length {
     pub rounds: u16,
     pub steps: u16,
 }
 
-/// What becomes of an ensemble: `None` if it never comes to work.
+/// The time until convergence, or `None` if the run never converges.
 pub type Convergence = Option<Length>;
 
-/// A fate, with the ensemble at work at its end.
+/// The time until convergence and the converged state, or `None` if the run never converges.
 pub type Walk = Option<(Length, &'static RoundState)>;
 
 impl std::ops::Add for Length {
@@ -54,37 +55,38 @@ impl std::ops::Add for Length {
     }
 }
 
-/// What convergence needs to know, and what it has found.
+/// The caches and measurements of one convergence check.
 #[derive(Default)]
 pub struct ConvergenceCache {
     pub inboxes: Interner<Inbox>,
     pub server_rounds: Memo<&'static ServerRound>,
     results: Memo<Walk>,
     undisturbed: Memo<bool>,
-    /// How long it takes in the worst graph of links, and in which.
+    /// For each state, the link graph with the slowest convergence and its result.
     graphs: Memo<(LinkGraph, Convergence)>,
     found: Mutex<Vec<Measurements>>,
 }
 
-/// What the walks from the visited states have shown.
+/// The convergence times of all visited states under one schedule.
 pub struct Measurements {
     pub schedule: Schedule,
-    /// How many states take so many rounds.
+    /// The number of states, indexed by rounds until convergence.
     pub histogram: Vec<usize>,
     pub worst: Length,
     pub depth: usize,
-    /// The hash of the worst state, the first of the shallowest.
+    /// The fingerprint of the slowest state. Ties go to the smallest depth, then to the smallest
+    /// fingerprint.
     pub fingerprint: u64,
 }
 
-/// A model that is asked for convergence.
+/// A bounded model with convergence properties.
 pub struct ConvergenceModel {
     pub model: Environment,
     cache: Arc<ConvergenceCache>,
 }
 
 impl ConvergenceModel {
-    /// The model, asked for those of the [`IDS`] that are among these.
+    /// Adds the convergence properties that occur in `ids` to `model`.
     pub fn new(model: Environment, ids: &[&str]) -> Self {
         fn holds(model: &Environment, property: &str, world: &World) -> bool {
             let liveness = model.liveness.as_ref();
@@ -101,19 +103,19 @@ impl ConvergenceModel {
         Self { model, cache }
     }
 
-    /// What was found, once.
+    /// Removes and returns the measurements.
     pub fn take_measurements(&self) -> Vec<Measurements> {
         let found = self.cache.found.lock();
         std::mem::take(&mut found.expect("no thread panics with this lock"))
     }
 
-    /// The model without faults, from any of its states.
+    /// Returns the scheduler for this model.
     pub fn scheduler(&self) -> Scheduler<'_> {
         self.cache.scheduler(&self.model)
     }
 }
 
-/// The model `setting` as [`Environment::new`] makes it, where properties of convergence may be among the `ids`.
+/// Builds a model like [`Environment::new`], but also accepts convergence properties in `ids`.
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
@@ -124,9 +126,10 @@ pub fn environment(
     let is_here = |id: &&str| IDS.contains(id);
     let (here, invariants): (Vec<_>, Vec<_>) = ids.iter().copied().partition(is_here);
     let model = Environment::new(setting, bounds, variant, &invariants, witnesses);
-    match here.is_empty() {
-        true => model,
-        false => ConvergenceModel::new(model, &here).model,
+    if here.is_empty() {
+        model
+    } else {
+        ConvergenceModel::new(model, &here).model
     }
 }
 
@@ -148,21 +151,21 @@ impl LivenessCheck for ConvergenceCache {
     }
 
     fn explain(&self, model: &Environment, property: &str, world: &World) -> Option<String> {
-        match IDS.contains(&property) {
-            true => self.scheduler(model).explain(property, world),
-            false => None,
+        if !IDS.contains(&property) {
+            return None;
         }
+        self.scheduler(model).explain(property, world)
     }
 
     fn aftermath(&self, model: &Environment, property: &str, world: &World) -> String {
-        match IDS.contains(&property) {
-            true => self.scheduler(model).aftermath(world, property),
-            false => String::new(),
+        if !IDS.contains(&property) {
+            return String::new();
         }
+        self.scheduler(model).aftermath(world, property)
     }
 }
 
-/// The schedules that are tried: whoever is down starts or stays down, and both orders of arrival.
+/// The schedules that are checked from each state: restart, reversed, down, delayed and very late.
 pub const SCHEDULES: [Schedule; 5] = [
     schedule(true, false, OldMessages::Lost),
     schedule(true, true, OldMessages::Lost),
@@ -180,7 +183,7 @@ const fn schedule(restart: bool, descending: bool, old: OldMessages) -> Schedule
     }
 }
 
-/// The schedule under a graph of links.
+/// Returns the schedule "restart" restricted to the links in `graph`.
 pub const fn within(graph: LinkGraph) -> Schedule {
     Schedule {
         graph,
@@ -188,23 +191,24 @@ pub const fn within(graph: LinkGraph) -> Schedule {
     }
 }
 
-/// The fate of a state under each schedule that asks something of it.
+/// The result of each schedule from one state, or `None` for a schedule that does not apply.
 type Results = [Option<Convergence>; SCHEDULES.len()];
 
 thread_local! {
-    /// The model, the state and the fates that this thread asked for last: see `LAST_VERDICT` in `models/zab/properties.rs`.
+    /// The model id, state fingerprint and results of this thread's last query.
     static LAST_RESULTS: Cell<Option<(u64, u64, Results)>> = const { Cell::new(None) };
 }
 
 impl Scheduler<'_> {
+    /// Returns whether every applicable schedule converges from `world`.
     pub fn converges(&self, world: &World) -> bool {
         self.results(world)
             .iter()
             .all(|result| *result != Some(None))
     }
 
-    /// What becomes of a state under each schedule. A world is asked for twice in a row: for the property
-    /// and to be measured.
+    /// Returns the result of each schedule. Caches the last query, because each state is queried
+    /// once for the property and once for the measurement.
     fn results(&self, world: &World) -> Results {
         LAST_RESULTS.with(|last| match last.get() {
             Some((id, hash, results)) if (id, hash) == (self.model.id, world.fingerprint) => {
@@ -218,8 +222,8 @@ impl Scheduler<'_> {
         })
     }
 
-    /// What becomes of a state under a schedule. `None` if the schedule asks nothing of it: those that
-    /// are up are no quorum and nobody starts.
+    /// Returns the result of one schedule, or `None` if it does not apply. A schedule without
+    /// restarts applies only if some server is down and the others form a quorum.
     pub fn result(&self, schedule: Schedule, world: &World) -> Option<Convergence> {
         let up = world.ids().filter(|id| world.server(*id).state.is_some());
         let up: ServerSet = up.collect();
@@ -236,7 +240,7 @@ impl Scheduler<'_> {
             })
         };
         if !schedule.restart && (up.len() == world.nodes.len() || !is_quorum()) {
-            return None; // The same as with restarts, or nothing to hope for.
+            return None; // The run equals the one with restarts, or no quorum is available.
         }
         let ensemble = self.start_from(world);
         let mut before = Length::default();
@@ -258,8 +262,8 @@ impl Scheduler<'_> {
         Some(rest.map(|(length, _)| before + length))
     }
 
-    /// The graph of links in which it takes longest until there is a leader, or until it is clear that there can be none; the first
-    /// in which that never comes.
+    /// Returns the link graph with the slowest convergence, or the first graph that does not
+    /// converge.
     fn worst_graph(&self, world: &World) -> (LinkGraph, Convergence) {
         let ensemble = self.start_from(world);
         self.cache.graphs.get(ensemble.key(SCHEDULES[0]), || {
@@ -278,7 +282,8 @@ impl Scheduler<'_> {
         })
     }
 
-    /// Goes on round by round, to a state whose fate is known, to one that was met before, or to the limit.
+    /// Runs rounds until the state has a cached result, the state repeats, or [`MAX_ROUNDS`] is
+    /// reached.
     pub fn walk(&self, schedule: Schedule, start: RoundState) -> Walk {
         let mut path: Vec<(search::memo::Key, bool, u16)> = Vec::new();
         let mut ensemble = start;
@@ -294,7 +299,7 @@ impl Scheduler<'_> {
             let is_whole = !(schedule.restart && ensemble.has_unusable_disk());
             let works = is_whole && self.is_converged(schedule.graph, &ensemble);
             if works && self.model.setting.election_alone {
-                // There is nothing after the election, so it does not last.
+                // This model drops the messages of later phases, so the agreement cannot last.
                 let end = &*Box::leak(Box::new(ensemble));
                 self.cache
                     .results
@@ -318,12 +323,14 @@ impl Scheduler<'_> {
         result
     }
 
-    /// Whether everybody who is up serves, follows one established leader in its epoch, and has delivered
-    /// all that it has, the write of the schedule included. With the election alone: whether everybody
-    /// who is up follows one of them who leads.
+    /// Returns whether the ensemble has converged: all running servers serve clients in the epoch
+    /// of one established leader, and have delivered its whole history including the scheduler's
+    /// write. In the election-only model, it is sufficient that all running servers agree on a
+    /// running leader.
     ///
-    /// Where not everybody hears everybody: whether those who can speak with the leader do so; or, if no server and a quorum hear
-    /// each other, whether nobody leads.
+    /// With an incomplete link graph, the condition applies only to the servers that are connected
+    /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
+    /// server leads.
     pub fn is_converged(&self, graph: LinkGraph, ensemble: &RoundState) -> bool {
         let up: ServerSet = ensemble.up().map(|(id, _)| id).collect();
         let circle = |id: ServerId| graph.links(id, up).union(&ServerSet::of(id));
@@ -358,8 +365,9 @@ impl Scheduler<'_> {
             && followers().all(|(_, s)| delivered(s) == delivered(leads))
     }
 
-    /// Whether a server that starts while the others are at work leaves them at work, and does not lead
-    /// itself. A server that has promised a later epoch is no such joiner: only a new epoch can win it.
+    /// Returns whether the stable leader, if there is one, remains the only leader while the other
+    /// servers join. The property excludes servers that promised a later epoch, because they can
+    /// join only a new epoch.
     fn is_leader_undisturbed(&self, world: &World) -> bool {
         let ensemble = self.start_from(world);
         let Some(leader) = self.stable_leader(&ensemble) else {
@@ -376,7 +384,7 @@ impl Scheduler<'_> {
         })
     }
 
-    /// The first schedule under which a property of convergence falls in this state.
+    /// Returns the first schedule that violates `property` from `world`.
     pub fn violating_schedule(&self, property: &str, world: &World) -> Option<Schedule> {
         if property == LED {
             let (graph, result) = self.worst_graph(world);
@@ -392,7 +400,8 @@ impl Scheduler<'_> {
         SCHEDULES.into_iter().find(violates)
     }
 
-    /// Whether `leader` and nobody else leads until everybody is at work.
+    /// Returns whether `leader` remains the only leader and keeps serving until the ensemble
+    /// converges.
     fn keeps_leading(
         &self,
         leader: ServerId,
@@ -410,8 +419,9 @@ impl Scheduler<'_> {
         })
     }
 
-    /// The leader, if a quorum serves in its epoch, somebody is still to join, and nobody has promised a
-    /// later epoch. Who joins is down, or LOOKING and has not heard from anybody yet.
+    /// Returns the leader if a quorum serves in its epoch, at least one server still has to join,
+    /// and no server has promised a later epoch. Each joining server must be down, or LOOKING with
+    /// no support from other servers.
     pub fn stable_leader(&self, ensemble: &RoundState) -> Option<ServerId> {
         let (leader, leads) = ensemble.up().find(|(_, state)| state.is_leading())?;
         let epoch = leads.epoch()?;
@@ -439,7 +449,7 @@ impl Scheduler<'_> {
         is_stable.then_some(leader)
     }
 
-    /// Notes how long a visited state takes under each schedule.
+    /// Adds the convergence times of a visited state to the measurements.
     pub fn measure(&self, world: &World, depth: usize) {
         let results = SCHEDULES.into_iter().zip(self.results(world));
         let graphs = self.model.setting.links.then(|| {
@@ -492,7 +502,7 @@ impl Measurements {
     }
 }
 
-/// Whether a server follows this leader, or is it.
+/// Returns whether a server is `leader` itself or follows it.
 fn is_with(state: &State<Writes>, id: ServerId, leader: ServerId) -> bool {
     state.following() == Some(leader) || (id == leader && state.is_leading())
 }

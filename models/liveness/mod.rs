@@ -1,6 +1,12 @@
-//! Whether an ensemble gets to work again once the faults end, and how long that takes.
+//! Liveness checks (`check live`): does the ensemble serve clients again after the faults end?
 //!
-//! Spec: `spec/7-convergence.md`. May use: `zab`, `explore`, `search`, `display`.
+//! * `convergence` follows a few deterministic schedules from every state of a bounded model, and
+//!   measures the rounds until recovery. It covers all features of those models. Spec:
+//!   `spec/7-convergence.md`.
+//! * `fair_runs` covers every fair run from every state of the unbounded model, with fewer
+//!   features. Spec: `spec/13-liveness.md`.
+//!
+//! This module may depend on `zab`, `unbounded`, `explore`, `search` and `display`.
 
 pub mod converge;
 pub mod convergence;

@@ -1,9 +1,10 @@
-//! A fair schedule: how the ensemble goes on when nothing goes wrong any more.
+//! The deterministic fair scheduler, which continues a run without faults.
 //!
-//! Spec: `spec/7-convergence.md`, "The schedule". From any state of a model it makes one run, in
-//! rounds: everything that was sent in a round arrives in the next one, saves become durable, and timers fire when the
-//! actor has asked for it. What it must never do: help the protocol by a step that the real world
-//! would not take by itself.
+//! The scheduler works in rounds. Each message arrives in the round after it was sent, saves become
+//! durable, and timers fire when they are due. It takes only steps that a real fault-free
+//! deployment would take.
+//!
+//! Spec: `spec/7-convergence.md`.
 
 use super::convergence::ConvergenceCache;
 use crate::zab::graph::LinkGraph;
@@ -19,55 +20,56 @@ use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Elections, Message, Msg, Role, State, Timer};
 
-/// The transaction that a client asks for during the schedule. No model has so many writes.
+/// The transaction that a client writes during the schedule. No model uses this number for its own
+/// writes.
 pub const WRITE: u8 = u8::MAX;
 
-/// An ensemble in which nothing goes wrong any more, from any state of a model.
+/// Runs an ensemble without faults, starting from any state of a model.
 #[derive(Clone, Copy)]
 pub struct Scheduler<'a> {
     pub model: &'a Environment,
     pub cache: &'a ConvergenceCache,
 }
 
-/// One of the schedules that are tried from each state.
+/// The parameters of one deterministic run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Schedule {
     /// Whether servers that are down start in the first round; otherwise they stay down.
     pub restart: bool,
-    /// Whether datagrams of one round arrive by descending id of their senders.
+    /// Whether the messages of a round arrive in descending order of sender id.
     pub descending: bool,
-    /// What becomes of the datagrams that were on their way when the faults ended.
+    /// The treatment of messages that were in flight when the faults ended.
     pub old: OldMessages,
-    /// Who hears whom from then on.
+    /// The links that work during the run.
     pub graph: LinkGraph,
 }
 
-/// What becomes of the datagrams that were on their way when the faults ended.
+/// The treatment of messages that were in flight when the faults ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OldMessages {
-    /// They are lost. That some arrive before the schedule begins needs no schedule: it leads to another
-    /// state of the model.
+    /// The messages are lost. Immediate delivery of some of them needs no schedule, because it
+    /// leads to another state of the model.
     Lost,
-    /// They arrive in this round, before those of the last round.
+    /// The messages arrive in this round, before the messages of the previous round.
     InRound(u8),
-    /// They arrive when everybody is at work again.
+    /// The messages arrive after the ensemble has converged.
     Afterwards,
 }
 
-/// What the world tells a server at the beginning of a round.
+/// The inputs from the environment to one server at the start of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Inputs {
     start: bool,
     elected: Option<ServerId>,
     write: bool,
-    /// With whom it can speak, if it does not know that yet.
+    /// The reachable peers, if the server does not know them yet.
     links: Option<ServerSet>,
 }
 
-/// Datagrams for one server, in the order in which they will arrive.
+/// The messages for one server, in order of arrival.
 pub type Inbox = Vec<Interned<Envelope>>;
 
-/// One server during the schedule.
+/// The state of one server between two rounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Member {
     pub process: Interned<CachedProcess>,
@@ -75,24 +77,24 @@ pub struct Member {
     pub inbox: Interned<Inbox>,
 }
 
-/// The ensemble during the schedule.
+/// The state of the ensemble between two rounds.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RoundState {
-    /// By server id, from 1.
+    /// The servers, indexed by id minus 1.
     pub members: SmallVec<[Member; 3]>,
 }
 
-/// What one server does in one round.
+/// The result of one round at one server.
 pub struct ServerRound {
     after: Interned<CachedProcess>,
     timers: Timers,
     sent: SmallVec<[Interned<Envelope>; 4]>,
-    /// Datagrams received, saves completed, timers fired, and orders.
+    /// The number of messages, saves, timers and other inputs that the server handled.
     pub steps: u16,
 }
 
 impl RoundState {
-    /// The same for equal ensembles under equal schedules.
+    /// Returns a cache key that is equal for equal states under equivalent schedules.
     pub fn key(&self, schedule: Schedule) -> Key {
         let parts = |f: fn(&Member) -> u64| {
             let parts: SmallVec<[u64; 3]> = self.members.iter().map(f).collect();
@@ -104,7 +106,7 @@ impl RoundState {
         )
     }
 
-    /// The servers with their ids.
+    /// Returns the servers with their ids.
     pub fn servers(&self) -> impl Iterator<Item = (ServerId, &'static Process)> {
         let ids = (1..).map(ServerId);
         ids.zip(
@@ -114,7 +116,7 @@ impl RoundState {
         )
     }
 
-    /// Whether a disk keeps its server from starting.
+    /// Returns whether a server is down and cannot start from its disk.
     pub fn has_unusable_disk(&self) -> bool {
         let mut down = self
             .servers()
@@ -122,7 +124,7 @@ impl RoundState {
         down.any(|(_, process)| process.disk.incomplete_epoch().is_some())
     }
 
-    /// The servers that are up.
+    /// Returns the running servers.
     pub fn up(&self) -> impl Iterator<Item = (ServerId, &'static State<Writes>)> {
         self.servers()
             .filter_map(|(id, process)| Some((id, process.state.as_ref()?)))
@@ -130,7 +132,8 @@ impl RoundState {
 }
 
 impl Scheduler<'_> {
-    /// The ensemble in a state of the model, at the moment when the faults end.
+    /// Converts a state of the model into the scheduler's initial state. All needed timers start
+    /// with their full duration.
     pub fn start_from(&self, world: &World) -> RoundState {
         let member = |id: ServerId| {
             let process = world.server(id);
@@ -149,7 +152,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// The same with the datagrams that were on their way in front of those of this round.
+    /// Adds the messages that are in flight in `world` to the front of each inbox.
     pub fn with_old(&self, ensemble: &RoundState, world: &World, schedule: Schedule) -> RoundState {
         let mut ensemble = ensemble.clone();
         for (id, member) in world.ids().zip(&mut ensemble.members) {
@@ -168,7 +171,7 @@ impl Scheduler<'_> {
         self.cache.inboxes.intern(inbox, |_| Images::new())
     }
 
-    /// The next round: what each server does, and the ensemble after it.
+    /// Runs one round. Returns the next state and the number of steps taken.
     pub fn round(&self, schedule: Schedule, ensemble: &RoundState) -> (RoundState, u16) {
         let inputs = self.inputs(schedule, ensemble);
         let ids = || (1..=ensemble.members.len() as u8).map(ServerId);
@@ -221,7 +224,7 @@ impl Scheduler<'_> {
             })
     }
 
-    /// What each server does in the next round, in words.
+    /// Describes each step of the next round.
     pub fn describe_round(&self, schedule: Schedule, ensemble: &RoundState) -> Vec<String> {
         let mut words = Vec::new();
         let inputs = self.inputs(schedule, ensemble);
@@ -231,8 +234,8 @@ impl Scheduler<'_> {
         words
     }
 
-    /// A round of one server: its saves become durable, it takes what the world tells it, the datagrams
-    /// of the last round arrive, and the timers fire whose time has come.
+    /// Runs one round at one server: it starts if required, its saves become durable, it handles
+    /// its inputs and the messages of the previous round, and its due timers fire.
     fn run_server_round<'a>(
         &'a self,
         id: ServerId,
@@ -262,15 +265,15 @@ impl Scheduler<'_> {
             run.input(|| format!("server {id}: a save is durable"), Msg::Saved(1));
         }
         if let Some(links) = inputs.links {
-            let words = || format!("server {id} finds that it can speak with {links:?}");
+            let words = || format!("server {id} detects that its reachable peers are {links:?}");
             run.input(words, Msg::Links(links));
         }
         if let Some(leader) = inputs.elected {
-            let words = || format!("server {id} is told to follow server {leader}");
+            let words = || format!("server {id} learns that server {leader} is elected");
             run.input(words, Msg::Elected(leader));
         }
         if inputs.write {
-            let words = || format!("a client asks leader {id} for a write");
+            let words = || format!("a client sends a write to leader {id}");
             run.input(words, Msg::Propose(WRITE));
         }
         for envelope in member.inbox.iter() {
@@ -305,7 +308,7 @@ impl Scheduler<'_> {
             .collect()
     }
 
-    /// What the world tells each server in the next round.
+    /// Returns the inputs of each server for the next round.
     fn inputs(&self, schedule: Schedule, ensemble: &RoundState) -> SmallVec<[Inputs; 3]> {
         let elected = match self.model.zab.config.elections {
             Elections::Held => None,
@@ -336,8 +339,9 @@ impl Scheduler<'_> {
             .collect()
     }
 
-    /// Whom a fair election would name to those who look for a leader: one who leads already, an
-    /// established one first; or, if a quorum is looking, the one with the most recent history.
+    /// Returns the server that an undisturbed election would choose. That is a current leader,
+    /// preferably an established one. Otherwise, if a quorum is LOOKING, it is the LOOKING voter
+    /// with the most recent history.
     pub fn elect(&self, ensemble: &RoundState) -> Option<ServerId> {
         let leads = |established: bool| {
             let leaders = ensemble.up().filter(|(_, state)| match state.role() {
@@ -365,14 +369,14 @@ impl Scheduler<'_> {
     }
 }
 
-/// Whether the write of the schedule is in the history of a server.
+/// Returns whether a server's history contains the scheduler's write.
 pub fn has_write(state: &State<Writes>) -> bool {
     let history = &state.storage().history;
     let mut entries = history.entries().iter();
     entries.any(|entry| entry.txn == WRITE)
 }
 
-/// The servers in the order in which their datagrams arrive.
+/// Returns the servers in the order in which their messages arrive.
 fn senders(ids: impl Iterator<Item = ServerId>, schedule: Schedule) -> SmallVec<[ServerId; 4]> {
     let mut senders: SmallVec<[ServerId; 4]> = ids.collect();
     if schedule.descending {
@@ -381,7 +385,7 @@ fn senders(ids: impl Iterator<Item = ServerId>, schedule: Schedule) -> SmallVec<
     senders
 }
 
-/// A server in the middle of its turn.
+/// The state of one server during a round.
 struct RoundRunner<'a> {
     environment: &'a Environment,
     id: ServerId,

@@ -1,4 +1,4 @@
-//! The fair schedule and what it shows of the protocol, in small bounds.
+//! Tests of the fair scheduler and of convergence within small bounds.
 
 use super::converge;
 use super::convergence::{ConvergenceModel, Length, SCHEDULES, within};
@@ -22,13 +22,14 @@ fn checked(model: &str, bounds: Bounds, variant: Mutant) -> ConvergenceModel {
     converge::model(spec, bounds, variant)
 }
 
-/// If one of these changes, the protocol, the schedule or the environment has: say why in the commit.
+/// A change in these numbers means that the protocol, the scheduler or the environment changed.
+/// Explain it in the commit message.
 #[test]
-fn every_state_comes_to_work_within_the_recorded_rounds() {
+fn every_state_converges_within_the_recorded_rounds() {
     let recorded = [
         ("zab", Bounds::new(3, 1, 1, 0), 26),
         ("ensemble", Bounds::new(2, 1, 1, 0), 20),
-        // Here somebody waits for a better vote.
+        // In this configuration, a server waits for a better vote.
         ("ensemble", Bounds::new(3, 1, 1, 0), 32),
         ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 27),
     ];
@@ -46,13 +47,13 @@ fn every_state_comes_to_work_within_the_recorded_rounds() {
         assert_eq!(all, outcome.distinct, "every state is measured");
         assert_eq!(
             found[4].worst.rounds, 0,
-            "old datagrams disturb nobody at work"
+            "old messages must not disturb a converged ensemble"
         );
     }
 }
 
 #[test]
-fn one_round_later_a_walk_is_one_round_shorter() {
+fn each_round_shortens_the_remaining_run_by_one() {
     let checked = checked("ensemble", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let schedule = SCHEDULES[0];
     let world = stateright::Model::init_states(&checked.model).remove(0);
@@ -90,7 +91,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
         if !checked.scheduler().converges(world) {
             stuck
                 .lock()
-                .expect("nobody panics with it")
+                .expect("no thread panics with this lock")
                 .push(world.clone());
         }
     };
@@ -99,7 +100,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
         ..Limits::none_in_tests(1)
     };
     engine::search_and_visit(&checked.model, limits, &Progress::default(), &look);
-    let stuck = stuck.into_inner().expect("nobody panics with it");
+    let stuck = stuck.into_inner().expect("no thread panics with this lock");
     assert!(!stuck.is_empty());
     for world in &stuck {
         let epochs: BTreeSet<_> = world
@@ -110,7 +111,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
     }
 }
 
-/// An ensemble that works, as its leader has it when it alone has a write more than the others.
+/// Returns the converged ensemble with one more write that only the leader has.
 fn with_a_write_at(
     scheduler: Scheduler<'_>,
     ensemble: &RoundState,
@@ -129,7 +130,7 @@ fn with_a_write_at(
     ensemble
 }
 
-/// Each graph of five servers, in which all links go both ways.
+/// Returns every undirected graph on five servers.
 fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
     (0..1 << 10).map(|number| {
         let mut pair = 0;
@@ -140,8 +141,9 @@ fn graphs_of_five() -> impl Iterator<Item = LinkGraph> {
     })
 }
 
-/// What becomes of five servers in each graph, whoever has led before, and though it alone has the newest history: the longest walk,
-/// and in how many graphs there is a leader at the end. An error names a graph in which it is otherwise.
+/// Runs five servers under every undirected graph, starting from each possible leader, which alone
+/// has the newest transaction. Returns the highest number of rounds and the number of runs that end
+/// with a leader. The error names a graph that does not converge.
 fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
     let checked = checked("links", Bounds::new(5, 0, 0, 0), variant);
     let scheduler = checked.scheduler();
@@ -151,7 +153,7 @@ fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
     for hub in world.ids() {
         let star = LinkGraph::mutual(5, |one, other| one == hub || other == hub);
         let walk = scheduler.walk(within(star), scheduler.start_from(&world));
-        let (_, ensemble) = walk.ok_or_else(|| format!("nobody leads where {star}"))?;
+        let (_, ensemble) = walk.ok_or_else(|| format!("no leader is elected when {star}"))?;
         let ensemble = with_a_write_at(scheduler, ensemble, hub);
         for graph in graphs_of_five() {
             let what = || format!("after server {hub} has led, where {graph}");
@@ -168,31 +170,32 @@ fn lead_five(variant: Mutant) -> Result<(u16, usize), String> {
 }
 
 #[test]
-fn five_servers_have_a_leader_in_each_graph_in_which_one_and_a_quorum_hear_each_other() {
+fn five_servers_elect_a_leader_whenever_one_is_connected_to_a_quorum() {
     let (rounds, led) = lead_five(Mutant::Unmodified).expect("it converges in each");
-    // Of 1,024 graphs, after each of five leaders.
+    // There are 1,024 graphs for each of the five initial leaders.
     assert_eq!(led, 5 * LED, "after {rounds} rounds at most");
 }
 
-/// In how many graphs of five servers one hears at least two others.
+/// The number of graphs on five servers in which some server has at least two neighbours.
 const LED: usize = 1024 - 26;
 
 #[test]
-fn if_whoever_is_out_of_touch_stands_for_election_nobody_leads_a_star() {
+fn star_has_no_leader_if_servers_without_a_quorum_are_candidates() {
     let found = lead_five(Mutant::IsolatedCandidate);
-    assert!(found.is_err_and(|index| index.contains("server 2 hears 1,")));
+    assert!(found.is_err_and(|error| error.contains("server 2 receives from 1,")));
 }
 
-/// That nobody votes for a server that it cannot speak with saves time, and no more, where all links go both ways.
+/// With bidirectional links, the rule against voting for unreachable servers only saves time.
 #[test]
-fn who_votes_out_of_reach_follows_in_vain_and_keeps_nobody_from_leading() {
+fn voting_for_unreachable_servers_does_not_prevent_an_election() {
     assert_eq!(
         lead_five(Mutant::VotesForUnreachable).map(|(_, led)| led),
         Ok(5 * LED)
     );
 }
 
-/// A disk with a transaction of each of these epochs, each of which has gone on from the one before. The last epoch is the current one.
+/// Returns a disk with one transaction in each of these epochs. Each epoch extends the previous
+/// one, and the last is the current epoch.
 fn disk(epochs: &[u32]) -> Storage<Writes> {
     let mut disk = Storage::default();
     for epoch in epochs.iter().copied().map(Epoch) {
@@ -212,8 +215,8 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
     (disk.accepted_epoch, disk.current_epoch) = (epoch, epoch);
 }
 
-/// Whether three servers converge when the power comes back, whatever the cut has left of the save `after` on the disk of the
-/// first.
+/// Returns whether three servers converge after a power loss, for every partial result of the save
+/// `after` on the disk of server 1.
 fn converges_after_power_loss(
     variant: Mutant,
     before: &Storage<Writes>,
@@ -242,9 +245,9 @@ fn converges_after_power_loss(
     })
 }
 
-/// Its epoch has no transaction yet, and goes on from what is cut.
+/// The current epoch has no transactions yet and extends the transaction that is being truncated.
 #[test]
-fn a_power_cut_while_a_history_is_cut_keeps_no_server_from_starting() {
+fn server_restarts_after_power_loss_during_truncation() {
     let mut before = disk(&[1]);
     before.history.append(Zxid::new(Epoch(1), 2), 9);
     begin(&mut before, Epoch(2));
@@ -263,9 +266,9 @@ fn a_power_cut_while_a_history_is_cut_keeps_no_server_from_starting() {
     assert!(!converges_after_power_loss(broken, &before, &after));
 }
 
-/// With the names of the old history the new one would be taken for another than that of the leader.
+/// If the new history kept the epoch ids of the old one, the leader would reject it as diverged.
 #[test]
-fn a_power_cut_while_a_history_is_replaced_keeps_no_server_out() {
+fn server_rejoins_after_power_loss_during_snapshot_installation() {
     let leader = disk(&[1, 3]);
     let before = Storage {
         accepted_epoch: Epoch(3),

@@ -1,4 +1,4 @@
-//! What `explore` does with any model, tried with those of the replication protocol and of the service.
+//! Tests of the `explore` crate with the Zab and service models.
 
 use crate::service;
 use crate::zab::bounds::Bounds;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const LIMITS: Limits = Limits::none_in_tests(1);
 
-/// What the explorer on this port answers to GET, without the head.
+/// Sends a GET request to the explorer and returns the response body.
 fn get(port: u16, path: &str) -> String {
     let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, port));
     let mut tries = (0..500).map(|_| {
@@ -32,7 +32,7 @@ fn get(port: u16, path: &str) -> String {
 }
 
 #[test]
-fn the_page_names_the_model_numbers_steps_as_check_does_and_tells_states_apart() {
+fn explorer_serves_the_model_title_steps_and_distinct_states() {
     let zab = catalogue::find("zab").expect("a model of the catalogue");
     let model = zab.unmodified(Bounds::new(3, 1, 0, 0));
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
@@ -41,7 +41,7 @@ fn the_page_names_the_model_numbers_steps_as_check_does_and_tells_states_apart()
     thread::spawn(move || explorer::serve(model, port));
     assert!(
         get(port, "/stateright").contains(explorer::STEP_LIST_PATCH[1]),
-        "stateright's page is another one"
+        "stateright's page has changed"
     );
     let status: Value = serde_json::from_str(&get(port, "/.status")).expect("JSON");
     assert_eq!(status["model"], "zab (3,1,0,0)");
@@ -63,7 +63,7 @@ fn the_page_names_the_model_numbers_steps_as_check_does_and_tells_states_apart()
 }
 
 #[test]
-fn small_models_have_as_many_states_by_hash_as_whole() {
+fn hashed_and_exact_state_counts_agree() {
     for spec in catalogue::ALL {
         let small = [Bounds::new(3, 1, 0, 0), Bounds::new(2, 1, 1, 0)];
         for bounds in small {
@@ -81,21 +81,21 @@ fn small_models_have_as_many_states_by_hash_as_whole() {
     }
 }
 
-/// The sizes of the levels of a model.
+/// Returns the number of states at each depth of a model.
 fn level_sizes(model: &str, bounds: Bounds) -> Vec<usize> {
     let environment = catalogue::find(model).expect("a model").unmodified(bounds);
     let sizes = Mutex::new(Vec::new());
     let look = |_: &_, depth: usize| {
-        let mut sizes = sizes.lock().expect("nobody panics with it");
+        let mut sizes = sizes.lock().expect("no thread panics with this lock");
         sizes.resize(depth, 0);
         sizes[depth - 1] += 1;
     };
     engine::search_and_visit(&environment, LIMITS, &Progress::default(), &look);
-    sizes.into_inner().expect("nobody panics with it")
+    sizes.into_inner().expect("no thread panics with this lock")
 }
 
 #[test]
-fn what_is_left_is_estimated_once_the_levels_shrink_and_within_a_factor_of_four() {
+fn estimate_of_remaining_states_is_within_a_factor_of_four() {
     for (model, bounds) in [
         ("zab", Bounds::new(3, 1, 1, 0)),
         ("zab", Bounds::new(3, 1, 0, 1)),
@@ -106,7 +106,7 @@ fn what_is_left_is_estimated_once_the_levels_shrink_and_within_a_factor_of_four(
         let all: usize = sizes.iter().sum();
         let (mut levels, mut found, mut estimates) = (LevelSizes::default(), 0, 0);
         for (depth, size) in sizes.iter().enumerate() {
-            // A level begins: all of it is found, and nothing of the next.
+            // At the start of a level, all its states are known and none of the next level.
             found += size;
             levels.record(depth, found);
             let left = (all - found) as f64;
@@ -117,12 +117,12 @@ fn what_is_left_is_estimated_once_the_levels_shrink_and_within_a_factor_of_four(
             estimates += 1;
             assert!(
                 *size < sizes[depth - 1],
-                "{model} {bounds}, depth {depth}: it grows"
+                "{model} {bounds}, depth {depth}: estimated while the levels still grow"
             );
             let factor = estimate / left;
             let index = format!("{model} {bounds}, depth {depth}: {estimate} for {left}");
             assert!(factor < 4.0 && factor > 0.25, "{index}");
         }
-        assert!(estimates >= 2, "{model} {bounds} says nothing");
+        assert!(estimates >= 2, "{model} {bounds} has too few estimates");
     }
 }

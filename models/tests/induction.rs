@@ -1,7 +1,9 @@
-//! What the induction begins from, held against what the model `zab` reaches.
+//! Tests that the induction enumerates the states that the model `zab` reaches.
 //!
-//! Spec: `spec/14-induction.md`, "The induction". An induction over too little would hold, and say nothing. So here is another witness than
-//! the induction itself: runs of the model, which knows nothing of lemmas.
+//! An induction over too few states would pass and prove nothing. Random runs of the model, which
+//! does not use the lemmas, provide an independent check.
+//!
+//! Spec: `spec/14-induction.md`.
 
 use super::zab;
 use crate::simulate::rng::Rng;
@@ -17,7 +19,8 @@ use stateright::Model as _;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
 
-/// The same as the induction writes it. There a transaction says who has proposed it; here, which write it is.
+/// Converts a value to the induction's payload type, in which a transaction is the id of its leader
+/// and not the number of the write.
 fn translated<T: DeserializeOwned>(observer: &Observer, value: &impl Serialize) -> T {
     let mut value = serde_json::to_value(value).expect("it has a serial form");
     rename(observer, &mut value);
@@ -40,7 +43,7 @@ fn rename(observer: &Observer, value: &mut Value) {
     }
 }
 
-/// A server that is up.
+/// Converts a server, or returns `None` if it is down.
 fn server(observer: &Observer, world: &World, id: ServerId) -> Option<Server> {
     let process = world.server(id).get();
     let state = process.state.as_ref()?;
@@ -52,7 +55,7 @@ fn server(observer: &Observer, world: &World, id: ServerId) -> Option<Server> {
     })
 }
 
-/// What a server does, in a word.
+/// Returns the phase of a server and whether it serves clients.
 fn stage(server: &Server) -> (&'static str, bool) {
     let stage = match server.state.role() {
         Role::Looking(_) => "looks for a leader",
@@ -68,7 +71,7 @@ fn stage(server: &Server) -> (&'static str, bool) {
 }
 
 #[test]
-fn the_induction_begins_from_everything_that_the_model_reaches() {
+fn induction_enumerates_every_state_of_random_runs() {
     let universe = Universe {
         epochs: 2,
         max_history: 2,
@@ -108,7 +111,7 @@ fn begins_from_everything(universe: Universe, bounds: Bounds) {
         let mut world = environment.init_states().remove(0);
         for step in 0..60 {
             for id in world.ids() {
-                // Only one server has taken a step. The others are noted again, which changes nothing.
+                // Only one server took a step. Observing the others again changes nothing.
                 if let Some(server) = server(&observer, &world, id) {
                     observer.observe(&server);
                 }
@@ -117,7 +120,10 @@ fn begins_from_everything(universe: Universe, bounds: Bounds) {
                 break;
             }
             let at = format!("step {step} of run {seed}");
-            assert!(observer.lists_ghost(), "{at}: the past is not listed");
+            assert!(
+                observer.lists_ghost(),
+                "{at}: the ghost state is not listed"
+            );
             for id in world.ids() {
                 if let Some(server) = server(&observer, &world, id) {
                     stages.insert(stage(&server));
@@ -156,6 +162,6 @@ fn begins_from_everything(universe: Universe, bounds: Bounds) {
             world = after;
         }
     }
-    // It was not always the same.
+    // Check that the runs were diverse.
     assert!(servers.len() > 300 && datagrams.len() > 100 && stages.len() == 8);
 }

@@ -1,4 +1,4 @@
-//! The checker, checked: against stateright's own search, against itself, and against its mutants.
+//! Tests of the checker: comparison with stateright's search, recorded counts, and mutants.
 
 mod exploration;
 mod induction;
@@ -30,7 +30,7 @@ fn zab() -> &'static Spec {
     catalogue::find("zab").expect("zab is in the catalogue")
 }
 
-/// A model like `zab`, with one decision of the environment changed.
+/// Builds the model `zab` with a modified setting.
 fn zab_with(bounds: Bounds, change: impl FnOnce(&mut Setting)) -> Environment {
     let mut setting = zab().setting;
     change(&mut setting);
@@ -113,7 +113,8 @@ fn the_counts_do_not_depend_on_the_number_of_threads() {
     );
 }
 
-/// If one of these changes, the protocol or its environment has: say why in the commit.
+/// A change in these numbers means that the protocol or its environment changed. Explain it in the
+/// commit message.
 #[test]
 fn the_numbers_of_states_are_as_recorded() {
     let recorded = [
@@ -182,9 +183,9 @@ fn the_numbers_of_states_are_as_recorded() {
     }
 }
 
-/// One server of three decides alone; two of three decide, and the third has no vote.
+/// Covers a server that is a quorum by itself, and a server with weight 0.
 #[test]
-fn the_protocol_holds_whatever_the_votes_count() {
+fn invariants_hold_with_weighted_votes() {
     let mut counts = String::new();
     for (model, weights) in [
         ("zab", [3, 1, 1]),
@@ -263,7 +264,7 @@ fn renaming_servers_hides_no_mutant() {
 }
 
 #[test]
-fn heartbeats_reach_no_state_that_is_not_reached_without() {
+fn heartbeats_add_no_states() {
     for bounds in [Bounds::new(3, 1, 1, 0), Bounds::new(3, 1, 0, 1)] {
         let without = explore(&zab_with(bounds, |_| {}), 2);
         let with = explore(&zab_with(bounds, |setting| setting.heartbeats = true), 2);
@@ -271,7 +272,8 @@ fn heartbeats_reach_no_state_that_is_not_reached_without() {
     }
 }
 
-/// If one of these lengths changes, the protocol, its environment or the witness has: say why in the commit.
+/// A change in these lengths means that the protocol, its environment or a witness changed. Explain
+/// it in the commit message.
 #[test]
 fn every_witness_is_found_after_as_many_steps_as_recorded() {
     let recorded = [
@@ -323,7 +325,8 @@ fn every_invariant_has_a_mutant_or_a_bug() {
     }
 }
 
-/// So what `check` does without a command shows, too, that it is the variant that is caught and not the protocol.
+/// The unmodified protocol passes in the recorded bounds, so each violation is caused by the
+/// mutation.
 #[test]
 fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
     for (name, case) in cases::all() {
@@ -365,7 +368,7 @@ fn a_counterexample_leads_to_a_state_that_breaks_its_invariant() {
     );
 }
 
-/// The first world that is found from `start` on, breadth first, and is a `goal`.
+/// Searches breadth first from `start` and returns the first state that satisfies `goal`.
 fn reach(
     environment: &Environment,
     start: Vec<World>,
@@ -387,9 +390,10 @@ fn reach(
     None
 }
 
-/// ZOOKEEPER-1653, which cannot happen: such a server starts, and serves in the end.
+/// ZOOKEEPER-1653 does not apply: a server whose history is ahead of its current epoch starts and
+/// can serve again.
 #[test]
-fn a_history_ahead_of_the_current_epoch_is_started_from() {
+fn server_recovers_with_a_history_ahead_of_its_current_epoch() {
     let environment = zab().unmodified(Bounds {
         max_counter: 1,
         ..Bounds::new(3, 1, 0, 1).with_pending_saves()
@@ -418,7 +422,7 @@ fn a_history_ahead_of_the_current_epoch_is_started_from() {
 }
 
 #[test]
-fn a_search_ends_at_its_limit_and_says_so() {
+fn search_reports_that_it_stopped_at_the_state_limit() {
     let environment = zab().unmodified(Bounds::new(3, 2, 1, 0));
     let limits = Limits {
         max_states: Some(1000),
@@ -435,10 +439,11 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
     found
 }
 
-/// `spec/checked.txt` is written by `check --record`; here it is held against the catalogue.
+/// Parses the rows of `spec/checked.txt` for the Zab models, and asserts that they match the
+/// catalogue.
 fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
     let record = include_str!("../../spec/checked.txt");
-    // The model of the service and the other protocols hold their own rows against themselves.
+    // The service and the other protocols have their own tests for their rows.
     let of_protocol = |line: &&str| {
         let model = line.split(" | ").next().unwrap_or_default();
         !line.starts_with('#') && catalogue::find(model).is_some()
@@ -464,7 +469,7 @@ fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
     recorded
 }
 
-/// From so many states on a model takes too long to be explored in every run of the tests.
+/// Configurations with at least this many states are too slow for the default test run.
 const MANY: usize = 100_000;
 
 fn assert_recorded(wanted: impl Fn(usize) -> bool) {
@@ -479,12 +484,12 @@ fn assert_recorded(wanted: impl Fn(usize) -> bool) {
 }
 
 #[test]
-fn the_record_is_of_the_default_bounds_and_its_small_counts_are_right() {
+fn small_recorded_counts_are_correct() {
     assert_recorded(|distinct| distinct < MANY);
 }
 
 #[test]
-#[ignore = "minutes: what check does without a command"]
-fn the_large_counts_of_the_record_are_right() {
+#[ignore = "takes minutes; check --all explores the same configurations"]
+fn large_recorded_counts_are_correct() {
     assert_recorded(|distinct| distinct >= MANY);
 }

@@ -1,10 +1,12 @@
-//! What the search leaves out loses nothing: reduced and full exploration come to the same verdicts.
+//! Tests that reduced and unreduced searches reach the same verdicts.
 //!
-//! Spec: `spec/0-assumptions.md`, "Reductions". Small bounds, but the protocol as it should be in every
-//! model, and nearly all of its broken variants. What it must never do: call a reduction harmless where
-//! it was not compared; what is too large to be explored in full is counted.
+//! The tests use small bounds. They cover the unmodified protocol in each model and most mutants.
+//! Cases that are too large for an unreduced search are counted, so that the coverage cannot shrink
+//! unnoticed.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-#![allow(clippy::disallowed_macros)] // What a test prints is kept by its harness.
+#![allow(clippy::disallowed_macros)] // The test harness captures the output.
 
 use crate::bugs::case::Case;
 use crate::liveness::convergence::environment;
@@ -20,7 +22,7 @@ use stateright::Model as _;
 use std::collections::{BTreeSet, HashSet};
 use zab::{Mutant, State};
 
-/// The settings of a model with one reduction less, and with none.
+/// Returns the setting with each reduction disabled in turn, and finally with all disabled.
 fn fuller(reduced: Setting) -> [(&'static str, Setting); 4] {
     let keeps_obsolete = true;
     let (symmetry, heartbeats) = (false, true);
@@ -58,31 +60,31 @@ fn fuller(reduced: Setting) -> [(&'static str, Setting); 4] {
     ]
 }
 
-/// What an exploration says: how it ended, and each invariant that fell and each witness that was found,
-/// with its depth. (The depth of the whole search is no part of it: what has no effect can still arrive
-/// last of all.)
+/// The result of a search: how it ended, and the depth of each violation and witness. The total
+/// depth is excluded, because delivering an obsolete message can make an unreduced search deeper.
 #[derive(Debug, PartialEq)]
 struct Verdict {
     end: End,
     discoveries: Vec<(&'static str, usize)>,
 }
 
-/// More states than this are not explored here.
+/// The maximum number of states per search.
 const MANY: usize = 100_000;
 
-/// What is explored, whatever the reductions.
+/// The parameters of a search, except for the reductions.
 struct Question<'a> {
     bounds: Bounds,
     variant: Mutant,
     ids: &'a [&'static str],
     /// Whether to look for witnesses too.
     witnesses: bool,
-    /// Whether to end with the first invariant that falls.
+    /// Whether to stop at the first violation.
     stop_at_first: bool,
 }
 
 impl Question<'_> {
-    /// The answer, with how many states it took; `None` if they are too many.
+    /// Runs the search and returns its verdict and number of states, or `None` if it exceeds the
+    /// limit.
     fn ask(&self, setting: Setting) -> Option<(Verdict, usize)> {
         let environment = environment(setting, self.bounds, self.variant, self.ids, self.witnesses);
         let limits = Limits {
@@ -99,8 +101,8 @@ impl Question<'_> {
         (outcome.end != End::Stopped).then_some((verdict, outcome.distinct))
     }
 
-    /// Asks with and without reductions and compares the answers. `false` if it takes too many states
-    /// without any.
+    /// Asserts that all settings give the same verdict. Returns `false` if the unreduced search
+    /// exceeds the limit.
     fn compare(&self, what: &str, spec: &Spec) -> bool {
         let settings = fuller(spec.setting);
         let (_, none) = settings[settings.len() - 1];
@@ -118,7 +120,7 @@ impl Question<'_> {
     }
 }
 
-/// Small bounds with each kind of events that is not among the four numbers.
+/// Returns small bounds for each optional kind of event.
 fn of_each_kind() -> [(&'static str, Bounds); 10] {
     let joining = Some(Reconfiguration::of_range(1, 2, 3));
     let (one, two) = (Bounds::new(2, 1, 0, 0), Bounds::new(2, 2, 1, 0));
@@ -150,7 +152,7 @@ fn of_each_kind() -> [(&'static str, Bounds); 10] {
 }
 
 #[test]
-fn no_reduction_changes_a_verdict_or_a_depth_of_the_protocol_as_it_should_be() {
+fn reductions_preserve_verdicts_and_depths() {
     for (model, bounds) in [
         ("election", Bounds::new(3, 0, 0, 0)),
         ("election", Bounds::new(2, 0, 1, 1)),
@@ -182,14 +184,14 @@ fn no_reduction_changes_a_verdict_or_a_depth_of_the_protocol_as_it_should_be() {
     }
 }
 
-/// What is found, whatever the steps that it takes.
+/// Returns the ids of the violations and witnesses, without their depths.
 fn found(question: &Question, spec: &Spec) -> Option<BTreeSet<&'static str>> {
     let (verdict, _) = question.ask(spec.setting)?;
     Some(verdict.discoveries.into_iter().map(|(id, _)| id).collect())
 }
 
 #[test]
-fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
+fn por_preserves_verdicts() {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let pending = Bounds::new(3, 1, 0, 1).with_pending_saves();
     let ids = spec.invariants();
@@ -200,7 +202,7 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
         Bounds::new(2, 2, 1, 1),
         Bounds::new(4, 1, 1, 0),
         pending,
-        // A server that needs nobody else gives up only before its epoch has begun.
+        // A server that is a quorum by itself can time out only before its epoch starts.
         Bounds::new(1, 1, 1, 1).with_pending_saves(),
         Bounds::new(2, 2, 1, 1).with_pending_saves(),
         Bounds {
@@ -225,7 +227,8 @@ fn eager_steps_change_no_verdict_of_the_protocol_as_it_should_be() {
     }
 }
 
-/// What the servers have written, whatever their names, and what is left of the budget.
+/// Returns every reachable combination of storage contents and remaining budget, ignoring server
+/// ids.
 fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let environment = environment(spec.setting, bounds, Mutant::Unmodified, &[], false);
@@ -264,9 +267,10 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     writings
 }
 
-/// More than verdicts: whatever the servers can come to write, they can come to write with eager steps, at the same cost.
+/// This is stronger than equal verdicts: the reduction reaches the same storage contents with the
+/// same budgets.
 #[test]
-fn eager_steps_keep_nothing_from_being_written() {
+fn por_preserves_reachable_storage_contents() {
     for bounds in [
         Bounds::new(3, 1, 1, 0),
         Bounds::new(3, 0, 2, 0),
@@ -282,9 +286,10 @@ fn eager_steps_keep_nothing_from_being_written() {
     }
 }
 
-/// It need not be the same invariant that falls first: whoever knows sooner that something is committed refuses to lose it.
+/// A different invariant may be violated first, because a server that learns of a commit earlier
+/// rejects its truncation.
 #[test]
-fn eager_steps_hide_no_mutant_and_no_bug() {
+fn por_hides_no_mutant_or_bug() {
     let cases = cases::all().filter(|(_, case)| case.model == "zab");
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let (mut compared, mut passed) = (0, 0);
@@ -294,7 +299,7 @@ fn eager_steps_hide_no_mutant_and_no_bug() {
         ids.sort_unstable();
         ids.dedup();
         let Ok(bounds) = spec.sensible(case.bounds.with_por()) else {
-            continue; // They have kinds of events that eager steps are not for.
+            continue; // The reduction does not support these kinds of events.
         };
         let model = environment(spec.setting, bounds, case.variant, &ids, false);
         let limits = Limits {
@@ -303,7 +308,7 @@ fn eager_steps_hide_no_mutant_and_no_bug() {
         };
         let outcome = engine::search(&model, limits, &Progress::default());
         assert_eq!(outcome.end, End::Violation, "{name} is hidden in {bounds}");
-        // It is told in single steps, each of which the model has without any reduction of this kind.
+        // The counterexample is expanded into single steps of the unreduced model.
         let path = outcome.path(&model, &outcome.discoveries[0]);
         let last = &path.steps.last().expect("there are steps").state;
         let violated = model.property(outcome.discoveries[0].property);
@@ -315,7 +320,7 @@ fn eager_steps_hide_no_mutant_and_no_bug() {
 }
 
 #[test]
-fn no_reduction_hides_a_mutant_or_a_bug_or_changes_the_steps_that_it_takes() {
+fn reductions_preserve_counterexample_lengths() {
     let cases: Vec<_> = cases::all().collect();
     let mut compared = 0;
     for (name, case) in &cases {

@@ -1,4 +1,4 @@
-//! A broken variant of the protocol, searched by several members of a team.
+//! Tests a distributed search on a historical bug.
 
 use crate::mutants::cases;
 use distributed::{Hosts, connect};
@@ -6,11 +6,12 @@ use search::engine::{self, Limits, Progress};
 use std::net::TcpListener;
 use std::thread;
 
-/// How many states the first of so many members has counted, and its way to the violation.
+/// Searches with `count` workers. Returns the first worker's state count and its path to the
+/// violation.
 fn found(count: usize) -> (usize, String) {
-    // Its levels are large enough to be shared out.
+    // The levels of this search are large enough to be distributed.
     let bug = cases::all().find(|(name, _)| *name == "zk3911");
-    let (_, case) = bug.expect("it is a bug of the past");
+    let (_, case) = bug.expect("zk3911 is a historical bug");
     let free = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let address = |port: TcpListener| port.local_addr().expect("bound").to_string();
     let hosts = Hosts::new(Vec::from_iter(free).into_iter().map(address).collect());
@@ -35,7 +36,7 @@ fn found(count: usize) -> (usize, String) {
 }
 
 #[test]
-fn a_counterexample_does_not_depend_on_how_many_search() {
+fn counterexample_does_not_depend_on_the_number_of_workers() {
     let alone = found(1);
     assert!(alone.0 > 50_000, "{alone:?}");
     assert_eq!(found(4), alone);

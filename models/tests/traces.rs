@@ -1,5 +1,5 @@
-//! What a user sees when an invariant falls, for every mutant and every bug: that it is explained, that it
-//! survives in a file, and that it can be read.
+//! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
+//! and replayed.
 
 use crate::bugs::{self, elsewhere};
 use crate::cli::AllBounds;
@@ -46,7 +46,7 @@ fn of_others() -> impl Iterator<Item = Named> {
 
 type AllTold = Vec<(&'static str, TraceReport)>;
 
-/// The counterexample of each: its invariant catches it.
+/// Returns the counterexample of each case. Panics if a case violates no invariant.
 fn tell(cases: impl Iterator<Item = Named>) -> AllTold {
     let tell = |(name, case): Named| {
         let (_, told) = case.exploration().find_violation(name, LIMITS, true);
@@ -71,11 +71,11 @@ fn trace_of(name: &str) -> Trace {
     let mut all = of_zab();
     let (_, case) = all.find(|(known, _)| *known == name).expect("it is there");
     let (_, told) = case.exploration().find_violation(name, LIMITS, true);
-    told.expect("it falls").trace
+    told.expect("the case has a counterexample").trace
 }
 
-/// If one of these lengths changes, the protocol, its environment, the invariant or the mutant has:
-/// say why in the commit. Counted in states, the first one included.
+/// A change in these lengths means that the protocol, its environment, an invariant or a mutant
+/// changed. Explain it in the commit message. A length counts states, including the initial one.
 #[test]
 fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
     let recorded = include_str!("lengths.txt").lines();
@@ -96,7 +96,7 @@ fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
 }
 
 #[test]
-fn every_counterexample_says_which_values_break_its_invariant() {
+fn every_counterexample_names_the_violating_values() {
     for (name, told) in all_told() {
         let trace = &told.trace;
         let why = trace.explanation.as_deref().unwrap_or_default();
@@ -107,7 +107,7 @@ fn every_counterexample_says_which_values_break_its_invariant() {
             .iter()
             .any(|kind| kind.card().name == trace.model)
         {
-            continue; // Their words for who takes part are their own.
+            continue; // These protocols use other names for their participants.
         }
         let names_one = ["server", "client", "epoch", "ensemble"].iter();
         let names_one = names_one.into_iter().any(|word| why.contains(word));
@@ -119,7 +119,7 @@ fn every_counterexample_says_which_values_break_its_invariant() {
 }
 
 #[test]
-fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_protocol() {
+fn zab_explanations_agree_with_the_predicates() {
     let broken: Mutex<BTreeSet<&str>> = Mutex::default();
     for (_, case) in mutants::cases::all() {
         let spec = catalogue::find(case.model).expect("a case names a model");
@@ -145,12 +145,12 @@ fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_protocol()
     let broken = broken.into_inner().expect("no panic");
     assert!(
         broken.len() >= 12,
-        "too few fall to say something: {broken:?}"
+        "too few invariants were violated for a meaningful test: {broken:?}"
     );
 }
 
 #[test]
-fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_service() {
+fn service_explanations_agree_with_the_predicates() {
     let ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
     for mutant in service::mutants::ALL {
         let case = mutant.case();
@@ -180,7 +180,7 @@ fn what_is_explained_is_what_the_predicates_say_in_every_state_of_the_service() 
 }
 
 #[test]
-fn a_counterexample_that_is_saved_is_replayed_to_the_same_tale() {
+fn saved_counterexamples_replay_identically() {
     let folder = tempfile::tempdir().expect("a folder");
     for (name, told) in all_told() {
         let file = folder.path().join(name);
@@ -193,7 +193,8 @@ fn a_counterexample_that_is_saved_is_replayed_to_the_same_tale() {
     }
 }
 
-/// The text of a file with the counterexample of `gap_accepted`, after a change: why it is refused.
+/// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
+/// from replaying it.
 fn refusal(change: impl FnOnce(&mut Value)) -> String {
     static SAVED: OnceLock<Trace> = OnceLock::new();
     let trace = SAVED.get_or_init(|| trace_of("gap_accepted"));
@@ -205,7 +206,7 @@ fn refusal(change: impl FnOnce(&mut Value)) -> String {
     change(&mut value);
     std::fs::write(&file, value.to_string()).expect("it can be written");
     match files::file(&file, model_of) {
-        Ok(_) => "nothing is refused".to_owned(),
+        Ok(_) => "the file was accepted".to_owned(),
         Err(error) => {
             let named = file.display().to_string();
             assert!(error.starts_with(&named), "{error} names the file");
@@ -215,7 +216,7 @@ fn refusal(change: impl FnOnce(&mut Value)) -> String {
 }
 
 #[test]
-fn a_step_that_was_tampered_with_is_refused_with_its_number() {
+fn rejects_a_modified_step_and_reports_its_number() {
     let refused = refusal(|file| file["steps"][4]["action"]["deliver"]["from"] = json!(3));
     assert!(refused.starts_with(": step 5 is not possible"), "{refused}");
     let refused = refusal(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
@@ -246,7 +247,7 @@ fn a_step_that_was_tampered_with_is_refused_with_its_number() {
 }
 
 #[test]
-fn a_file_whose_last_step_is_gone_breaks_nothing_and_is_refused() {
+fn rejects_a_trace_without_its_last_step() {
     let refused = refusal(|file| {
         file["steps"].as_array_mut().expect("steps").pop();
     });
@@ -254,13 +255,13 @@ fn a_file_whose_last_step_is_gone_breaks_nothing_and_is_refused() {
 }
 
 #[test]
-fn a_file_of_the_protocol_as_it_should_be_does_not_fit_the_steps_of_a_mutant() {
+fn rejects_a_mutant_trace_for_the_unmodified_protocol() {
     let refused = refusal(|file| file["variant"] = json!("Unmodified"));
     assert!(refused.contains("step 10"), "{refused}");
 }
 
 #[test]
-fn a_file_that_names_what_this_check_does_not_know_is_refused() {
+fn rejects_unknown_names_and_fields() {
     for (field, value) in [
         ("model", "raft"),
         ("variant", "NoSuchVariant"),
@@ -292,7 +293,7 @@ fn a_file_that_names_what_this_check_does_not_know_is_refused() {
 }
 
 #[test]
-fn a_file_that_is_not_there_or_no_trace_is_refused_with_its_name() {
+fn rejects_missing_and_invalid_files_and_reports_the_path() {
     let folder = tempfile::tempdir().expect("a folder");
     let refused = |path: PathBuf| match files::file(&path, model_of) {
         Ok(_) => panic!("{} was taken", path.display()),
@@ -315,7 +316,7 @@ fn a_file_that_is_not_there_or_no_trace_is_refused_with_its_name() {
 
 fn assert_narrow(text: &str) {
     for line in text.lines() {
-        // An address cannot be broken into lines.
+        // A URL cannot be wrapped.
         let is_address = line.trim_start().starts_with("http://");
         let width = line.chars().count();
         assert!(width <= columns() || is_address, "{width} columns: {line}");
@@ -342,21 +343,21 @@ fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
 }
 
 #[test]
-fn a_counterexample_has_no_colours_where_nobody_looks() {
+fn plain_output_has_no_colours_and_marks_changes() {
     let trace = trace_of("gap_accepted");
     let text = trace.text(&trace.title(), Palette::PLAIN);
     assert!(!text.contains('\x1b'));
     assert!(
         text.contains("  > s1 LEADING, discovery"),
-        "what has changed is marked: {text}"
+        "changed servers are marked: {text}"
     );
     assert!(
         text.contains("    s2 LOOKING;"),
-        "and what has not is not: {text}"
+        "unchanged servers are not marked: {text}"
     );
 }
 
-/// Runs that end early, whose numbers are small.
+/// Returns limits that end a search early, so that the reported numbers are small.
 fn short() -> Limits {
     Limits {
         max_states: Some(300),
@@ -427,7 +428,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 }
 
 #[test]
-fn bounds_that_somebody_chose_may_leave_an_invariant_vacuous_and_default_bounds_may_not() {
+fn vacuous_invariants_fail_only_with_default_bounds() {
     let spec = catalogue::find("zab").expect("it is there");
     let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
     let vacuous = summary::invariant_results(&runs)
@@ -568,12 +569,12 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
     assert_eq!(names("elsewhere"), others.collect::<Vec<_>>());
 }
 
-/// A report as a program would read it.
+/// Serializes a report and parses it again, as a consumer would.
 fn parsed(report: &Value) -> Value {
     serde_json::from_str(&format!("{report:#}")).expect("a report is JSON")
 }
 
-/// A state near the beginning, and a place among its actions whose action changes nothing.
+/// Returns a shallow state and the index of one of its actions that changes nothing.
 fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
     let mut states = model.init_states();
     for _ in 0..6 {
@@ -624,9 +625,9 @@ fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
     let start = model.init_states().remove(0);
     let mut actions = Vec::new();
     model.actions(&start, &mut actions);
-    let told_to_lead = |action: &_| model.format_action(action) == "server 1 is told to lead";
+    let told_to_lead = |action: &_| model.format_action(action) == "server 1 is elected leader";
     let action = actions.into_iter().find(told_to_lead);
-    let action = action.expect("the election may say so");
+    let action = action.expect("the oracle can elect server 1");
     let shown = model.format_step(&start, action).expect("it is a step");
     let lines: Vec<_> = shown.lines().collect();
     assert_eq!(

@@ -1,6 +1,9 @@
-//! What can happen in a settled state.
+//! The actions of the unbounded model.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". What it must never do: leave out a step of the model with budgets.
+//! Every step of the bounded model must be covered by one of these actions or by the normalization
+//! that follows it.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::model::{SearchCache, Unbounded, role};
 use super::quotient;
@@ -13,49 +16,55 @@ use std::fmt;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Message, Role, State};
 
-/// How a server loses its role; `None` if it has none.
+/// The crash or timeout that ends the role of a server, or `None` if the server is already LOOKING.
 pub type RoleLoss = Option<model::Action>;
 pub type RoleLosses = SmallVec<[RoleLoss; 3]>;
 
-/// One thing that can happen.
+/// One step of the unbounded model. Most variants combine several steps of the bounded model.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// As with budgets.
+    /// A single step of the bounded model.
     Step(model::Action),
-    /// A server joins the leader that has proposed this epoch to it.
+    /// A server loses its role and joins the leader that sent the NewEpoch message `by`.
     Join {
         lost: RoleLoss,
         by: Interned<Envelope>,
     },
-    /// A server with pending saves crashes, and starts again.
+    /// A server with pending saves crashes and restarts.
     Restart(model::Action),
-    /// Two servers lose their roles, or one that is a quorum by itself, named twice. [`Self::BeginEpoch`] follows, and nothing else. It is a step of its own because
-    /// very many states are the same after it: so the ways to begin an epoch are tried once for all of them.
+    /// Two servers lose their roles. A server that is a quorum by itself is listed twice. Only
+    /// [`Self::BeginEpoch`] can follow. This is a separate step because many states become equal
+    /// after it, so the ways to start an epoch are explored only once for all of them.
     StepDown([(ServerId, RoleLoss); 2]),
-    /// A server begins the epoch after `accepted`. Which epoch that is among those that others know of is open: it may be one of them, or lie `apart`, before
-    /// the next one.
+    /// A server starts the epoch after `accepted`. Renumbering removes the gaps between epochs, so
+    /// both cases are explored: the new epoch has the next known number, or (`apart`) it lies in a
+    /// gap before that number.
     BeginEpoch {
         server: ServerId,
         accepted: Epoch,
         apart: bool,
-        /// Who promises it first; nobody if the server is a quorum by itself, or proposes it in vain.
+        /// The server that promises first. `None` if the leader is a quorum by itself or receives
+        /// no promise.
         first: Option<ServerId>,
     },
-    /// A leader proposes other members.
+    /// A leader proposes a new membership.
     Reconfigure(ServerId),
-    /// A leader takes a snapshot, and keeps what this learner has not acknowledged: it has given up those that are further behind.
+    /// A leader takes a snapshot and retains the transactions that `waits_for` has not
+    /// acknowledged. It has disconnected any learners that are further behind.
     Compact {
         server: ServerId,
         waits_for: Option<ServerId>,
     },
 }
 
-/// Whether an epoch is about to begin. Nobody loses a role before that, so the mark of such a state is that no timeout is left.
+/// Returns whether the state lies between [`Action::StepDown`] and [`Action::BeginEpoch`]. No
+/// server can time out there, so an empty timeout budget marks such a state.
 pub fn is_between_epochs(world: &World) -> bool {
     world.budget.timeouts == 0
 }
 
 impl Unbounded {
+    /// Appends all enabled actions.
     pub fn all_actions(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
         if is_between_epochs(world) {
             return self.epoch_starts(memory, world, actions);
@@ -63,7 +72,8 @@ impl Unbounded {
         let mut steps = Vec::new();
         self.environment.actions_of_servers(world, &mut steps);
         if self.bounds.election {
-            // All is said already.
+            // The initial state already contains every message, so only steps that change a server
+            // matter.
             let changes = |step: &model::Action| {
                 let taken = self.environment.step_of(world, *step);
                 taken.is_some_and(|taken| taken.after != world.server(taken.server))
@@ -71,7 +81,8 @@ impl Unbounded {
             return actions.extend(steps.into_iter().filter(changes).map(Action::Step));
         }
         let active_epochs = self.active_epochs(world);
-        // An epoch that does not begin comes to nothing. So nothing else happens until it has its promises.
+        // The model omits epochs that never start, so a proposed epoch collects its promises before
+        // any other step.
         let waits = |id: &ServerId| {
             active_epochs
                 .of(*id)
@@ -91,8 +102,8 @@ impl Unbounded {
         }
     }
 
-    /// Every way in which servers can lose their roles, to join a leader or to begin an epoch. While a leader is `waiting` for promises they can only
-    /// join that one.
+    /// Appends the actions in which servers lose their roles to join a leader or start an epoch.
+    /// While a leader is `waiting` for promises, servers can join only that leader.
     fn other_roles(
         &self,
         world: &World,
@@ -100,7 +111,8 @@ impl Unbounded {
         waiting: Option<ServerId>,
         actions: &mut Vec<Action>,
     ) {
-        // In order, what becomes of pending saves is decided before the next epoch: nobody reports to it while it has any.
+        // In a sorted run, pending saves are flushed or lost before the next epoch starts. A server
+        // sends no AckEpoch while it has pending saves.
         let is_saving = |id| self.bounds.is_in_order() && !world.server(id).unsaved.is_empty();
         let may_end = waiting.is_none() && !world.ids().any(is_saving);
         let is_crash = |lost: &model::Action| matches!(lost, model::Action::Crash { .. });
@@ -130,7 +142,8 @@ impl Unbounded {
         }
     }
 
-    /// What a step of the model with budgets is here, if it is not a part of another one.
+    /// Appends the actions for a step of the bounded model. Elections, timeouts and crashes have
+    /// none, because they are parts of combined actions.
     fn as_actions(&self, world: &World, step: model::Action, actions: &mut Vec<Action>) {
         match step {
             model::Action::Elect { .. }
@@ -155,10 +168,10 @@ impl Unbounded {
         }
     }
 
-    /// Every way in which servers without a role can begin an epoch.
+    /// Appends every way in which a LOOKING server can start an epoch.
     fn epoch_starts(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
         let latest = quotient::epochs(&memory.parts, world, self.retain()).ilog2();
-        // In order it is the next one, or the latest once more.
+        // In a sorted run, the new epoch follows the latest epoch or reuses its number.
         let in_order = self.bounds.is_in_order();
         let earliest = if in_order {
             latest.saturating_sub(1)
@@ -193,7 +206,8 @@ impl Unbounded {
         self.bounds.members.is_none() && membership.observers.contains(id)
     }
 
-    /// Whether a server needs nobody to begin an epoch, once it has lost its role in this way.
+    /// Returns whether a server can start an epoch by itself after it loses its role through
+    /// `lost`.
     pub fn is_quorum_alone(&self, world: &World, server: ServerId, lost: RoleLoss) -> bool {
         let leader = server;
         let then = [
@@ -209,7 +223,8 @@ impl Unbounded {
         leads.is_some_and(|process| !discovers(&process))
     }
 
-    /// How a server can lose its role: `None` if it has none.
+    /// Returns the distinct ways in which a server can lose its role. The list includes `None` if
+    /// the server is LOOKING.
     pub fn role_losses(
         &self,
         world: &World,
@@ -226,7 +241,8 @@ impl Unbounded {
             let step = self.environment.step_at(process, timeout);
             step.is_some_and(|step| looks(step.after))
         };
-        // Where nothing is lost by it, a crash is a timeout. A broken server may start as something else.
+        // A crash that loses nothing is equivalent to a timeout. A mutant may restart in a
+        // different state, so it always needs the crash.
         let committed = process.state.as_ref().map(State::committed);
         let loses = !process.unsaved.is_empty()
             || committed > Some(Zxid::ZERO)
@@ -243,7 +259,8 @@ impl Unbounded {
 }
 
 impl Action {
-    /// The step of the model with budgets that it is, or ends with.
+    /// Returns the step of the bounded model that represents this action in diagrams and trace
+    /// files.
     pub fn step(self) -> model::Action {
         match self {
             Self::Step(step) | Self::Restart(step) => step,
@@ -261,12 +278,12 @@ impl Action {
     }
 }
 
-/// In words.
+/// Describes the action in one line.
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Step(step) => write!(f, "{step:?}"),
-            Self::Restart(crash) => write!(f, "{crash:?}, and starts again"),
+            Self::Restart(crash) => write!(f, "{crash:?}, and restarts"),
             Self::Join { lost, by } => {
                 lost.iter().try_for_each(|lost| write!(f, "{lost:?}; "))?;
                 write!(f, "server {} follows server {}: {:?}", by.dst, by.src, *by)
@@ -274,11 +291,12 @@ impl fmt::Debug for Action {
             Self::StepDown([one, other]) => {
                 let describe = |(server, lost): (ServerId, RoleLoss)| match lost {
                     Some(lost) => format!("{lost:?}"),
-                    None => format!("server {server} looks for a leader"),
+                    None => format!("server {server} is LOOKING"),
                 };
-                match one == other {
-                    true => f.write_str(&describe(one)),
-                    false => write!(f, "{}; {}", describe(one), describe(other)),
+                if one == other {
+                    f.write_str(&describe(one))
+                } else {
+                    write!(f, "{}; {}", describe(one), describe(other))
                 }
             }
             Self::BeginEpoch {
@@ -290,15 +308,15 @@ impl fmt::Debug for Action {
                 let epoch = accepted.0 + 1;
                 write!(f, "server {server} leads, and proposes epoch {epoch}")?;
                 if apart {
-                    f.write_str(", which lies before every later one")?;
+                    f.write_str(" (the later epochs are renumbered)")?;
                 }
                 first.map_or(Ok(()), |first| write!(f, "; server {first} promises it"))
             }
-            Self::Reconfigure(server) => write!(f, "server {server} proposes other members"),
+            Self::Reconfigure(server) => write!(f, "server {server} proposes a new membership"),
             Self::Compact { waits_for, .. } => {
                 write!(f, "{:?}", self.step())?;
                 waits_for.map_or(Ok(()), |peer| {
-                    write!(f, ", but keeps what server {peer} lacks")
+                    write!(f, ", but retains the transactions that server {peer} lacks")
                 })
             }
         }

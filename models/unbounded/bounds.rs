@@ -1,31 +1,34 @@
-//! What an ensemble has, and how much may be alive in it at one moment.
+//! Bounds of the unbounded model. They limit the contents of one state, not the length of a run.
 
 use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
 use crate::zab::state::Budget;
 use clap::Args;
 use std::fmt;
 
-/// The bounds that the other models do not have, as the command line has them.
+/// The command-line options that apply only to the unbounded model.
 #[derive(Args, Clone, Copy, Debug, Default)]
-#[command(next_help_heading = "Of the model unbounded")]
-#[group(id = "Alive")]
+#[command(next_help_heading = "Unbounded model")]
+#[group(id = "Unbounded")]
 pub struct Options {
-    /// Leave out steps after which a server or a datagram knows of more than N epochs at one moment, to be done sooner
+    /// Skip steps after which the state refers to more than N epochs. This shortens the search
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=40))]
     pub epochs: Option<u8>,
-    /// Transactions that not every server has, at one moment [default: 1, and 0 with --election]
+    /// Maximum number of transactions in a history that some server does not have yet [default: 1,
+    /// or 0 with --election]
     #[arg(long = "max-in-flight", value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
     pub max_in_flight: Option<u8>,
-    /// Let earlier epochs go on beside later ones, in every order: far more states. It is always so with observers or other members
+    /// Interleave the steps of different epochs in every order, which needs far more states. Always
+    /// enabled with observers or a reconfiguration
     #[arg(long, default_value_t = false)]
     pub overlap: bool,
-    /// The servers hold their elections themselves. check run explores the election alone then, with any number of rounds; check live everything
+    /// Use the real leader election. `check run` then explores only the election, with any number
+    /// of rounds. `check live` explores all phases
     #[arg(long, default_value_t = false, conflicts_with = "overlap")]
     pub election: bool,
 }
 
 impl Options {
-    /// The bounds for an ensemble like that of a model with budgets.
+    /// Combines these options with the servers and features of `ensemble`.
     pub fn of(self, ensemble: budgets::Bounds) -> Bounds {
         Bounds {
             epochs: self.epochs,
@@ -39,48 +42,54 @@ impl Options {
     }
 }
 
-/// The bounds of the model without budgets. None of them is a total for the run.
+/// The bounds of the unbounded model. None of them limits the total number of events in a run,
+/// except as described for `wipes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     pub servers: u8,
     pub observers: u8,
     pub weights: Weights,
+    /// The maximum number of transactions in a history that some server does not have yet.
     pub max_in_flight: u8,
-    /// If not all.
+    /// The maximum number of epochs that one state may refer to, or `None` for no limit.
     pub epochs: Option<u8>,
-    /// Whether earlier epochs go on beside later ones even where that leads to nothing else.
+    /// Whether steps of different epochs are interleaved even if sorting them by epoch would be
+    /// sound.
     pub overlap: bool,
     pub pending_saves: bool,
-    /// Whether services take snapshots, any number of them.
+    /// Whether servers can take snapshots, any number of times.
     pub snapshots: bool,
-    /// Whether disks fail their saves, any number of times.
+    /// Whether saves can fail, any number of times.
     pub disk_errors: bool,
-    /// Whether the disks of observers are replaced, any number of times. An empty disk lacks everything: so `max_in_flight` is a total then.
+    /// Whether observers can lose their disks, any number of times. An empty disk lacks every
+    /// transaction, so `max_in_flight` then limits the total number of writes.
     pub wipes: bool,
-    /// The voters that take turns with the first ones, any number of times.
+    /// The voters that alternate with the initial voters, any number of times.
     pub members: Option<Reconfiguration>,
-    /// Whether datagrams stay that have no effect on the protocol as it should be.
+    /// Whether the network keeps messages that have no effect on the unmodified protocol.
     pub unreduced: bool,
-    /// Whether the servers hold their elections themselves.
+    /// Whether the servers run the real election instead of the oracle.
     pub election: bool,
 }
 
-/// The number of the write that replaces the members. Those before are the two contents that other writes have.
+/// The number of the write that is a reconfiguration. Numbers 1 and 2 are the two payloads of
+/// ordinary writes.
 pub const RECONFIG_WRITE: u8 = 3;
 
 impl Bounds {
-    /// Three servers that hold their elections.
+    /// Three servers that run the real election.
     pub const ELECTION: Self = Self {
         election: true,
         ..Self::new(3, 0)
     };
 
-    /// Plain servers, all epochs, and saves that are durable at once.
+    /// Returns bounds with equal voters, no limit on epochs, and saves that are durable at once.
     pub const fn new(servers: u8, max_in_flight: u8) -> Self {
         Self::like(budgets::Bounds::new(servers, 0, 0, 0), max_in_flight)
     }
 
-    /// The ensemble of a model with budgets, in which any number of times may happen what may happen there at all.
+    /// Returns bounds with the same servers as a bounded model. Each kind of event that has a
+    /// budget there is unlimited here.
     pub const fn like(bounds: budgets::Bounds, max_in_flight: u8) -> Self {
         Self {
             servers: bounds.servers,
@@ -99,7 +108,7 @@ impl Bounds {
         }
     }
 
-    /// The same with at most so many epochs alive.
+    /// Limits the number of epochs that one state may refer to.
     pub const fn with_epochs(self, epochs: u8) -> Self {
         Self {
             epochs: Some(epochs),
@@ -107,7 +116,7 @@ impl Bounds {
         }
     }
 
-    /// The same with epochs that overlap.
+    /// Interleaves the steps of different epochs.
     pub const fn with_overlap(self) -> Self {
         Self {
             overlap: true,
@@ -115,8 +124,8 @@ impl Bounds {
         }
     }
 
-    /// Whether an epoch is over before the next one begins. Any run can be put into that order, if nobody ever goes back to an earlier epoch:
-    /// that is, if all have a vote.
+    /// Returns whether the model explores only runs that are sorted by epoch. Every run can be
+    /// sorted if no server returns to an earlier epoch, which is true when all servers are voters.
     pub fn is_in_order(&self) -> bool {
         self.all_vote() && !self.overlap && !self.unreduced
     }
@@ -149,12 +158,14 @@ impl Bounds {
         }
     }
 
-    /// The options of the model with budgets that name this ensemble: 1 for what happens.
+    /// Returns the equivalent options of the bounded model, with a budget of 1 for each enabled
+    /// kind of event.
     pub fn shared(&self) -> budgets::Bounds {
         self.with_budgets(1, 1, budgets::Bounds::new(self.servers, 2, 1, 0))
     }
 
-    /// The bounds of the environment. Its budgets are given back after each step, so that the rules of what is obsolete never change.
+    /// Returns the bounds of the underlying bounded model. Its budgets are restored after each
+    /// step, so the obsolete-message rule always assumes that more faults can follow.
     pub fn uncounted(&self) -> budgets::Bounds {
         const ANY: u8 = Budget::UNCOUNTED;
         let rest = budgets::Bounds::new(self.servers, ANY, ANY, ANY);
@@ -176,7 +187,7 @@ impl Bounds {
         }
     }
 
-    /// The bounds as options of the command line.
+    /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
         let mut flags = format!(
             "--servers {} --max-in-flight {}",

@@ -1,4 +1,5 @@
-//! The model without budgets as `check` explores and explains it: a state is one of the model with budgets.
+//! Implements [`Checked`] for the unbounded model. Its states have the same type as those of the
+//! bounded model, so most methods delegate.
 
 use super::action::Action;
 use super::bounds::Bounds;
@@ -43,7 +44,7 @@ impl Checked for Unbounded {
     fn reason(&self, before: &World, action: &Action) -> Option<String> {
         match action {
             Action::Step(step) => self.environment.reason(before, step),
-            _ => None, // It is made of several.
+            _ => None, // A combined action runs several handlers.
         }
     }
 
@@ -103,7 +104,7 @@ impl Checked for Unbounded {
         let bounds = self.bounds;
         (pruned_steps > 0).then(|| {
             format!(
-                "{NAME} {bounds}: {} steps led to more epochs, and were left out",
+                "{NAME} {bounds}: skipped {} steps that exceed the limit on epochs",
                 grouped(pruned_steps as usize)
             )
         })

@@ -1,7 +1,10 @@
-//! The election that the servers hold, with any number of crashes, timeouts and rounds.
+//! The real election with any number of crashes, timeouts and rounds.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "The election". Rounds are not durable. So with crashes for free, everything that can ever be said can be
-//! on its way at once, and each server back at its start: that is the first state here. What it must never do: leave out something that can be said.
+//! Election rounds are not durable. With unlimited crashes, a run can therefore first send every
+//! possible message and then return each server to its initial state. The model uses that saturated
+//! state as its initial state.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use crate::zab::model::Environment;
 use crate::zab::node::Inbox;
@@ -10,22 +13,24 @@ use search::intern::Interned;
 use std::collections::HashSet;
 use types::{Epoch, ServerId};
 
-/// So many rounds are told apart in an epoch: the first, and a later one for each server. In all later ones the same can be said and done.
+/// Returns the number of rounds that the model distinguishes in an epoch: the first round and one
+/// later round per server. All later rounds allow the same messages and steps.
 fn rounds(environment: &Environment) -> u32 {
     u32::from(environment.size()) + 1
 }
 
-/// No disk begins with so late an epoch. Only a server that takes itself for a quorum gets there.
+/// The highest epoch that the model tracks. No initial disk has this epoch; only a mutant that
+/// treats one server as a quorum reaches it.
 const LAST_EPOCH: Epoch = Epoch(3);
 
-/// Whether a server is in one of the rounds that are told apart.
+/// Returns whether the round and epoch of a server are within the tracked range.
 pub fn is_tracked_round(environment: &Environment, process: &CachedProcess) -> bool {
     let mut states = process.state.iter();
     process.mark.accepted_epoch <= LAST_EPOCH
         && states.all(|state| state.role().round().count <= rounds(environment))
 }
 
-/// The same servers, with everything on its way that they can ever say.
+/// Returns `world` with every message in flight that the servers can ever send.
 pub fn saturated(environment: &Environment, world: &World) -> World {
     let mut inboxes: Vec<Inbox> = world.nodes.iter().map(|node| node.inbox.clone()).collect();
     let count = |inboxes: &[Inbox]| inboxes.iter().map(Inbox::len).sum::<usize>();
@@ -47,7 +52,7 @@ pub fn saturated(environment: &Environment, world: &World) -> World {
     next
 }
 
-/// Adds what a server says in any state to which what is on its way can bring it.
+/// Adds every message that a server sends in any state that it can reach with its current inbox.
 fn send_everything(
     environment: &Environment,
     id: ServerId,
@@ -89,9 +94,9 @@ mod tests {
     use types::Round;
     use zab::Message;
 
-    /// So no round after them has anything new.
+    /// This supports the claim that further rounds add no behaviour.
     #[test]
-    fn in_every_round_after_the_first_the_same_can_be_said() {
+    fn all_rounds_after_the_first_send_the_same_messages() {
         let model = unmodified(Bounds::ELECTION);
         for world in model.init_states() {
             let sent_in = |count| -> HashSet<_> {

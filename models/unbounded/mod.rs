@@ -1,10 +1,12 @@
-//! The replication protocol without budgets: any number of crashes, timeouts, elections, epochs and writes.
+//! The unbounded model of Zab: any number of crashes, timeouts, elections, epochs and writes.
 //!
-//! Spec: `spec/12-unbounded-model.md`. The same environment as that of the model zab, whose budgets are given back after each step and
-//! whose states are taken for one if they differ only in numbers (`quotient.rs`). So there are finitely many, as long as only so many
-//! transactions are under way at one moment (`bounds.rs`).
+//! The model wraps the bounded model `zab`. It restores the budgets after each step and merges
+//! states that differ only in their epoch numbers and in the prefix that all histories share
+//! (`quotient.rs`). The state space is finite if the number of transactions in flight is limited
+//! (`bounds.rs`).
 //!
-//! May use: `zab`, `explore`, `search`, `display`.
+//! Spec: `spec/12-unbounded-model.md`. This module may depend on `zab`, `explore`, `search` and
+//! `display`.
 
 pub mod action;
 pub mod bounds;
@@ -27,11 +29,12 @@ use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
 use bounds::Bounds;
 use zab::Mutant;
 
-pub const ABOUT: &str = "the replication protocol with any number of crashes, timeouts, elections and writes, as long as only so much is alive at one moment";
+/// The description of the model in `check list`.
+pub const ABOUT: &str = "Zab with any number of crashes, timeouts, elections and writes, and a limit on transactions in flight";
 
-/// What `check` explores. Larger ones: `spec/0-assumptions.md`, "Without budgets".
+/// The recorded configurations. `spec/0-assumptions.md` lists larger ones.
 pub const BOUNDS: &[Bounds] = &[
-    // Some invariants need two transactions to be put to the test.
+    // Some invariants are vacuous with fewer than two transactions.
     Bounds::new(3, 2),
     Bounds::new(3, 1).with_overlap().with_epochs(3),
     Bounds {
@@ -63,15 +66,15 @@ pub const BOUNDS: &[Bounds] = &[
     Bounds::ELECTION,
 ];
 
-/// What is asked where members are replaced.
+/// The invariants that need a reconfiguration.
 const RECONFIG_INVARIANTS: [&str; 2] = ["reconfigured_by_both", "activated_after_commit"];
 
-/// The protocol as it should be.
+/// Builds the model of the unmodified protocol.
 pub fn unmodified(bounds: Bounds) -> Unbounded {
     Unbounded::new(bounds, Mutant::Unmodified, &invariants(bounds))
 }
 
-/// The invariants that can be put to the test within `bounds`.
+/// Returns the ids of the invariants that apply within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
     ids.retain(|id| bounds.members.is_some() || !RECONFIG_INVARIANTS.contains(id));

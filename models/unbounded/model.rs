@@ -1,6 +1,7 @@
-//! The steps between settled states.
+//! The transition relation of the unbounded model.
 //!
-//! What it must never do: leave out a step of the model with budgets.
+//! A transition applies an action (`steps.rs`), normalizes the result (`normalize.rs`), and
+//! converts it to canonical form (`quotient.rs`).
 
 use super::action::{Action, is_between_epochs};
 use super::bounds::Bounds;
@@ -18,16 +19,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use types::{ServerId, Zxid};
 use zab::{Mutant, Role};
 
-/// An ensemble without budgets.
+/// The unbounded model of an ensemble.
 pub struct Unbounded {
     pub environment: Environment,
     pub bounds: Bounds,
     properties: Vec<Property<Self>>,
-    /// Steps that were left out, because more epochs would have been alive after them.
+    /// The number of steps that were skipped because they exceed the limit on epochs.
     pub pruned_steps: AtomicU64,
 }
 
-/// What a search remembers from one state to the next.
+/// The caches for one search.
 #[derive(Default)]
 pub struct SearchCache {
     pub(super) steps: successors::SuccessorCache,
@@ -35,11 +36,12 @@ pub struct SearchCache {
     verdicts: EvaluationCache,
 }
 
-/// So many can be told apart. The protocol as it should be never comes to that.
+/// The limit on epochs per state if the bounds set none. Epoch sets are 64-bit masks. The
+/// unmodified protocol never reaches this limit.
 const MAX_LIVE_EPOCHS: u8 = 40;
 
 impl Unbounded {
-    /// An ensemble of a variant of the protocol, checking the invariants with these ids.
+    /// Builds a model that checks the invariants in `ids`.
     pub fn new(bounds: Bounds, variant: Mutant, ids: &[&str]) -> Self {
         let setting = Setting {
             keeps_obsolete: bounds.election,
@@ -53,7 +55,8 @@ impl Unbounded {
         Self::of(environment, bounds)
     }
 
-    /// An ensemble of which is asked whether it gets to work: from every state, so epochs overlap; and with an election there is more than that.
+    /// Builds a model for the liveness check. The check starts from every state, so epochs overlap.
+    /// With the real election, the model includes all four phases.
     pub fn for_liveness(bounds: Bounds, variant: Mutant) -> Self {
         if !bounds.election {
             return Self::new(bounds.with_overlap(), variant, &[]);
@@ -79,13 +82,13 @@ impl Unbounded {
         }
     }
 
-    /// The settled state for one of the model with budgets; `None` if too much is alive in it.
+    /// Converts a state to canonical form. Returns `None` if the state exceeds the limit on epochs.
     pub fn canonical(&self, memory: &SearchCache, world: &World) -> Option<World> {
         let parts = &memory.parts;
         let (mut next, numbering) =
             quotient::canonical(&self.environment, parts, world, self.retain());
         if numbering.trims() {
-            // Datagrams that said different things may say the same now.
+            // Trimming the shared prefix can make different messages equal, so normalize again.
             let normalize = self.normalize(memory, next);
             return self.canonical(memory, &normalize);
         }
@@ -95,7 +98,7 @@ impl Unbounded {
         }
         next.budget = Budget::of(&self.environment.bounds);
         if self.repeats_a_zxid(&next) {
-            next.budget.writes -= 1; // What is written next has another content.
+            next.budget.writes -= 1; // Give the next write a different payload, so that the invariants see the conflict.
         }
         if is_between_epochs(world) {
             next.budget.timeouts = 0;
@@ -104,19 +107,21 @@ impl Unbounded {
         Some(next)
     }
 
-    /// What stays as it is when a state is settled. A disk that is wiped loses what all had.
+    /// Returns the information that renumbering must retain. With wipes, no prefix is trimmed,
+    /// because a wiped disk loses even the shared transactions.
     pub fn retain(&self) -> Retain {
         Retain {
             leaders: !self.bounds.is_in_order(),
-            after: match self.bounds.wipes {
-                true => Zxid::ZERO,
-                false => Retain::MINIMAL.after,
+            after: if self.bounds.wipes {
+                Zxid::ZERO
+            } else {
+                Retain::MINIMAL.after
             },
             ..Retain::MINIMAL
         }
     }
 
-    /// Whether a leader would give out a zxid again that was given out before. Only a broken one does.
+    /// Returns whether a leader is about to reuse a zxid. Only a mutant does this.
     fn repeats_a_zxid(&self, world: &World) -> bool {
         world.ids().any(|id| {
             let state = world.server(id).get().state.as_ref();
@@ -125,17 +130,20 @@ impl Unbounded {
         })
     }
 
-    /// What an action leads to; `None` if it changes nothing, or too much is alive after it.
+    /// Returns the state after an action, or `None` if the action changes nothing or exceeds the
+    /// bounds.
     pub fn successor(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
         let next = self.taken(memory, world, action)?;
-        let next = match self.bounds.election {
-            true => self.in_the_election(next)?,
-            false => self.canonical(memory, &self.normalize(memory, next))?,
+        let next = if self.bounds.election {
+            self.in_the_election(next)?
+        } else {
+            self.canonical(memory, &self.normalize(memory, next))?
         };
         (next != *world).then_some(next)
     }
 
-    /// A state of the election with its budgets given back; `None` if a server is in a round that is like an earlier one.
+    /// Restores the budgets of an election state. Returns `None` if a server is beyond the tracked
+    /// rounds.
     fn in_the_election(&self, mut world: World) -> Option<World> {
         world.budget = Budget::of(&self.environment.bounds);
         world.fingerprint = HashSums::of(&world).seal(world.budget);
@@ -144,7 +152,7 @@ impl Unbounded {
         world.ids().all(is_tracked_round).then_some(world)
     }
 
-    /// Whether a leader may write: its history is not too long yet.
+    /// Returns whether the leader has fewer transactions in flight than the limit.
     pub fn can_write(&self, world: &World, server: ServerId) -> bool {
         let state = world.server(server).get().state.as_ref();
         state.is_some_and(|state| {
@@ -159,13 +167,13 @@ impl Unbounded {
     }
 }
 
-/// What a server does, unless it is down.
+/// Returns the role of a server, or `None` if it is down.
 pub fn role(world: &World, server: ServerId) -> Option<&Role<Writes>> {
     let state = world.server(server).get().state.as_ref();
     state.map(zab::State::role)
 }
 
-/// The model with budgets.
+/// Returns the bounded model that this model wraps.
 pub fn spec(bounds: Bounds) -> &'static Spec {
     let name = if bounds.election { "election" } else { "zab" };
     catalogue::find(name).expect("it is in the catalogue")

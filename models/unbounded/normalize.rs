@@ -1,6 +1,9 @@
-//! What follows a step by itself: servers say what they can say, and forget what is over.
+//! Normalizes the state after each step: sends all messages that servers can send without changing
+//! state, and removes roles and messages that can have no further effect.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". What it must never do: take away something that could happen.
+//! Normalization must not disable any step that matters to an invariant.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::action::is_between_epochs;
 use super::model::{SearchCache, Unbounded, role};
@@ -14,20 +17,21 @@ use smallvec::SmallVec;
 use types::{Epoch, ServerId};
 use zab::{Message, Role, Stage, State, StateSummary};
 
-/// What a server says of the epoch that it leads.
+/// An epoch that a server leads or has proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LedEpoch {
     pub epoch: Epoch,
+    /// The current epoch and last zxid of the leader when it proposed the epoch.
     had: StateSummary,
-    /// Whether it has begun: a quorum has promised it.
+    /// Whether the epoch has started, which means that a quorum has promised it.
     pub has_begun: bool,
 }
 
-/// For each server the epoch that it leads, if anything can still happen in it.
+/// The epochs that can still make progress, indexed by leader.
 #[derive(Hash)]
 pub struct ActiveEpochs {
     all: SmallVec<[Option<LedEpoch>; 5]>,
-    /// Where epochs come one after the other: all before this one are over.
+    /// In a sorted run, the latest epoch. All earlier epochs have ended.
     latest: Epoch,
     is_between_epochs: bool,
 }
@@ -44,7 +48,8 @@ impl ActiveEpochs {
 }
 
 impl Unbounded {
-    /// The epochs that go on. Where they come one after the other, that is the latest one, until the next is about to begin.
+    /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
+    /// servers step down to start the next one.
     pub fn active_epochs(&self, world: &World) -> ActiveEpochs {
         let (in_order, is_between_epochs) = (self.bounds.is_in_order(), is_between_epochs(world));
         let promises = world
@@ -62,12 +67,14 @@ impl Unbounded {
         }
     }
 
-    /// The state in which everything is said, and nobody has a role that can come to nothing.
+    /// Sends all possible messages, drops irrelevant ones, and makes servers step down from roles
+    /// that cannot make progress.
     pub fn normalize(&self, memory: &SearchCache, world: World) -> World {
-        let mut world = match is_between_epochs(&world) {
-            // Whoever gives up says nothing.
-            true => quotient::without_hearsay(&self.environment, &memory.parts, world),
-            false => self.send_all(memory, world),
+        let mut world = if is_between_epochs(&world) {
+            // Servers that have stepped down send nothing.
+            quotient::without_hearsay(&self.environment, &memory.parts, world)
+        } else {
+            self.send_all(memory, world)
         };
         let active_epochs = self.active_epochs(&world);
         let by = fingerprint(&active_epochs);
@@ -84,11 +91,12 @@ impl Unbounded {
                 .step_at(world.server(server), model::Action::Timeout(server));
             let next = steps_down
                 .and_then(|step| self.environment.after_step(&memory.steps, &world, step));
-            world = next.expect("who is not established can give up");
+            world = next.expect("a server that is not an established leader can time out");
         }
     }
 
-    /// The state after all steps that only say something: what is on its way need not arrive, so they take no possibility away.
+    /// Takes all steps that only send messages, until a fixed point. This disables nothing, because
+    /// a message in flight does not have to arrive.
     pub fn send_all(&self, memory: &SearchCache, world: World) -> World {
         let (environment, parts) = (&self.environment, &memory.parts);
         let mut world = quotient::without_hearsay(environment, parts, world);
@@ -117,10 +125,11 @@ impl Unbounded {
         }
     }
 
-    /// A node without what has had its effect, or can have none but to keep somebody from something.
+    /// Removes the messages and fields of a node that have had their effect or that could only
+    /// block a step.
     fn pruned(&self, node: Interned<Node>, active_epochs: &ActiveEpochs) -> Interned<Node> {
         let process = &node.process.process;
-        // It is about to promise a later epoch.
+        // A LOOKING server between epochs is about to promise a later epoch.
         let looks = matches!(
             process.state.as_ref().map(State::role),
             Some(Role::Looking(_))
@@ -148,26 +157,29 @@ impl Unbounded {
             _ => {}
         }
         let node = intern(&self.environment, node, process, inbox.collect());
-        // Which of the epochs that are over a server has promised makes no difference.
+        // All promises for ended epochs are equivalent, so use the latest ended epoch.
         let mark = node.process.mark;
-        match mark.current_epoch < mark.accepted_epoch
+        let promised_ended_epoch = mark.current_epoch < mark.accepted_epoch
             && mark.accepted_epoch < active_epochs.latest
-            && node.process.unsaved.is_empty()
-        {
-            true => quotient::with_accepted_epoch(
+            && node.process.unsaved.is_empty();
+        if promised_ended_epoch {
+            quotient::with_accepted_epoch(
                 &self.environment,
                 node,
                 Epoch(active_epochs.latest.0 - 1),
-            ),
-            false => node,
+            )
+        } else {
+            node
         }
     }
 
-    /// Whether a server is done with an epoch once it has promised a later one. Without a vote it may come back.
+    /// Returns whether a server ignores an epoch once it has promised a later one. A non-voter can
+    /// return to an earlier epoch.
     fn forgets(&self, id: ServerId) -> bool {
         self.environment.always_votes(id) && !self.bounds.unreduced
     }
 
+    /// Returns whether a message to `node` can still have a relevant effect.
     fn matters(
         &self,
         node: Interned<Node>,
@@ -196,24 +208,27 @@ impl Unbounded {
                 Some(LedEpoch { had, .. }) => {
                     (had.current_epoch, had.last_zxid) == (*current_epoch, *last_zxid)
                 }
-                // Who promises an epoch that nobody leads is never answered. It can only take what was said there before.
+                // No server leads this epoch, so a promise gets no response. A non-voter can still
+                // join the epoch to receive its old messages.
                 None => {
                     !self.environment.always_votes(node.id)
                         && has_leader_message(&node, envelope.src, epoch)
                 }
             },
-            // Before its epoch has begun a leader gives up if it is promised nothing.
+            // Before its epoch starts, a report without a promise can only make the leader step
+            // down.
             Message::AckEpoch(zab::AckEpoch { promise, .. }) => {
                 own.is_some_and(|own| own.has_begun || *promise) && !is_handled()
             }
-            // What it would be answered with, the leader says by itself.
+            // The leader sends its response to this Ack unprompted (see `responses.rs`).
             Message::Ack(_) => !is_handled(),
             _ => true,
         }
     }
 }
 
-/// Whether a datagram acknowledges what its recipient has yet to propose. No server says such a thing, but a stranger may.
+/// Returns whether a message acknowledges a transaction that its recipient has not proposed yet.
+/// Only a forged message does.
 fn is_premature(process: &Process, envelope: &Envelope) -> bool {
     let Message::Ack(zab::Ack { epoch, zxid }) = envelope.message else {
         return false;
@@ -223,7 +238,8 @@ fn is_premature(process: &Process, envelope: &Envelope) -> bool {
     epoch > storage.accepted_epoch || (leads && zxid > storage.history.last_zxid())
 }
 
-/// Whether nothing can come of a server's role any more. An established leader stays all the same: something is asked of it.
+/// Returns whether the role of a server cannot make progress. An established leader is never idle,
+/// because invariants refer to it.
 fn is_idle(world: &World, active_epochs: &ActiveEpochs, server: ServerId) -> bool {
     match role(world, server) {
         Some(Role::Following(follower)) => {
@@ -236,7 +252,8 @@ fn is_idle(world: &World, active_epochs: &ActiveEpochs, server: ServerId) -> boo
     }
 }
 
-/// Whether something is on its way that a leader has for a learner in an epoch.
+/// Returns whether a synchronization or broadcast message from `leader` in epoch `of` is in flight
+/// to the learner.
 fn has_leader_message(learner: &Node, leader: ServerId, of: Option<Epoch>) -> bool {
     let mut inbox = learner
         .inbox

@@ -1,7 +1,10 @@
-//! One state for all that differ only in numbers.
+//! The canonical form of a state.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "The quotient". Epochs are called 0, 1, 2, ... in their order, and what every server has
-//! is left out of all histories. What it must never do: take two states for one of which something else can become.
+//! Epochs are renumbered 0, 1, 2, ... in their order, and the prefix that every server has is
+//! trimmed from all histories. Two states may share a canonical form only if they have equivalent
+//! futures.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::stable_prefix::stable_prefix;
 use crate::zab::model::Environment;
@@ -19,30 +22,30 @@ use zab::invariants::Record;
 use zab::renumber::Numbers;
 use zab::{Entry, Message, Role, State, Storage};
 
-/// What a search remembers of the parts of states.
+/// Caches of transformed nodes and records for one search.
 #[derive(Default)]
 pub struct QuotientCache {
-    /// A node without hearsay, by number.
+    /// Nodes with their unread fields cleared, keyed by node.
     plain: Cache<Interned<Node>>,
-    /// A node without the proposals of leaders that have gone.
+    /// Nodes without irrelevant messages, keyed by node and active epochs.
     pub(super) current: Cache<Interned<Node>>,
-    /// What a node tells, by its number and what is left out.
+    /// Node summaries, keyed by node and trimmed prefix.
     summary: Cache<&'static NodeSummary>,
-    /// A node with other numbers.
+    /// Renumbered nodes.
     nodes: Cache<Interned<Node>>,
-    /// A record with other numbers.
+    /// Renumbered records.
     records: Cache<Interned<Record<u8>>>,
-    /// What followers may say of the epochs that they have accepted.
+    /// FollowerInfo messages, keyed by sender, recipient and accepted epoch.
     pub(super) follower_info: Cache<Interned<Envelope>>,
-    /// The steps of a node that only say something.
+    /// The steps of each node that only send messages.
     pub(super) responses: Cache<&'static Responses>,
 }
 
-/// Steps that leave a server as it is.
+/// Steps that send messages and leave the server unchanged.
 pub type Responses = Vec<&'static LocalStep>;
 
 impl QuotientCache {
-    /// Makes room for more.
+    /// Enlarges the caches.
     pub fn grow(&mut self) {
         self.plain.grow();
         self.current.grow();
@@ -54,19 +57,20 @@ impl QuotientCache {
     }
 }
 
-/// What the numbers of a state depend on.
+/// The facts about one node that determine the numbering of a state.
 struct NodeSummary {
-    /// The epochs that a server and the datagrams for it know of: a bit for each.
+    /// The epochs that the server and its inbox refer to, as a bit mask.
     epochs: u64,
-    /// Those that it has promised.
+    /// The epochs that the server has promised, as a bit mask.
     promised: u64,
-    /// The epochs that it has taken over, with the later ones that it has promised then.
+    /// The pairs (current epoch, accepted epoch) in its storage values in which the accepted epoch
+    /// is later.
     later: SmallVec<[(Epoch, Epoch); 4]>,
-    /// What all of its histories begin with, and what no datagram for it can make it lose.
+    /// The prefix of its history that no message in flight can remove.
     stable_prefix: SmallVec<[Entry<u8>; 4]>,
 }
 
-/// The epochs that are alive in a state, and the end of the beginning that all have.
+/// The epochs that a state refers to, and the last zxid of the prefix to trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Numbering {
     pub epochs: u64,
@@ -74,19 +78,20 @@ pub struct Numbering {
     cut: Zxid,
 }
 
-/// What stays as it is when a state is settled.
+/// The information that renumbering retains.
 #[derive(Clone, Copy, Debug)]
 pub struct Retain {
-    /// Whether epochs stay known that were promised and came to nothing.
+    /// Whether to retain promised epochs that never started.
     pub promises: bool,
-    /// Whether it stays known who has led earlier epochs.
+    /// Whether to retain the leaders of earlier epochs in the record.
     pub leaders: bool,
-    /// Transactions after this one stay, even if every server has them.
+    /// Transactions after this zxid are retained even if every server has them.
     pub after: Zxid,
 }
 
 impl Retain {
-    /// For invariants: what can come to nothing, and what all have, makes no difference to them.
+    /// The setting for safety checks. The invariants depend neither on promises for epochs that
+    /// never start nor on the shared prefix.
     pub const MINIMAL: Self = Self {
         promises: false,
         leaders: true,
@@ -95,12 +100,12 @@ impl Retain {
 }
 
 impl Numbering {
-    /// Whether transactions are left out that were not before.
+    /// Returns whether this numbering trims any transaction.
     pub fn trims(self) -> bool {
         self.cut > Zxid::ZERO
     }
 
-    /// Whether nothing would change.
+    /// Returns whether renumbering would change nothing.
     fn is_canonical(self) -> bool {
         let all = self.epochs | self.promised;
         self.cut == Zxid::ZERO && self.epochs & (self.epochs + 1) == 0 && all == self.epochs
@@ -110,7 +115,7 @@ impl Numbering {
         self.epochs >> epoch.0 & 1 == 1
     }
 
-    /// How many epochs are alive, but for the one before the first.
+    /// Returns the number of epochs that the state refers to, not counting epoch 0.
     pub fn alive(self) -> u32 {
         self.epochs.count_ones() - 1
     }
@@ -126,7 +131,7 @@ impl Numbering {
     }
 }
 
-/// The state without what may as well be otherwise.
+/// Clears the fields and messages of every node that no later step depends on.
 pub fn without_hearsay(
     environment: &Environment,
     parts: &QuotientCache,
@@ -138,7 +143,7 @@ pub fn without_hearsay(
     world
 }
 
-/// The state in which the numbers of all that is alive follow each other, and how it came to that.
+/// Returns the canonical form of a state and the numbering that produced it.
 pub fn canonical(
     environment: &Environment,
     parts: &QuotientCache,
@@ -158,7 +163,7 @@ pub fn canonical(
     let known = |epoch| numbering.knows(epoch);
     let record = || {
         let mut record = world.record.renumbered(&numbering.numbers(), known);
-        // No epoch before the latest one is begun again: who has led it makes no difference.
+        // Epochs before the latest one cannot start again, so their leaders do not matter.
         let over = record.leaders.iter_mut().rev().skip(1);
         over.filter(|_| !retain.leaders).for_each(|(_, leaders)| {
             if leaders.len() == 1 {
@@ -171,8 +176,8 @@ pub fn canonical(
     (next, numbering)
 }
 
-/// The record of a world whose servers have other numbers already. What stays of a change of the members that is left out has been
-/// proposed and delivered.
+/// Renumbers the record of a state whose servers are already renumbered. A trimmed membership
+/// change remains in the snapshots, so the record lists it as proposed and delivered.
 fn with_members(
     environment: &Environment,
     parts: &QuotientCache,
@@ -199,7 +204,7 @@ fn with_members(
     })
 }
 
-/// The state in which a number is free before `epoch` and what is later.
+/// Increments `epoch` and all later epochs, which leaves the number `epoch` unused.
 pub fn apart(
     environment: &Environment,
     parts: &QuotientCache,
@@ -227,7 +232,7 @@ pub fn apart(
     next
 }
 
-/// The epochs that anybody knows of in a settled state.
+/// Returns the epochs that a canonical state refers to, as a bit mask.
 pub fn epochs(parts: &QuotientCache, world: &World, retain: Retain) -> u64 {
     numbering(parts, world, retain).epochs
 }
@@ -250,7 +255,7 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
         let same = first.iter().zip(other).take_while(|(a, b)| a == b);
         stable_prefix.min(same.count())
     });
-    // A change of the members is left out whole.
+    // Trim the proposal of a membership change only together with its activation.
     let is_change = |entry: &Entry<u8>| transaction::is_change(entry.txn);
     let last_change = first[..stable_prefix].iter().rposition(is_change);
     let open = last_change.filter(|index| first[*index].txn != transaction::ACTIVATE);
@@ -262,8 +267,8 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
     let (mut epochs, promised) = all.clone().fold((1, 1), |(epochs, promised), summary| {
         (epochs | summary.epochs, promised | summary.promised)
     });
-    // That a server has promised a later epoch than that which it has taken over must remain true: its history may be on the way
-    // to another one.
+    // Preserve the fact that the accepted epoch of a server is above its current epoch. Such a
+    // server may be partway through synchronization with a later leader.
     let mut later: SmallVec<[_; 12]> = all
         .flat_map(|summary| summary.later.iter().copied())
         .collect();
@@ -274,7 +279,7 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
             epochs |= 1 << accepted.0;
         }
     }
-    // Which leader was the last one stays known.
+    // Always retain the epoch of the most recent leader.
     let last = world
         .record
         .leaders
@@ -289,7 +294,7 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
 }
 
 impl Process {
-    /// The same without what no later step reads.
+    /// Clears the fields that no later step reads.
     pub fn without_hearsay(&self) -> Self {
         let unsaved = self.unsaved.iter().cloned();
         Self {
@@ -303,7 +308,7 @@ impl Process {
     }
 }
 
-/// A server whose epochs have other numbers.
+/// Maps the epochs of a server through `epoch`.
 pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> Process {
     let to = Numbers {
         cut: Zxid::ZERO,
@@ -313,13 +318,13 @@ pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> 
     renumbered_process(process, &to)
 }
 
-/// A node without what may as well be otherwise.
+/// Clears the fields and messages of a node that no later step depends on.
 fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
     let process = &node.process.process;
     let others = (1..=environment.size()).map(ServerId);
     let others = others.filter(|id| *id != node.id).collect();
     let mut process = process.without_hearsay();
-    // It answers each, whether it has heard of it or not.
+    // A leader responds to every server, whether or not that server is in its active set.
     if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
         leader.active = others;
     }
@@ -328,7 +333,7 @@ fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
     intern(environment, node, process, inbox.collect())
 }
 
-/// A leader that hears of this learner alone, or of none.
+/// Sets the active learners of a leader to `learner` only, or to none.
 pub fn with_active_learner(
     environment: &Environment,
     parts: &QuotientCache,
@@ -345,7 +350,7 @@ pub fn with_active_learner(
     })
 }
 
-/// A server that has promised this epoch, whatever it had promised before.
+/// Replaces the accepted epoch of a server with `epoch`.
 pub fn with_accepted_epoch(
     environment: &Environment,
     node: Interned<Node>,
@@ -358,7 +363,7 @@ pub fn with_accepted_epoch(
     };
     let mut process = renumbered_process(&node.process, &to).without_hearsay();
     if let Some(Role::Looking(election)) = process.state.as_mut().map(State::role_mut) {
-        election.round = Round::default(); // The election is held elsewhere.
+        election.round = Round::default(); // The oracle does not use rounds.
     }
     intern(environment, node, process, node.inbox.clone())
 }
@@ -395,7 +400,7 @@ fn renumbered_process(
     }
 }
 
-/// The node with another process and inbox.
+/// Interns a node with the id of `node` and the given process and inbox.
 pub(super) fn intern(
     environment: &Environment,
     node: Interned<Node>,
@@ -404,7 +409,8 @@ pub(super) fn intern(
 ) -> Interned<Node> {
     inbox.sort_by_key(|envelope| envelope.order());
     inbox.dedup();
-    // One of two equal saves is enough. Otherwise promises that came to nothing would pile up before a disk that is slow.
+    // Merge equal consecutive saves. Otherwise, promises for epochs that never start would
+    // accumulate without limit on a slow disk.
     for index in (1..process.unsaved.len()).rev() {
         if process.unsaved[index] == process.unsaved[index - 1] {
             process.unsaved.remove(index);
@@ -417,7 +423,7 @@ pub(super) fn intern(
 }
 
 impl NodeSummary {
-    /// What a node tells if everything up to `cut` is left out.
+    /// Summarizes a node, assuming that all transactions up to `cut` are trimmed.
     fn of(node: &Node, cut: Zxid) -> Self {
         let (seen, promised) = (Cell::new(0), Cell::new(0));
         let into = |all: &Cell<u64>, epoch: Epoch| {

@@ -1,7 +1,9 @@
-//! What a server can say while it stays as it is.
+//! Computes the messages that a server can send without changing its state.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". Questions that were answered are dropped; so a leader says by itself all that it would answer to
-//! anybody. What it must never do: make up an answer. Each one is the production handlers'.
+//! The model drops requests that have been handled, so a leader sends unprompted every response
+//! that any request could cause. The production handlers generate each response.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::quotient::{QuotientCache, Responses};
 use crate::zab::model::{Action, Environment};
@@ -12,8 +14,8 @@ use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, Lineage, Message, State};
 
-/// The steps of a server that leave it as it is: by what is on its way to it, by what its followers may say at any time, and by a
-/// leader's heartbeat.
+/// Returns the steps that send messages and leave the server unchanged. They are triggered by its
+/// inbox, by a FollowerInfo from any peer, and by the heartbeat of a leader.
 pub fn of(
     environment: &Environment,
     parts: &QuotientCache,
@@ -35,8 +37,9 @@ pub fn of(
     })
 }
 
-/// What a leader with a snapshot answers to a report from long ago, before all that it keeps. Such a report may always be on its
-/// way, though nothing is left here of what lay between.
+/// Returns the response of a leader with a snapshot to an AckEpoch whose history is older than the
+/// leader's log. Such an AckEpoch can always be in flight, although the canonical form no longer
+/// represents that history.
 fn offer(environment: &Environment, node: &Node, to: ServerId) -> Option<&'static LocalStep> {
     let process = &node.process.process;
     let state = process.state.as_ref()?;
@@ -67,7 +70,7 @@ fn offer(environment: &Environment, node: &Node, to: ServerId) -> Option<&'stati
     Some(Box::leak(Box::new(step)))
 }
 
-/// The FollowerInfo of a server that has accepted an epoch.
+/// Returns the FollowerInfo message of a server that has accepted `accepted_epoch`.
 pub fn follower_info(
     environment: &Environment,
     parts: &QuotientCache,

@@ -1,6 +1,7 @@
-//! What a server has for good: the beginning of its history that nothing on its way to it can take away.
+//! Computes the stable prefix of a server: the transactions that no message in flight can remove
+//! from its history.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "The quotient". What it must never do: count a transaction that a step could still remove.
+//! Spec: `spec/12-unbounded-model.md`.
 
 use crate::zab::node::Node;
 use crate::zab::state::Writes;
@@ -8,10 +9,11 @@ use smallvec::SmallVec;
 use types::Zxid;
 use zab::{Difference, Entry, Message, Role, Stage, State, Storage};
 
-/// A beginning of a history.
+/// A prefix of a history.
 pub type StablePrefix = SmallVec<[Entry<u8>; 4]>;
 
-/// What all histories of a server begin with, and all that it may be given.
+/// Returns the longest prefix that is shared by the server's histories (in memory, pending and on
+/// disk) and by every history that a message in flight could give it.
 pub fn stable_prefix(node: &Node) -> StablePrefix {
     let process = &node.process;
     let mut stable_prefix: StablePrefix = whole(&process.disk).cloned().collect();
@@ -39,7 +41,8 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
             | Message::Inform(_) => {}
         }
     }
-    // A leader that waits for more promises may still take over a history that it was told of.
+    // A leader that is waiting for more promises may still adopt a history that a follower has
+    // reported.
     if let Some(Role::Leading(leader)) = process.state.as_ref().map(State::role)
         && let Stage::NewEpoch { reports, .. } = &leader.stage
     {
@@ -50,14 +53,14 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
     stable_prefix
 }
 
-/// Every transaction of a history.
+/// Returns every transaction of a history, including those in its snapshot.
 fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
     let snapshot = storage.history.snapshot();
     let later = storage.history.after(snapshot.zxid);
     snapshot.state.iter().chain(later)
 }
 
-/// Keeps what another history begins with, too.
+/// Shortens the prefix to the part that it shares with `other`.
 fn share<'a>(stable_prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
     let same = other
         .zip(&*stable_prefix)
@@ -70,7 +73,7 @@ fn end(stable_prefix: &mut StablePrefix, last: Zxid) {
     stable_prefix.retain(|entry| entry.zxid <= last);
 }
 
-/// Keeps what stays whatever a step makes of the history.
+/// Shortens the prefix to the part that survives a synchronization step.
 fn survive(stable_prefix: &mut StablePrefix, step: &Difference<Writes>) {
     match step {
         Difference::Diff { after, .. } => end(stable_prefix, *after),

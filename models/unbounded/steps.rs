@@ -1,6 +1,6 @@
-//! What a server does in one step here: a role that it takes up, after it has lost another one.
+//! Executes the actions of the unbounded model as sequences of steps of the bounded model.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "Fewer steps". What it must never do: anything that the handlers would not do in the steps that it is made of.
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::action::{Action, RoleLoss};
 use super::bounds::RECONFIG_WRITE;
@@ -17,7 +17,8 @@ impl Unbounded {
         self.environment.successor(&memory.steps, world, step)
     }
 
-    /// The state right after an action, before anybody else has said anything.
+    /// Returns the state after an action and before normalization, or `None` if the action has no
+    /// effect.
     pub fn taken(&self, memory: &SearchCache, world: &World, action: Action) -> Option<World> {
         match action {
             Action::Step(action) => self.step(memory, world, action),
@@ -27,9 +28,10 @@ impl Unbounded {
                     .active_epochs(world)
                     .of(by.src)
                     .is_some_and(|led_epoch| !led_epoch.has_begun);
-                match waits && self.bounds.is_in_order() {
-                    true => self.promise_received(memory, &looking, by.src, by.dst),
-                    false => self.joined(memory, &looking, by),
+                if waits && self.bounds.is_in_order() {
+                    self.promise_received(memory, &looking, by.src, by.dst)
+                } else {
+                    self.joined(memory, &looking, by)
                 }
             }
             Action::Restart(crash) => Some(self.without_role(memory, world, Some(crash))),
@@ -50,9 +52,10 @@ impl Unbounded {
                     ..world.clone()
                 };
                 let (environment, parts) = (&self.environment, &memory.parts);
-                let mut world = match apart {
-                    true => quotient::apart(environment, parts, &world, Epoch(accepted.0 + 1)),
-                    false => world,
+                let mut world = if apart {
+                    quotient::apart(environment, parts, &world, Epoch(accepted.0 + 1))
+                } else {
+                    world
                 };
                 match first {
                     Some(first) => {
@@ -61,7 +64,8 @@ impl Unbounded {
                         self.promise_received(memory, &sent, server, first)
                     }
                     None if self.is_quorum_alone(&world, server, None) => {
-                        // It has promised that epoch in vain, to somebody else.
+                        // The server promised `accepted` to another leader, whose epoch never
+                        // started.
                         let node = &mut world.nodes[usize::from(server.0) - 1];
                         *node = quotient::with_accepted_epoch(environment, *node, accepted);
                         self.proposed(memory, &world, server, accepted)
@@ -88,7 +92,7 @@ impl Unbounded {
         }
     }
 
-    /// The state after a server has proposed the epoch after `accepted`, and has made its own promise durable.
+    /// Makes a LOOKING server propose the epoch after `accepted` and flush its own promise.
     fn proposed(
         &self,
         memory: &SearchCache,
@@ -111,8 +115,8 @@ impl Unbounded {
         Some(self.flushed(memory, world, server))
     }
 
-    /// The state after a server has proposed an epoch that nobody promises, and has given up. `None` if nothing is left of that but its own promise, as
-    /// it should be.
+    /// Makes a server propose an epoch that receives no promise, and then step down. Returns `None`
+    /// if only its own promise changed, which is always true for the unmodified protocol.
     fn failed_proposal(
         &self,
         memory: &SearchCache,
@@ -132,7 +136,8 @@ impl Unbounded {
             .then(|| self.without_role(memory, &proposed, Some(model::Action::Timeout(server))))
     }
 
-    /// The state after a server without a role has taken up the proposal of an epoch. Before a new promise is durable nothing comes of it.
+    /// Makes a LOOKING server follow the sender of a NewEpoch message and receive it. A new promise
+    /// is flushed in the same step, because it has no effect until it is durable.
     fn joined(
         &self,
         memory: &SearchCache,
@@ -143,14 +148,16 @@ impl Unbounded {
         let follows = self.step(memory, looking, model::Action::Elect { server, leader })?;
         let next = self.step(memory, &follows, model::Action::Deliver(by))?;
         let promised = Some(looking.server(server).mark.accepted_epoch);
-        Some(match by.message.epoch() > promised {
-            true => self.flushed(memory, next, server),
-            false => next,
+        let is_new_promise = by.message.epoch() > promised;
+        Some(if is_new_promise {
+            self.flushed(memory, next, server)
+        } else {
+            next
         })
     }
 
-    /// The state after somebody has promised the epoch that `leader` proposes, and the leader has info of it; `None` if that server promises
-    /// nothing.
+    /// Makes `first` promise the epoch that `leader` proposes, and delivers that promise to the
+    /// leader. Returns `None` if `first` does not promise.
     fn promise_received(
         &self,
         memory: &SearchCache,
@@ -183,16 +190,17 @@ impl Unbounded {
         self.step(memory, &promised, model::Action::Deliver(ack_epoch))
     }
 
-    /// The state in which all that a server has saved so far is durable. Before that it says nothing.
+    /// Flushes all pending saves of a server, which releases the messages that wait for them.
     fn flushed(&self, memory: &SearchCache, mut world: World, server: ServerId) -> World {
         for _ in 0..world.server(server).unsaved.len() {
             let next = self.step(memory, &world, model::Action::Flush(server));
-            world = next.expect("there is something to be saved");
+            world = next.expect("the server has a pending save");
         }
         world
     }
 
-    /// A server is LOOKING after it has lost its role, if it had one.
+    /// Applies the crash or timeout `lost`, and restarts a crashed server, so that the server is
+    /// LOOKING.
     pub fn without_role(&self, memory: &SearchCache, world: &World, lost: RoleLoss) -> World {
         let after = lost.and_then(|lost| self.step(memory, world, lost));
         let after = match lost {
@@ -205,7 +213,7 @@ impl Unbounded {
     }
 }
 
-/// Whether a server leads, and has no epoch to propose yet.
+/// Returns whether a server is a prospective leader that has not chosen its epoch yet.
 pub fn discovers(process: &Process) -> bool {
     match process.state.as_ref().map(State::role) {
         Some(Role::Leading(leader)) => matches!(leader.stage, Stage::Discovery { .. }),

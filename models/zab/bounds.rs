@@ -1,4 +1,4 @@
-//! How far a model is explored: the size of the ensemble and a budget for each kind of event.
+//! Bounds of a model: the size of the ensemble and a budget for each kind of event.
 
 use clap::Args;
 use std::fmt;
@@ -6,62 +6,64 @@ use std::str::FromStr;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet, Weight};
 
-/// The bounds of a model. Every budget is a total for the whole run of the ensemble.
+/// The bounds of a model. Each budget limits the total number of such events in one run, over all
+/// servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
 pub struct Bounds {
-    /// Servers with a vote, 1 to 6
+    /// Number of voters, 1 to 6
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=6))]
     pub servers: u8,
-    /// Servers without a vote, at most 2
+    /// Number of observers, at most 2
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=2))]
     pub observers: u8,
-    /// Transactions that clients ask for
+    /// Number of client writes
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = budget())]
     pub writes: u8,
-    /// How often a server gives up its leader or its followers and goes LOOKING
+    /// Number of timeouts after which a leader or follower goes LOOKING
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = budget())]
     pub timeouts: u8,
-    /// How often a server crashes; each may restart
+    /// Number of server crashes. A crashed server can restart
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub crashes: u8,
-    /// How often all servers crash at once
+    /// Number of power outages, which crash all servers at once
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub outages: u8,
-    /// How often a disk fails a save, so that the server stops (needs --pending-saves)
+    /// Number of failed saves, each of which stops its server (needs --pending-saves)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub disk_errors: u8,
-    /// How often the disk of an observer is replaced by an empty one (needs --observers)
+    /// Number of times that the disk of an observer is replaced by an empty one (needs --observers)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub wipes: u8,
-    /// How often a leader hears no more from one server, and goes on with the others; in the model links: how often a server finds
-    /// that it can speak with others than before
+    /// Number of times that a leader loses contact with one learner. In the model `links`: number
+    /// of times that a server detects a change in its set of reachable peers
     #[arg(long = "link-failures", value_name = "N", default_value_t = 0, value_parser = budget())]
     pub link_failures: u8,
-    /// How often a server's service takes a snapshot and older transactions are dropped
+    /// Number of snapshots. Each snapshot lets its server discard older transactions
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub snapshots: u8,
-    /// Saves become durable later, in order, and a crash loses any suffix of them, or leaves a part of the first that is lost;
-    /// otherwise they are durable at once
+    /// Make saves durable in a later step, in order. A crash can lose the newest saves and leave
+    /// the first lost save partly written. Without this flag, saves are durable at once
     #[arg(long, default_value_t = false)]
     pub pending_saves: bool,
-    /// Malformed votes in the network from the beginning, each for another server (half of --servers at most)
+    /// Number of malformed votes that are in the network at the start, each addressed to a
+    /// different server (at most half of --servers)
     #[arg(long = "malformed-votes", value_name = "N", default_value_t = 0, value_parser = budget())]
     pub malformed_votes: u8,
-    /// The last counter of an epoch: with a small one the leader moves on to new epochs
+    /// Highest zxid counter in an epoch. A small value forces the leader to start new epochs
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub max_counter: u32,
-    /// What the vote of each server counts, as `3,1,0`; otherwise 1
+    /// Vote weight of each server, for example `3,1,0` [default: 1 for every server]
     #[arg(long, default_value_t = Weights::EQUAL, hide_default_value = true)]
     pub weights: Weights,
-    /// Leave nothing out: heartbeats are steps, datagrams without an effect stay, and servers are told apart
+    /// Disable all reductions: explore heartbeats, keep obsolete messages, and do not use symmetry
     #[arg(long, default_value_t = false)]
     pub unreduced: bool,
-    /// Take at once what can only help, and late what can only hinder: far fewer states, the same verdicts, and now and then a longer
-    /// counterexample
+    /// Use partial-order reduction. Verdicts are unchanged; counterexamples may be longer
     #[arg(long = "por", default_value_t = false)]
     pub por: bool,
-    /// Which write makes whom the voters, as `1=2,3`; servers that have no part before are added
+    /// Make one write a reconfiguration. With `1=2,3`, the first write makes servers 2 and 3 the
+    /// voters. Servers that are not yet in the ensemble are added
     #[arg(long)]
     pub reconfigure: Option<Reconfiguration>,
 }
@@ -69,36 +71,38 @@ pub struct Bounds {
 /// A write that replaces the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reconfiguration {
-    /// The number of the write.
+    /// The number of the write, starting at 1.
     pub write: u8,
-    /// The voters from then on: a bit for each id from 1 to 6.
+    /// The new voters, as a bit mask in which bit `id` is set for each voter (ids 1 to 6).
     voters: u8,
 }
 
 impl Reconfiguration {
-    /// Write number `write` makes server `first` to `last` the voters.
+    /// Returns the reconfiguration in which write number `write` makes servers `first..=last` the
+    /// voters.
     pub const fn of_range(write: u8, first: u8, last: u8) -> Self {
         let voters = (1 << (last + 1)) - (1 << first);
         Self { write, voters }
     }
 
+    /// Returns the new voters.
     pub fn voters(self) -> ServerSet {
         let ids = (1..7u8).filter(|id| self.voters >> id & 1 == 1);
         ids.map(ServerId).collect()
     }
 
-    /// The same by another write.
+    /// Returns the same reconfiguration, performed by write number `write`.
     pub fn by_write(self, write: u8) -> Self {
         Self { write, ..self }
     }
 
-    /// The voters, as `2,3`.
+    /// Formats the ids of the new voters, for example `2,3`.
     pub fn ids(self) -> String {
         let ids = self.voters().iter().map(|sid| sid.to_string());
         ids.collect::<Vec<_>>().join(",")
     }
 
-    /// The highest id of a voter.
+    /// Returns the highest id among the new voters.
     fn highest(self) -> u8 {
         7 - self.voters.leading_zeros() as u8
     }
@@ -130,19 +134,20 @@ impl fmt::Display for Reconfiguration {
     }
 }
 
-/// What the votes of the servers count, by id; those that are not named count 1.
+/// The vote weight of each server, indexed by id minus 1. The default weight is 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weights([u8; 6]);
 
 impl Weights {
+    /// Every server has weight 1.
     pub const EQUAL: Self = Self([1; 6]);
 
-    /// Whether the vote of some server counts nothing.
+    /// Returns whether some server has weight 0.
     pub fn has_zero(self) -> bool {
         self.0.contains(&0)
     }
 
-    /// What the votes of the first three servers count.
+    /// Sets the weights of the first three servers. The other servers have weight 1.
     pub const fn of_three([one, two, three]: [u8; 3]) -> Self {
         Self([one, two, three, 1, 1, 1])
     }
@@ -164,7 +169,7 @@ impl FromStr for Weights {
     }
 }
 
-/// Without the ones at the end.
+/// Formats the weights as a comma-separated list and omits trailing weights of 1.
 impl fmt::Display for Weights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let last = self.0.iter().rposition(|weight| *weight != 1).unwrap_or(0);
@@ -173,19 +178,19 @@ impl fmt::Display for Weights {
     }
 }
 
-/// More than any search can exhaust.
+/// Parses a budget. The upper limit of 100 is far beyond what a search can exhaust.
 fn budget() -> clap::builder::RangedI64ValueParser<u8> {
     clap::value_parser!(u8).range(0..=100)
 }
 
 impl Bounds {
-    /// How many servers there are: those of the configuration, and those that may join.
+    /// Returns the number of servers, including those that a reconfiguration adds.
     pub fn size(&self) -> u8 {
         let joining = self.reconfigure.map_or(0, Reconfiguration::highest);
         joining.max(self.servers + self.observers)
     }
 
-    /// Who votes at first.
+    /// Returns the initial membership.
     pub fn membership(&self) -> Membership {
         let voters = (1..=self.servers).map(ServerId);
         let observers = self.servers + 1..=self.servers + self.observers;
@@ -200,7 +205,8 @@ impl Bounds {
         membership.with_observers(observers)
     }
 
-    /// These bounds, if each of them can have an effect. An error that says what is missing otherwise.
+    /// These bounds, if each of them can have an effect. An error that says what is missing
+    /// otherwise.
     pub fn sensible(self) -> Result<Self, String> {
         let malformed_votes = self.servers / 2;
         // What these bounds have beside what eager steps are argued for.
@@ -237,7 +243,7 @@ impl Bounds {
         }
     }
 
-    /// (servers, writes, timeouts, crashes), with saves durable at once.
+    /// Returns bounds with these four numbers, no other faults, and saves that are durable at once.
     pub const fn new(servers: u8, writes: u8, timeouts: u8, crashes: u8) -> Self {
         Self {
             servers,
@@ -260,7 +266,7 @@ impl Bounds {
         }
     }
 
-    /// The same with pending saves.
+    /// Enables pending saves.
     pub const fn with_pending_saves(self) -> Self {
         Self {
             pending_saves: true,
@@ -268,12 +274,12 @@ impl Bounds {
         }
     }
 
-    /// The same with eager steps.
+    /// Enables partial-order reduction.
     pub const fn with_por(self) -> Self {
         Self { por: true, ..self }
     }
 
-    /// The same without reductions.
+    /// Disables all reductions.
     pub const fn without_reductions(self) -> Self {
         Self {
             unreduced: true,
@@ -283,7 +289,7 @@ impl Bounds {
 }
 
 impl Bounds {
-    /// The bounds that are mostly 0, by name, where they are not.
+    /// Returns the name and value of each optional budget that is not 0.
     fn more(&self) -> impl Iterator<Item = (&'static str, u8)> {
         [
             ("observers", self.observers),
@@ -298,7 +304,7 @@ impl Bounds {
         .filter(|(_, value)| *value > 0)
     }
 
-    /// Whether every run within `other` is a run within these bounds.
+    /// Returns whether every run within `other` is also a run within these bounds.
     #[cfg(test)]
     pub fn covers(&self, other: &Self) -> bool {
         let budgets = |b: &Self| {
@@ -316,12 +322,12 @@ impl Bounds {
                 pending_saves,
                 malformed_votes,
                 unreduced,
-                por: _, // They leave out runs, but no verdict.
+                por: _, // The reduction omits runs but does not change verdicts.
                 max_counter: _,
                 weights: _,
                 reconfigure: _,
             } = *b;
-            // A save that is flushed in the next step is one that was durable at once.
+            // Pending saves include instant saves, because a save can be flushed in the next step.
             [
                 observers,
                 writes,
@@ -346,7 +352,8 @@ impl Bounds {
         enough && fixed(self) == fixed(other)
     }
 
-    /// These bounds with one budget less, each in turn: the next smaller ones.
+    /// Returns the next smaller bounds: one for each budget that can be reduced by 1, and one
+    /// without pending saves.
     pub fn smaller(&self) -> Vec<Self> {
         let mut all = Vec::new();
         let fields: [fn(&mut Self) -> &mut u8; 10] = [
@@ -377,7 +384,7 @@ impl Bounds {
         all
     }
 
-    /// The bounds as options of the command line.
+    /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
         let Self {
             servers,
@@ -392,7 +399,8 @@ impl Bounds {
         )
     }
 
-    /// The options for all but the four numbers, each after a space.
+    /// Formats all flags except --servers, --writes, --timeouts and --crashes. Each flag is
+    /// preceded by a space.
     pub fn more_flags(&self) -> String {
         let mut flags = String::new();
         for (name, value) in self.more() {

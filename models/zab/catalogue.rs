@@ -1,4 +1,4 @@
-//! The models: what each leaves out, what it checks, and the bounds that `check` explores.
+//! The catalogue of Zab models, with the settings, invariants and recorded bounds of each.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::features::{
@@ -8,12 +8,14 @@ use super::features::{WEIGHTS, WIPE, with_features};
 use super::model::{Disks, Environment, Setting};
 use zab::{Elections, Mutant};
 
-/// A model and the bounds in which it is explored by default.
+/// The definition of a model.
 pub struct Spec {
     pub setting: Setting,
+    /// A one-line description for `check list`.
     pub about: &'static str,
+    /// The configurations whose state counts are recorded in `spec/checked.txt`.
     pub bounds: &'static [Bounds],
-    /// The invariants that it checks, by id, in lists.
+    /// The ids of the invariants that the model checks, in groups.
     invariants: &'static [&'static [&'static str]],
 }
 
@@ -55,7 +57,8 @@ const ENSEMBLE: Setting = Setting {
 
 const REPLACED: Setting = Setting {
     name: "replaced",
-    // A leader goes on speaking to a server whose disk is gone, and what it said before is dropped.
+    // Replacing a disk drops the messages in flight to that server, so the leader needs heartbeats
+    // to send them again.
     heartbeats: true,
     disks: Disks::Replaced,
     ..ZAB
@@ -75,7 +78,7 @@ const LINKS: Setting = Setting {
 
 const ELECTION_INVARIANTS: &[&str] = &["one_leader_per_round", "highest_vote_wins"];
 
-/// What one write suffices to ask.
+/// Invariants that a run with one write can exercise.
 const SINGLE_WRITE_INVARIANTS: &[&str] = &[
     "leadership1",
     "leadership2",
@@ -92,7 +95,7 @@ const SINGLE_WRITE_INVARIANTS: &[&str] = &[
     "late_joiner_caught_up",
 ];
 
-/// What it takes several writes, or changes of the members, to ask.
+/// Invariants that need several writes or a reconfiguration.
 const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "prefix_consistency",
     "agreement",
@@ -105,7 +108,7 @@ const MULTI_WRITE_INVARIANTS: &[&str] = &[
     "activated_after_commit",
 ];
 
-/// What holds whatever becomes of one disk at a time.
+/// Invariants that hold while at most one disk at a time is replaced or used standalone.
 const DISK_FAULT_INVARIANTS: &[&str] = &[
     "prefix_consistency",
     "agreement",
@@ -115,26 +118,26 @@ const DISK_FAULT_INVARIANTS: &[&str] = &[
     "leader_completeness",
 ];
 
-/// What holds when the disk of one server is replaced.
+/// Additional invariants that hold when the disk of one server is replaced.
 const REPLACED_DISK_INVARIANTS: &[&str] = &["leadership1", "leadership2", "history_identified"];
 
-/// What holds when one server has run alone.
+/// Additional invariants that hold after one server has run standalone.
 const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 
-/// What it takes three epochs to ask.
+/// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
 /// Every model, in the order in which `check` runs them.
 pub const ALL: &[Spec] = &[
     Spec {
         setting: ELECTION,
-        about: "the election alone: every order of start, crash and restart",
+        about: "leader election only, with every order of starts, crashes and restarts",
         bounds: &[Bounds::new(3, 0, 0, 1), Bounds::new(3, 0, 1, 1)],
         invariants: &[ELECTION_INVARIANTS],
     },
     Spec {
         setting: ZAB,
-        about: "discovery, synchronization and broadcast under an election that says anything",
+        about: "discovery, synchronization and broadcast, with an oracle that may elect any server",
         bounds: &[
             Bounds::new(3, 2, 1, 1),
             Bounds::new(3, 1, 3, 0).with_por(),
@@ -205,7 +208,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(4, 1, 1, 0),
             Bounds::new(5, 1, 0, 0),
             Bounds::new(5, 0, 1, 0),
-            // Small ones, in which kinds of events meet that the others have apart.
+            // Small ensembles that cover every pair of event kinds. `events.rs` tests the coverage.
             Bounds {
                 weights: Weights::of_three([2, 1, 1]),
                 ..Bounds::new(2, 2, 2, 0).with_pending_saves()
@@ -293,7 +296,7 @@ pub const ALL: &[Spec] = &[
             },
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
-            // Every three kinds meet somewhere.
+            // These configurations cover every triple of features.
             with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
             with_features(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
             with_features(2, 1, LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),
@@ -323,7 +326,7 @@ pub const ALL: &[Spec] = &[
     },
     Spec {
         setting: ENSEMBLE,
-        about: "everything, with the election that the servers hold",
+        about: "all four phases, with the real leader election",
         bounds: &[
             Bounds::new(3, 1, 0, 0),
             Bounds::new(3, 0, 0, 1),
@@ -354,7 +357,7 @@ pub const ALL: &[Spec] = &[
     },
     Spec {
         setting: REPLACED,
-        about: "the protocol, where the disk of one server is replaced by an empty one",
+        about: "the model zab, with the disk of one voter replaced by an empty one",
         bounds: &[
             Bounds {
                 wipes: 1,
@@ -391,7 +394,7 @@ pub const ALL: &[Spec] = &[
                 outages: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
-            // Every three kinds meet somewhere.
+            // These configurations cover every triple of features that includes a disk wipe.
             with_features(3, 1, WIPE | COUNTER | WEIGHTS | RECONFIG),
             with_features(2, 1, WIPE | OUTAGE | PENDING | COUNTER),
             with_features(2, 1, WIPE | LINK_FAILURE | OUTAGE | RECONFIG),
@@ -408,7 +411,7 @@ pub const ALL: &[Spec] = &[
     },
     Spec {
         setting: ALONE,
-        about: "the protocol, where one server runs for a while without the others",
+        about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
             Bounds {
                 wipes: 1,
@@ -423,7 +426,7 @@ pub const ALL: &[Spec] = &[
     },
     Spec {
         setting: LINKS,
-        about: "everything, where servers find out with whom they can speak, rightly or wrongly",
+        about: "all four phases, with right or wrong reports about which peers are reachable",
         bounds: &[Bounds {
             link_failures: 1,
             ..Bounds::new(3, 1, 0, 0)
@@ -432,13 +435,13 @@ pub const ALL: &[Spec] = &[
     },
 ];
 
-/// The model with this name.
+/// Returns the model with this name.
 pub fn find(name: &str) -> Option<&'static Spec> {
     ALL.iter().find(|spec| spec.setting.name == name)
 }
 
 impl Spec {
-    /// The invariants that it checks, by id.
+    /// Returns the ids of the invariants that the model checks.
     pub fn invariants(&self) -> Vec<&'static str> {
         self.invariants.concat()
     }
@@ -447,7 +450,7 @@ impl Spec {
     pub fn sensible(&self, bounds: Bounds) -> Result<Bounds, String> {
         let wipes = match self.setting.disks {
             Disks::Intact => bounds.wipes,
-            Disks::Replaced | Disks::UsedAlone => 0, // Voters have disks, too.
+            Disks::Replaced | Disks::UsedAlone => 0, // These models wipe voters, so they need no observer.
         };
         let is_zab = self.setting.name == ZAB.name;
         if bounds.por && !is_zab {
@@ -457,7 +460,7 @@ impl Spec {
         Ok(bounds)
     }
 
-    /// The protocol as it should be, within `bounds`.
+    /// Builds the model of the unmodified protocol within `bounds`.
     pub fn unmodified(&self, bounds: Bounds) -> Environment {
         Environment::new(
             self.setting,

@@ -1,6 +1,4 @@
-//! The models of the protocol as `check` explores, explains and shows them.
-//!
-//! What it must never do: explain an invariant that holds.
+//! Implements [`Checked`] for the Zab models, so that `check` can explore, explain and draw them.
 
 use super::diagram;
 use super::explain;
@@ -17,7 +15,8 @@ use zab::invariants::{self, Inquiry, Invariant, Taken};
 use zab::{Message, Mutant, StepOutcome};
 
 impl Checked for Environment {
-    /// With symmetry, states are the same that differ only in the names of the servers.
+    /// Compares two states in full. With symmetry reduction, states that differ only in server ids
+    /// are equal.
     fn is_same(&self, one: &World, other: &World) -> bool {
         one == other || (1..self.renamings.len()).any(|index| self.is_image(index, one, other))
     }
@@ -32,7 +31,8 @@ impl Checked for Environment {
             .with_invariants(self.invariants.iter().map(named));
         match self.zab.config.variant {
             Mutant::Unmodified => about,
-            // One variant may stand in several bounds, and a path is one of these.
+            // A mutant can have cases with different bounds, so the trace records the bounds as
+            // well.
             variant => {
                 let variant = format!("{variant:?}");
                 about.with_mutant(self.mutant.unwrap_or(&variant), variant.clone())
@@ -46,7 +46,7 @@ impl Checked for Environment {
 
     fn reason(&self, before: &World, action: &Action) -> Option<String> {
         if matches!(action, Action::Outage(_)) {
-            return None; // It concerns all servers.
+            return None; // An outage affects all servers, so no single handler gives a reason.
         }
         let server = action.server();
         let reason = match self.reaction(before.server(server).get(), *action)? {
@@ -105,7 +105,8 @@ impl Checked for Environment {
 }
 
 impl Environment {
-    /// Which servers break an invariant, and by which values; `None` if it holds.
+    /// Describes which servers violate an invariant, and with which values. Returns `None` if the
+    /// invariant holds.
     pub fn explain_invariant(
         &self,
         invariant: &Invariant<Writes>,
@@ -114,7 +115,7 @@ impl Environment {
     ) -> Option<String> {
         let taken = step.and_then(|(before, action)| {
             if let Action::Outage(_) = action {
-                return None; // Who is down says nothing.
+                return None; // A crashed server sends no messages.
             }
             let server = action.server();
             let process = &before.server(server).get().process;
@@ -142,7 +143,7 @@ impl Environment {
     }
 }
 
-/// An action as a file keeps it.
+/// Encodes an action for a trace file.
 fn saved(action: &Action) -> Value {
     match action {
         Action::Deliver(envelope) => {

@@ -1,8 +1,10 @@
-//! Which handlers of the actor a run has exercised: what came in, where the server stood, and whether anything came of it.
+//! Handler coverage: counts steps by input, by the phase of the server, and by whether the step had
+//! an effect.
 //!
-//! A step of a server is computed once for each of its states and each input, and looked up from then on; so what
-//! is counted here are distinct steps, and counting costs nothing beside exploring. (Two threads that come upon a step at
-//! the same moment count it twice, and so do two processes.) What it must never do: change what a handler does.
+//! The model computes a step once for each server state and input, and then caches it. The counters
+//! therefore count distinct steps, and counting adds almost no cost to the search. Two threads or
+//! processes that compute the same step both count it. Counting does not change what a handler
+//! does.
 
 use explore::coverage::{self, Coverage, CoverageAxes};
 use stateright::actor::{Actor, Command, Id};
@@ -10,13 +12,13 @@ use std::borrow::Cow;
 use zab::{Difference, Follower, Leader, Message, Msg, Out, Payload, Role, Stage, State, Storage};
 use zab::{Timer, Zab};
 
-/// What came in, and how far the server had come.
+/// The rows (inputs) and columns (phases) of the coverage table.
 pub const AXES: CoverageAxes = CoverageAxes {
     inputs: Input::SHOWN,
     states: Phase::SHOWN,
 };
 
-/// Declares an enum, and how its values are shown, in order.
+/// Declares an enum together with the display label of each variant.
 macro_rules! named {
     ($(#[$meta:meta])* pub enum $name:ident as $shown:ty { $($value:ident => $words:expr,)* }) => {
         $(#[$meta])*
@@ -30,7 +32,7 @@ macro_rules! named {
 }
 
 named! {
-    /// What a server may be told, and what may become of it.
+    /// A message, timer, local input or fault that a server can experience.
     pub enum Input as &'static str {
         Start => "start",
         Notification => "Notification",
@@ -63,7 +65,7 @@ named! {
 }
 
 named! {
-    /// How far a server has come.
+    /// The role of a server and its phase within that role.
     pub enum Phase as coverage::StateLabel {
         Down => ("", "down"),
         Looking => ("", "looking"),
@@ -135,7 +137,7 @@ impl Phase {
     }
 }
 
-/// Notes what has become of a server that was in this state.
+/// Counts one step of a server whose state was `before`, or that was down if `before` is `None`.
 pub fn record<P: Payload>(
     tally: &Coverage,
     input: Input,
@@ -145,7 +147,7 @@ pub fn record<P: Payload>(
     tally.add(input as usize, Phase::of(before) as usize, has_effect, 1);
 }
 
-/// The actor, with a note of each step that it takes.
+/// A wrapper around the actor that counts each step.
 pub struct InstrumentedActor<'a, P: Payload> {
     pub zab: &'a Zab<P>,
     pub tally: &'a Coverage,
@@ -204,7 +206,7 @@ impl<P: Payload> InstrumentedActor<'_, P> {
     }
 }
 
-/// Whether a command is more than a timer: something said or saved.
+/// Returns whether a command sends a message or requests a save. Timer commands do not count.
 pub fn is_effect<P: Payload>(command: &Command<Msg<P>, Timer, (), Storage<P>>) -> bool {
     matches!(command, Command::Send(..) | Command::Save(_))
 }
@@ -225,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_model_leaves_out_is_missing_and_what_it_does_is_not() {
+    fn reports_only_unexercised_inputs_as_missing() {
         let missing = tally_of("zab", Bounds::new(3, 1, 0, 0)).missing();
         for left_out in ["Notification", "crash", "Trunc", "Inform"] {
             assert!(missing.contains(&left_out), "{left_out}");
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_counted_where_the_server_stood_before() {
+    fn counts_steps_by_the_phase_before_the_step() {
         let tally = tally_of("zab", Bounds::new(3, 1, 0, 1));
         let steps = |input, phase| tally.steps(input as usize, phase as usize, true);
         assert!(steps(Input::Write, Phase::LeadsEstablished) > 0);

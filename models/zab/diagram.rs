@@ -1,4 +1,4 @@
-//! The diagram of a path through the states of an ensemble: a lane for each server.
+//! Builds the sequence diagram of a trace, with one lane per server.
 
 use super::explain::describe_action;
 use super::model::{Action, Environment};
@@ -10,7 +10,7 @@ use explore::trace;
 use types::ServerId;
 use zab::{Follower, Leader, Payload, Role, Stage, State};
 
-/// The diagram of a path.
+/// Builds the diagram of a path. Each element holds a state and the action taken from it.
 pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram {
     let mut rows = Vec::new();
     let mut messages = Messages::default();
@@ -58,7 +58,7 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
         title: model.info().heading(),
         lanes: servers.map(|id| format!("server {id}")).collect(),
         rows,
-        // Votes are repeated, and the next one makes up for the last.
+        // Omit undelivered votes: servers repeat them, and each vote replaces the previous one.
         undelivered: messages.undelivered(&["Propose", "Inform"], "Notification"),
         violation: broken,
     }
@@ -94,7 +94,7 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
     }
 }
 
-/// What a server does, in a few words; without a role it is down.
+/// Returns a short label for the role of a server. `None` means that the server is down.
 pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
     let (kind, words) = match role {
         None => (LaneRole::Down, "down".to_owned()),

@@ -1,13 +1,14 @@
-//! Which kinds of events meet in the default bounds.
+//! Measures which kinds of events occur together in the recorded configurations.
 //!
-//! Most bugs of such protocols need two or three of them at once: a restart while members change, a snapshot while a learner is brought
-//! up to date. What it must never do: count bounds in which one of the two cannot happen.
+//! Most bugs in replication protocols need two or three kinds of events at once, such as a restart
+//! during a reconfiguration or a snapshot during synchronization. A configuration counts only if it
+//! enables all kinds in question.
 
 use super::bounds::{Bounds, Weights};
 use super::catalogue;
 use std::fmt::Write as _;
 
-/// A kind of events, or another way to explore them.
+/// A kind of event, or a search option.
 struct Kind {
     name: &'static str,
     happens: fn(&Bounds) -> bool,
@@ -34,14 +35,14 @@ const KINDS: [Kind; 14] = [
     kind("no reduction", |b| b.unreduced),
 ];
 
-/// In how many of the default bounds, of all models, both kinds happen.
+/// Counts the recorded configurations, over all models, that enable both kinds.
 fn cooccurrences(one: &Kind, other: &Kind) -> usize {
     let all = catalogue::ALL.iter().flat_map(|spec| spec.bounds);
     all.filter(|bounds| (one.happens)(bounds) && (other.happens)(bounds))
         .count()
 }
 
-/// A row and a column for each kind.
+/// Formats the counts as a triangular table with one row and one column per kind.
 pub fn table() -> String {
     let mut text = String::new();
     for (row, one) in KINDS.iter().enumerate() {
@@ -58,16 +59,17 @@ pub fn table() -> String {
 mod tests {
     use super::*;
 
-    /// Those of which it is said why they need not meet.
+    /// Returns whether a pair of kinds does not need to occur together.
     fn is_exempt(one: &str, other: &str) -> bool {
-        // A stray is a vote, and elections know nothing but who is up and what they have.
+        // A malformed vote affects only the election, which depends only on which servers are up
+        // and on their histories.
         let concerns_elections = ["timeouts", "crashes", "no reduction"];
         one == "strays" && !concerns_elections.contains(&other)
             || other == "strays" && !concerns_elections.contains(&one)
     }
 
     #[test]
-    fn every_two_kinds_of_events_meet_in_some_default_bounds() {
+    fn recorded_bounds_cover_every_pair_of_event_kinds() {
         let uncovered = KINDS.iter().enumerate().flat_map(|(row, one)| {
             let others = KINDS[..row].iter();
             let uncovered = others.filter(|other| cooccurrences(one, other) == 0);
@@ -80,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn every_three_features_meet_in_some_default_bounds() {
+    fn recorded_bounds_cover_every_triple_of_features() {
         let others = ["timeouts", "crashes", "strays", "no reduction"];
         let features = KINDS.iter().filter(|kind| !others.contains(&kind.name));
         let features: Vec<_> = features.collect();

@@ -1,4 +1,4 @@
-//! States and steps in words: names of servers and zxids, a line a server.
+//! Text descriptions of states and steps for counterexamples.
 
 use super::faults::CrashOutcome;
 use super::model::Action;
@@ -9,7 +9,7 @@ use types::{ServerId, Zxid};
 use zab::display::entries;
 use zab::{History, Storage};
 
-/// A step, as a sentence.
+/// Describes an action in one line.
 pub fn describe_action(action: &Action) -> String {
     match action {
         Action::Deliver(envelope) => {
@@ -18,25 +18,25 @@ pub fn describe_action(action: &Action) -> String {
         }
         Action::Flush(server) => format!("server {server}: its oldest pending save is durable"),
         Action::Elect { server, leader } if server == leader => {
-            format!("server {server} is told to lead")
+            format!("server {server} is elected leader")
         }
         Action::Elect { server, leader } => {
-            format!("server {server} is told to follow server {leader}")
+            format!("server {server} learns that server {leader} is elected")
         }
-        Action::Finalize(server) => format!("server {server} has waited for better votes"),
-        Action::Write(server) => format!("a client asks leader {server} for a write"),
-        Action::Timeout(server) => format!("server {server} hears from nobody for too long"),
+        Action::Finalize(server) => format!("server {server} stops waiting for better votes"),
+        Action::Write(server) => format!("a client sends a write to leader {server}"),
+        Action::Timeout(server) => format!("server {server} times out"),
         Action::PeerTimeout { server, peer } => {
-            format!("server {server} hears from server {peer} no more")
+            format!("server {server} loses contact with server {peer}")
         }
         Action::Links { server, links } => {
             let ids = links.servers().iter().map(|id| id.to_string());
             match ids.collect::<Vec<_>>() {
                 ids if ids.is_empty() => {
-                    format!("server {server} finds that it can speak with nobody")
+                    format!("server {server} detects that no peer is reachable")
                 }
                 ids => format!(
-                    "server {server} finds that it can speak with {} alone",
+                    "server {server} detects that its reachable peers are {}",
                     ids.join(", ")
                 ),
             }
@@ -66,11 +66,11 @@ pub fn describe_action(action: &Action) -> String {
             format!("server {server} crashes, and its disk is replaced by an empty one")
         }
         Action::Alone(server) => format!(
-            "server {server} stops, runs without the others, acknowledges a write to a client, and stops again"
+            "server {server} stops, runs standalone, acknowledges a write to a client, and stops again"
         ),
         Action::Restart(server) => format!("server {server} starts"),
         Action::Snapshot(server) => format!("server {server} takes a snapshot"),
-        Action::Heartbeat(server) => format!("server {server} repeats its status"),
+        Action::Heartbeat(server) => format!("server {server} sends a heartbeat"),
     }
 }
 
@@ -78,16 +78,16 @@ fn describe_crash_outcome(left: CrashOutcome) -> String {
     let CrashOutcome { kept, torn } = left;
     let mut words = match kept {
         0 => String::new(),
-        kept => format!("; {kept} of its pending saves turn out to be durable"),
+        kept => format!("; {kept} of its pending saves survive"),
     };
     if torn > 0 {
-        words.push_str("; the next save is found written in part");
+        words.push_str("; the next save is partly written");
     }
     words
 }
 
-/// One server in a line: what it does, its epochs (current/accepted), its history, how far that is
-/// committed, and where its disk lags behind.
+/// Describes a server in one line: its role, its epochs (current/accepted), its history, its
+/// committed zxid, and the values on its disk if they differ from those in memory.
 pub fn server_line(id: ServerId, process: &Process) -> String {
     let disk = &process.disk;
     let Some(state) = &process.state else {
@@ -129,14 +129,15 @@ fn describe_history(history: &History<Writes>) -> String {
     match snapshot.zxid {
         Zxid::ZERO => format!("[{listed}]"),
         zxid => {
-            // A snapshot of the models is the list of what it holds, which may not be what it should.
+            // In the models, a snapshot is a list of transactions. Print it, because a mutant can
+            // corrupt it.
             let content = entries::<Writes>(&snapshot.state);
             format!("[snapshot {zxid} ({content}), {listed}]")
         }
     }
 }
 
-/// Every server of a state in a line; marked if the step from `before` has changed it.
+/// Returns one line per server, and marks the servers that changed since `before`.
 pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     let line = |id| StateLine {
         text: server_line(id, world.server(id).get()),
@@ -145,7 +146,8 @@ pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     world.ids().map(line).collect()
 }
 
-/// The datagrams that a step has sent for the first time; what goes to several servers is one item.
+/// Describes the messages that a step added to the network. A message to several servers is listed
+/// once.
 pub fn sent(before: &World, after: &World) -> Vec<String> {
     let old: Vec<_> = before.network().collect();
     let added = after.network().filter(|envelope| !old.contains(envelope));
@@ -168,7 +170,7 @@ pub fn sent(before: &World, after: &World) -> Vec<String> {
     summary.into_iter().map(describe).collect()
 }
 
-/// A line a server, the network, and what is left of the budgets.
+/// Prints one line per server, the messages in flight, and the remaining budgets.
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for id in self.ids() {

@@ -1,7 +1,9 @@
-//! What can happen to servers and their disks.
+//! The fault model for servers and disks: crashes, outages, disk errors and disk replacement.
 //!
-//! Spec: `spec/0-assumptions.md`, "Crashes and saves". What it must never do: say by itself what a save that is torn leaves on
-//! a disk: the tests of `src/storage/` know nothing of that.
+//! The possible results of a partly written save are defined in the `torn` module and not here, so
+//! that the storage tests can check the real files against the same definition.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use super::model::{Action, Disks, Environment};
 use super::state::{Budget, Process, World, Writes};
@@ -10,27 +12,28 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, Mutant, Storage, torn};
 
-/// What a crash leaves of the pending saves.
+/// The part of a server's pending saves that survives a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CrashOutcome {
-    /// So many of the oldest turn out to be durable.
+    /// The number of pending saves that are completely durable, counted from the oldest.
     pub kept: u8,
-    /// How the next one is found: 0 if not at all, or one of the states of the disk on the way to it.
+    /// The state of the next save: 0 if none of it was written, otherwise the 1-based index of an
+    /// intermediate disk state.
     pub torn: u8,
 }
 
 impl CrashOutcome {
-    /// A number for it.
+    /// Encodes the outcome as a number for cache keys.
     pub fn code(self) -> u16 {
         u16::from_le_bytes([self.kept, self.torn])
     }
 
-    /// Whether [`OutageOutcome`] has room for it.
+    /// Returns whether the outcome fits in one byte of [`OutageOutcome`].
     fn has_digits(&self) -> bool {
         self.kept <= 14 && self.torn <= 15
     }
 
-    /// Everything that a crash of a server can leave.
+    /// Returns every possible outcome of a crash of this server.
     fn all(variant: Mutant, process: &Process) -> impl Iterator<Item = Self> + '_ {
         (0..=process.unsaved.len()).flat_map(move |kept| {
             let before = on_disk(process, kept);
@@ -45,13 +48,13 @@ impl CrashOutcome {
     }
 }
 
-/// What an outage leaves of the pending saves of each server that is up: a byte for each, of two
-/// digits in base 16.
+/// The [`CrashOutcome`] of each server in an outage. Each server has one byte, with `kept` in the
+/// high four bits and `torn` in the low four bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutageOutcome(u64);
 
 impl OutageOutcome {
-    /// The byte of a server that was down.
+    /// The byte for a server that was already down.
     const DOWN: u8 = 0xff;
     const ALL_DOWN: Self = Self(u64::MAX);
 
@@ -61,7 +64,7 @@ impl OutageOutcome {
         Self(u64::from_le_bytes(bytes))
     }
 
-    /// Each server that was up, and what is left of its pending saves.
+    /// Returns each server that was up, with the outcome of its crash.
     pub fn of_servers(self) -> impl Iterator<Item = (ServerId, CrashOutcome)> {
         let bytes = (1..).zip(self.0.to_le_bytes());
         let up = bytes.filter(|(_, byte)| *byte != Self::DOWN);
@@ -71,7 +74,7 @@ impl OutageOutcome {
         })
     }
 
-    /// The outage as crashes, one for each server that was up.
+    /// Splits the outage into one crash for each server that was up.
     pub fn crashes(self) -> impl Iterator<Item = Action> {
         self.of_servers()
             .map(|(server, left)| Action::Crash { server, left })
@@ -95,7 +98,7 @@ impl OutageOutcome {
     }
 }
 
-/// The faults that can happen to a server that is up.
+/// Appends the faults that can affect one running server.
 pub fn of_server(
     model: &Environment,
     process: &Process,
@@ -128,7 +131,8 @@ pub fn of_server(
     }
 }
 
-/// Whether something may happen to the disk of a server: an observer has promised nothing.
+/// Returns whether this model may wipe the disk of a server. Wiping an observer is always safe,
+/// because an observer makes no promises.
 pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
     let config = &model.zab.config;
     model.setting.disks != Disks::Intact
@@ -136,7 +140,8 @@ pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
         || config.variant == Mutant::VoterDiskWiped
 }
 
-/// The disks that may be replaced by empty ones: one at a time, while all others remember what they have promised.
+/// Appends the possible replacements of a voter's disk. A disk is replaced only while all other
+/// servers have an intact disk and have joined an epoch.
 pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action>) {
     if world.budget.wipes == 0 || model.setting.disks != Disks::Replaced {
         return;
@@ -153,10 +158,11 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
     }
 }
 
-/// What stands for the write that a server acknowledges to a client while it runs alone.
+/// The transaction that a server acknowledges to a client while it runs standalone.
 pub const ALONE: u8 = 100;
 
-/// The disk of a server that has run alone: it has begun an epoch by itself, and acknowledged a write in it.
+/// Returns the disk of a server after it ran standalone, started its own epoch, and acknowledged
+/// one write.
 pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
     let mut disk = disk.clone();
     let Some(epoch) = disk.accepted_epoch.next() else {
@@ -177,7 +183,7 @@ pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
     disk
 }
 
-/// An empty disk in the place of another one.
+/// Returns the empty disk that replaces `disk`.
 pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> {
     let new = model.setting.disks.new_disk();
     match model.setting.disks {
@@ -189,7 +195,7 @@ pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> 
     }
 }
 
-/// The faults that can happen to all servers at once.
+/// Appends every possible outage.
 pub fn outage_actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
     if world.budget.outages > 0 && world.ids().any(|id| world.server(id).state.is_some()) {
         let all = OutageOutcome::all(model.zab.config.variant, world);
@@ -197,8 +203,8 @@ pub fn outage_actions(model: &Environment, world: &World, actions: &mut Vec<Acti
     }
 }
 
-/// One of the outages that can happen in a state, each with any of what it can leave; `pick` chooses a
-/// number below the one that it is given.
+/// Chooses one possible outage, or returns `None` if no outage is possible. `pick(n)` must return a
+/// number below `n`.
 pub fn random_outage(
     model: &Environment,
     world: &World,
@@ -219,7 +225,7 @@ pub fn random_outage(
     (outage != OutageOutcome::ALL_DOWN).then_some(outage)
 }
 
-/// Whether an outage that leaves this can happen in a state.
+/// Returns whether an outage with this outcome is possible in `world`.
 pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutcome) -> bool {
     let left: Vec<_> = outage.of_servers().collect();
     let of_server = |id| left.iter().find(|(server, _)| *server == id);
@@ -237,7 +243,7 @@ pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutc
     world.budget.outages > 0 && !left.is_empty() && world.ids().all(fits)
 }
 
-/// What is on the disk of a server after a crash.
+/// Returns the disk contents of a server after a crash.
 pub fn disk_after(variant: Mutant, process: &Process, left: CrashOutcome) -> Storage<Writes> {
     let kept = usize::from(left.kept);
     let before = on_disk(process, kept);
@@ -248,7 +254,7 @@ pub fn disk_after(variant: Mutant, process: &Process, left: CrashOutcome) -> Sto
     }
 }
 
-/// The step of a server that stops, with this on its disk.
+/// Returns the step that stops a server and leaves it with `disk`.
 pub fn down(disk: Storage<Writes>) -> Step {
     Step::of(Process {
         disk,
@@ -257,7 +263,7 @@ pub fn down(disk: Storage<Writes>) -> Step {
     })
 }
 
-/// The disk when `kept` of the pending saves are durable.
+/// Returns the disk contents after the oldest `kept` pending saves are durable.
 fn on_disk(process: &Process, kept: usize) -> &Storage<Writes> {
     match kept {
         0 => &process.disk,
@@ -269,7 +275,7 @@ fn on_disk(process: &Process, kept: usize) -> &Storage<Writes> {
 mod tests {
     use super::*;
 
-    /// A storage whose history has these counters of epoch 1.
+    /// Returns a storage whose history has these counters in epoch 1.
     fn storage(counters: &[u8]) -> Storage<Writes> {
         let mut storage = Storage::default();
         for counter in counters {
@@ -280,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_leaves_some_of_the_pending_saves_and_perhaps_a_part_of_the_next() {
+    fn crash_keeps_a_prefix_of_pending_saves_and_may_tear_the_next() {
         let process = Process {
             disk: storage(&[1]),
             unsaved: vec![storage(&[1, 2]), storage(&[1, 2, 3, 4])],
@@ -300,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_says_of_each_server_what_is_left() {
+    fn outage_stores_one_crash_outcome_per_server() {
         let (first, third) = (
             CrashOutcome { kept: 0, torn: 0 },
             CrashOutcome { kept: 2, torn: 1 },

@@ -1,4 +1,5 @@
-//! Small ensembles in which many kinds of events meet: `events.rs` holds that every three do somewhere.
+//! Feature flags for building small configurations that combine many kinds of events. A test in
+//! `events.rs` checks that the catalogue covers every triple of features.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
 
@@ -8,16 +9,18 @@ pub const WIPE: u16 = 1 << 2;
 pub const LINK_FAILURE: u16 = 1 << 3;
 pub const OUTAGE: u16 = 1 << 4;
 pub const PENDING: u16 = 1 << 5;
-/// It takes a pending save.
+/// A disk error. It implies pending saves.
 pub const DISK_ERROR: u16 = 1 << 6 | PENDING;
 /// Each write is the last one of its epoch.
 pub const COUNTER: u16 = 1 << 7;
-/// The vote of the first server counts twice.
+/// The first server has vote weight 2.
 pub const WEIGHTS: u16 = 1 << 8;
-/// The first write adds a second server to one, removes the second of two, or the first of three.
+/// The first write is a reconfiguration. It adds a server to an ensemble of one, removes the second
+/// server of two, or removes the first server of three.
 pub const RECONFIG: u16 = 1 << 9;
 
-/// So many servers and writes, and one of each of some kinds of events.
+/// Returns bounds with the given numbers of servers and writes, and a budget of 1 for each selected
+/// feature.
 pub const fn with_features(servers: u8, writes: u8, features: u16) -> Bounds {
     const fn has(features: u16, feature: u16) -> bool {
         features & feature == feature

@@ -1,18 +1,18 @@
-//! Who hears whom.
+//! Network topologies for checks with partial connectivity.
 
 use std::fmt;
 use types::ServerId;
 use types::quorum::ServerSet;
 
-/// A directed graph among the servers of a model: its edges are the pairs of which the second hears the first.
+/// A directed graph of servers. An edge from A to B means that messages from A reach B.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LinkGraph(u64);
 
 impl LinkGraph {
-    /// Everybody hears everybody.
+    /// The graph in which every server reaches every other server.
     pub const COMPLETE: Self = Self(u64::MAX);
 
-    /// Every graph among the servers from 1 to `size`; it is to be small.
+    /// Returns all graphs on servers `1..=size`. There are `2^(size * (size - 1))` of them.
     pub fn all(size: u8) -> impl Iterator<Item = Self> {
         let ids = move || (1..=size).map(ServerId);
         let pairs = ids().flat_map(move |from| ids().map(move |to| (from, to)));
@@ -27,7 +27,7 @@ impl LinkGraph {
         })
     }
 
-    /// The graph among the servers from 1 to `size` in which those pairs hear each other that `is_linked` says, each asked once.
+    /// Builds an undirected graph on servers `1..=size`. Calls `is_linked` once for each pair.
     #[cfg(test)]
     pub fn mutual(size: u8, mut is_linked: impl FnMut(ServerId, ServerId) -> bool) -> Self {
         let mut edges = 0;
@@ -45,12 +45,12 @@ impl LinkGraph {
         1 << (8 * (from.0 - 1) + (to.0 - 1))
     }
 
-    /// Whether what one server sends reaches the other.
+    /// Returns whether messages from `from` reach `to`.
     pub fn is_connected(self, to: ServerId, from: ServerId) -> bool {
         self.0 & Self::edge(from, to) != 0
     }
 
-    /// Those of `others` that hear a server and that it hears.
+    /// Returns the servers in `others` that are connected to `server` in both directions.
     pub fn links(self, server: ServerId, others: ServerSet) -> ServerSet {
         let is_linked = |other: &ServerId| {
             self.is_connected(*other, server) && self.is_connected(server, *other)
@@ -63,27 +63,27 @@ impl LinkGraph {
 impl fmt::Display for LinkGraph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Self::COMPLETE {
-            return f.write_str("everybody hears everybody");
+            return f.write_str("all links work");
         }
         let ids = || (1..=8).map(ServerId);
         let receivers = ids().filter_map(|to| {
             let from = ids().filter(|from| self.is_connected(to, *from));
             let from: Vec<_> = from.map(|from| from.to_string()).collect();
-            (!from.is_empty()).then(|| format!("server {to} hears {}", from.join(" ")))
+            (!from.is_empty()).then(|| format!("server {to} receives from {}", from.join(" ")))
         });
         match receivers.collect::<Vec<_>>() {
-            receivers if receivers.is_empty() => f.write_str("nobody hears anybody"),
+            receivers if receivers.is_empty() => f.write_str("no link works"),
             receivers => f.write_str(&receivers.join(", ")),
         }
     }
 }
 
-/// The servers with which one can speak, as a number: a bit for each id from 1 to 8.
+/// The peers that a server considers reachable, as a bit mask. Bit `id - 1` represents server `id`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Links(pub u8);
 
 impl Links {
-    /// Everything that a server of an ensemble of this size may find.
+    /// Returns every possible set of reachable peers for `server` in an ensemble of `size` servers.
     pub fn all(server: ServerId, size: u8) -> impl Iterator<Item = Self> {
         let own = 1 << (server.0 - 1);
         (0..1u8 << size)
@@ -91,6 +91,7 @@ impl Links {
             .map(Self)
     }
 
+    /// Returns the reachable peers as a set.
     pub fn servers(self) -> ServerSet {
         let ids = (1..=8).filter(|id| self.0 >> (id - 1) & 1 == 1);
         ids.map(ServerId).collect()
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_servers_have_64_graphs_and_in_8_of_them_all_links_go_both_ways() {
+    fn three_servers_have_64_graphs_of_which_8_are_undirected() {
         let all: Vec<_> = LinkGraph::all(3).collect();
         assert_eq!(all.len(), 64);
         let others = (1..=3).map(ServerId).collect();

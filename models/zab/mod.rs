@@ -1,6 +1,9 @@
-//! The models of the replication protocol: the production actor in a hostile world.
+//! Bounded models of Zab: the production actor with an unreliable network, crashes and disk faults.
 //!
-//! May use: `explore`, `search`, `display`.
+//! `catalogue` lists the models. `model` defines their actions, `transition` runs the actor's
+//! handlers, and `successors` computes the next states for the search engine.
+//!
+//! This module may depend on `explore`, `search` and `display`.
 
 pub mod bounds;
 pub mod catalogue;

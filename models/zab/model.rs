@@ -1,7 +1,9 @@
-//! The world around the actors: a hostile network, crashes, restarts, clients and elections.
+//! The environment of the actors: the network, crashes, restarts, clients and elections.
 //!
-//! Spec: `spec/0-assumptions.md`. A stateright `Model` over the very actors that the server runs. What
-//! it must never do: be kinder than the real world.
+//! [`Environment`] is a stateright `Model` over the same actor that the server runs. It must allow
+//! every behaviour that a real deployment can show within the stated assumptions.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::coverage;
@@ -26,73 +28,74 @@ use zab::invariants::{self, Invariant, Record};
 use zab::{Config, Elections, Message, Notification, PeerState, Role, Storage};
 use zab::{Mutant, Vote, Zab};
 
-/// One thing that can happen.
+/// One step of the model.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// A datagram arrives; it may arrive again.
+    /// A message arrives. It stays in the network and can arrive again.
     Deliver(Interned<Envelope>),
     /// The oldest pending save of a server becomes durable.
     Flush(ServerId),
-    /// The election says whom a LOOKING server is to follow.
+    /// The election oracle names the leader for a LOOKING server.
     Elect { server: ServerId, leader: ServerId },
-    /// A server that sees a quorum for its vote has waited long enough for a better one.
+    /// A server that has a quorum for its vote stops waiting for a better vote.
     Finalize(ServerId),
-    /// A client asks an established leader for a transaction.
+    /// A client sends a write to an established leader.
     Write(ServerId),
-    /// A server hears from nobody for so long that it goes LOOKING.
+    /// A leader or follower times out on all its peers and goes LOOKING.
     Timeout(ServerId),
-    /// A leader hears from one server no more, and gives it up.
+    /// A leader times out on one learner and disconnects it.
     PeerTimeout { server: ServerId, peer: ServerId },
-    /// A server finds out with whom it can speak.
+    /// A server receives a report of which peers are reachable.
     Links { server: ServerId, links: Links },
-    /// A server dies.
+    /// A server crashes.
     Crash {
         server: ServerId,
         left: CrashOutcome,
     },
-    /// All servers die at once: the power fails.
+    /// A power failure crashes all servers at once.
     Outage(OutageOutcome),
-    /// The disk of a server cannot carry out its oldest pending save, and the server stops.
+    /// The oldest pending save of a server fails, and the server stops.
     DiskError { server: ServerId, torn: u8 },
-    /// A server without a vote dies and its disk is replaced by an empty one.
+    /// A server crashes, and its disk is replaced by an empty one.
     Wipe(ServerId),
-    /// A server stops, runs for a while without the others and acknowledges a write to a client, and stops again.
+    /// A server stops, runs standalone, acknowledges a write to a client, and stops again.
     Alone(ServerId),
-    /// A server that was down starts, with what its disk has.
+    /// A server that is down starts from the contents of its disk.
     Restart(ServerId),
-    /// The service of a server takes a snapshot, and older transactions are dropped.
+    /// A server takes a snapshot and discards older transactions.
     Snapshot(ServerId),
-    /// A server repeats its status.
+    /// The heartbeat timer of a server fires, and the server retransmits its status.
     Heartbeat(ServerId),
 }
 
-/// What a model does differently from the others.
+/// The options that distinguish the models in the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub name: &'static str,
     pub elections: Elections,
-    /// Whether all servers are down at first, to start in any order.
+    /// Whether all servers are initially down and can start in any order.
     pub start_down: bool,
-    /// Whether the election is all there is: the messages of the later phases are lost, and the
-    /// servers start with histories that differ as much as they can.
+    /// Whether the model covers only the election. Messages of later phases are dropped, and a
+    /// second initial state gives the servers different histories.
     pub election_alone: bool,
-    /// Whether a heartbeat is an action. It repeats what is in the network already, so leaving it
-    /// out loses no state; a test holds that.
+    /// Whether heartbeats are actions. A heartbeat only repeats messages that are already in the
+    /// network, so omitting it loses no state. A test checks this.
     pub heartbeats: bool,
-    /// Whether obsolete datagrams stay in the network. They have no effect, so dropping them loses no
-    /// verdict; a test holds that.
+    /// Whether obsolete messages stay in the network. They have no effect, so dropping them changes
+    /// no verdict. A test checks this.
     pub keeps_obsolete: bool,
-    /// Whether states that differ only in the names of servers are taken for one. Only with external
-    /// elections: votes compare ids.
+    /// Whether states that differ only in server ids count as one state. This needs the election
+    /// oracle, because the real election compares ids.
     pub symmetry: bool,
-    /// What may happen to the disks of servers with a vote.
+    /// The faults that can affect the disks of voters.
     pub disks: Disks,
-    /// Whether the servers know with whom they can speak. The budget of cuts is for changes of that then.
+    /// Whether servers receive reports of reachable peers. If so, the link failure budget limits
+    /// the number of these reports.
     pub links: bool,
 }
 
 impl Setting {
-    /// The same, with nothing left out.
+    /// Disables all reductions.
     pub const fn unreduced(self) -> Self {
         Self {
             heartbeats: true,
@@ -103,23 +106,24 @@ impl Setting {
     }
 }
 
-/// What may happen to the disks of servers with a vote, within the budget of wipes.
+/// The faults that can affect the disk of a voter. They use the budget for wipes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
-    /// Nothing: they keep what was saved.
+    /// Voters keep all durable data.
     Intact,
-    /// One is replaced by an empty one, while the others have theirs.
+    /// One disk is replaced by an empty one while the other disks are intact.
     Replaced,
-    /// One is used by its server alone, as by one that is started without server lines.
+    /// One server runs standalone, as it does when it starts without `server.N` lines in its
+    /// configuration.
     UsedAlone,
 }
 
 impl Disks {
-    /// The disk of a server that is new.
+    /// Returns the disk of a new server.
     pub fn new_disk(self) -> Storage<Writes> {
         match self {
             Self::Intact => Storage::default(),
-            // Epochs have names, and a disk knows that it is empty.
+            // These models use epoch ids, and they mark an empty disk as new.
             Self::Replaced | Self::UsedAlone => Storage {
                 disk_state: zab::DiskState::New,
                 incarnation: 1,
@@ -129,47 +133,49 @@ impl Disks {
     }
 }
 
-/// What is asked of a state beside the invariants: no predicate of the state alone, but what becomes of it.
+/// Evaluates properties that depend on the future of a state, in addition to the invariants.
 pub trait LivenessCheck: Send + Sync {
-    /// Whether a property holds.
+    /// Returns whether `property` holds from `world`.
     fn holds(&self, model: &Environment, property: &str, world: &World) -> bool;
-    /// Why a property does not hold; `None` if it does, or if it is none of these.
+    /// Describes why `property` is violated. Returns `None` if it holds or is not a liveness
+    /// property.
     fn explain(&self, model: &Environment, property: &str, world: &World) -> Option<String>;
-    /// What becomes of a state in which a property does not hold; nothing if it is none of these.
+    /// Describes the fault-free run from `world` that violates `property`. Returns an empty string
+    /// if it is not a liveness property.
     fn aftermath(&self, model: &Environment, property: &str, world: &World) -> String;
 }
 
-/// An ensemble in its environment.
+/// A model of an ensemble, with the tables of interned states and steps.
 pub struct Environment {
-    /// Different for each model of this process.
+    /// An id that is unique among the models in this process. Thread-local caches use it as a key.
     pub id: u64,
     pub setting: Setting,
     pub bounds: Bounds,
     pub zab: Zab<Writes>,
-    /// What the command line calls the variant, if that is a broken one.
+    /// The command-line name of the mutant, if the model runs one.
     pub mutant: Option<&'static str>,
     pub invariants: Vec<Invariant<Writes>>,
     pub properties: Vec<Property<Self>>,
-    /// For each witness among the properties, the place of an invariant that it belongs to.
+    /// For each witness in `properties`, the index of an invariant that uses this witness.
     pub witnesses: Vec<usize>,
     pub renamings: Renamings,
     pub processes: Interner<CachedProcess>,
     pub envelopes: Interner<Envelope>,
     pub nodes: Interner<Node>,
     pub effects: Interner<Effect>,
-    /// How many different steps were taken.
+    /// The number of distinct local steps computed so far.
     pub steps: AtomicU32,
     pub records: Interner<Record<u8>>,
     pub scopes: Scopes,
     pub tally: Coverage,
-    /// A server that waits for nothing, in words, if there is one.
+    /// A description of the first server that was found without a timer that its role needs.
     pub missing_timer: OnceLock<String>,
     pub liveness: Option<Arc<dyn LivenessCheck>>,
 }
 
 impl Environment {
-    /// The model `setting` within `bounds`, of a variant of the protocol, checking the invariants
-    /// with the given ids and, if `witnesses` is set, looking for their witnesses.
+    /// Builds the model `setting` within `bounds`. It checks the invariants in `ids` and, if
+    /// `witnesses` is set, searches for their witnesses.
     pub fn new(
         setting: Setting,
         bounds: Bounds,
@@ -177,9 +183,10 @@ impl Environment {
         ids: &[&str],
         witnesses: bool,
     ) -> Self {
-        let setting = match bounds.unreduced {
-            true => setting.unreduced(),
-            false => setting,
+        let setting = if bounds.unreduced {
+            setting.unreduced()
+        } else {
+            setting
         };
         let zab = Zab::new(Config {
             max_counter: bounds.max_counter,
@@ -204,16 +211,18 @@ impl Environment {
             "an unknown invariant among {ids:?}"
         );
         let size = bounds.size();
-        // With elections held outside no handler compares ids, with one exception: among equally
-        // recent reports, which differ at most in their snapshots, a leader takes the one of the
-        // highest id. With three voters one report makes a quorum, so there is nothing to choose.
+        // With the election oracle, only one handler compares ids: among equally recent reports,
+        // the leader picks the one from the highest id. Such reports differ at most in their
+        // snapshots. With three voters, one report completes the quorum, so the leader has no
+        // choice.
         let interchangeable = setting.elections == Elections::External
             && bounds.weights == Weights::EQUAL
             && bounds.reconfigure.is_none()
             && (bounds.servers <= 3 || bounds.snapshots == 0);
-        let renamings = match interchangeable && setting.symmetry {
-            true => Renamings::of_voters(bounds.servers, size),
-            false => Renamings::none(size),
+        let renamings = if interchangeable && setting.symmetry {
+            Renamings::of_voters(bounds.servers, size)
+        } else {
+            Renamings::none(size)
         };
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
@@ -239,7 +248,7 @@ impl Environment {
         }
     }
 
-    /// Asks more of each state: what becomes of it.
+    /// Adds liveness properties, which `liveness` evaluates in each state.
     pub fn with_liveness(
         mut self,
         liveness: Arc<dyn LivenessCheck>,
@@ -250,11 +259,13 @@ impl Environment {
         self
     }
 
+    /// Returns the number of servers.
     pub fn size(&self) -> u8 {
         self.bounds.size()
     }
 
-    /// Whether a server has a vote, whatever happens.
+    /// Returns whether a server is a voter both before and after the reconfiguration, if there is
+    /// one.
     pub fn always_votes(&self, id: ServerId) -> bool {
         let later = self.bounds.reconfigure.map(Reconfiguration::voters);
         self.zab.config.membership.voters.contains(id) && later.is_none_or(|all| all.contains(id))
@@ -287,13 +298,14 @@ impl Environment {
         if !self.setting.start_down {
             for id in world.ids() {
                 let started = self.next_state(&world, Action::Restart(id));
-                world = started.expect("who starts is up");
+                world = started.expect("a server can start from its initial disk");
             }
         }
         world
     }
 
-    /// Votes for nobody of the ensemble, in the first round: the last to the first server, and so on.
+    /// Returns first-round votes for a server that does not exist. The last server sends one to the
+    /// first, the second last to the second, and so on.
     pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
         let stray = |i| {
             let vote = Vote {
@@ -316,8 +328,9 @@ impl Environment {
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(stray)
     }
 
-    /// What a stranger says in the name of the second server: that it has the first transaction of the first epoch. An encrypted channel
-    /// lets none of that pass.
+    /// Returns an Ack that an unauthenticated peer forges in the name of server 2, for the first
+    /// transaction of epoch 1. Only a mutant has this message, because an encrypted channel rejects
+    /// it.
     fn forged(&self) -> Option<Envelope> {
         let is_believed = self.zab.config.variant == Mutant::SpoofedSenderTrusted;
         is_believed.then_some(Envelope {
@@ -330,7 +343,8 @@ impl Environment {
         })
     }
 
-    /// The step of the server that an action concerns, from its table if it was taken before.
+    /// Returns the effect of an action on its server, from the cache if possible. Returns `None` if
+    /// the action has no effect.
     pub fn step_of(&self, world: &World, action: Action) -> Option<&'static LocalStep> {
         let server = action.server();
         self.known_step(server, world.server(server), &world.budget, action)
@@ -350,7 +364,8 @@ impl Environment {
         })
     }
 
-    /// What an action does to a server while all budgets are whole; `None` if nothing.
+    /// Returns the effect of an action on a server, assuming unused budgets. Returns `None` if the
+    /// action has no effect.
     pub fn step_at(
         &self,
         before: Interned<CachedProcess>,
@@ -359,7 +374,7 @@ impl Environment {
         self.known_step(action.server(), before, &Budget::of(&self.bounds), action)
     }
 
-    /// What a datagram does to a server; `None` if nothing.
+    /// Returns the effect of a message on a server, or `None` if it has no effect.
     pub fn delivery(
         &self,
         before: Interned<CachedProcess>,
@@ -368,7 +383,7 @@ impl Environment {
         self.step_at(before, Action::Deliver(envelope))
     }
 
-    /// What a server can do by itself, with this much of each budget left.
+    /// Returns the steps other than message deliveries that a server can take within `budget`.
     pub fn own_steps(
         &self,
         id: ServerId,
@@ -404,7 +419,7 @@ impl Environment {
             .intern(record, |record| self.renamings.images(record))
     }
 
-    /// What can happen, but for what happens to all servers at once.
+    /// Appends all enabled actions except outages.
     pub fn actions_of_servers(&self, world: &World, actions: &mut Vec<Action>) {
         faults::replacements(self, world, actions);
         for envelope in world.network() {
@@ -417,7 +432,7 @@ impl Environment {
         }
     }
 
-    /// What a server can do by itself.
+    /// Appends the enabled actions of one server, except message deliveries.
     fn local_actions(
         &self,
         server: ServerId,
@@ -477,7 +492,7 @@ impl Environment {
 }
 
 impl Action {
-    /// The server that it concerns, if that is one.
+    /// Returns the server that takes the step. Panics for an outage.
     pub fn server(self) -> ServerId {
         match self {
             Self::Deliver(envelope) => envelope.dst,
@@ -499,7 +514,7 @@ impl Action {
         }
     }
 
-    /// What it takes from the budgets, as a [`Budget::code`].
+    /// Returns the budget that the action uses, encoded as a [`Budget::code`].
     pub fn spends(self) -> u64 {
         let mut spent = Budget::default();
         match self {
@@ -521,9 +536,10 @@ impl Action {
         spent.code()
     }
 
-    /// What it does to a server depends on this and the server's state alone.
+    /// Returns a cache key. The key and the state of the server determine the effect of the action.
     fn key(self, server: ServerId, budget: &Budget) -> u64 {
-        // A kind, a server and a detail. A server's state says who it is, except while it is down.
+        // The key includes the server id, because the state of a server that is down does not
+        // identify it.
         let key =
             |kind: u64, detail: u16| kind << 32 | u64::from(server.0) << 16 | u64::from(detail);
         match self {
@@ -547,9 +563,10 @@ impl Action {
     }
 }
 
-/// The first server has the latest epoch, the second the highest counter, the third the history of the
-/// first in an earlier epoch, and the others nothing: only one that compares the epochs first will elect the
-/// first server, and only one that compares ids last.
+/// Returns initial disks that test the order in which votes are compared. Server 1 has the latest
+/// epoch. Server 2 has the highest counter. Server 3 has the history of server 1 in an earlier
+/// epoch. Other servers have empty disks. Server 1 wins only if the election compares epochs first
+/// and ids last.
 fn diverse_disk(id: u8) -> Storage<Writes> {
     let mut disk = Storage::default();
     let (epoch, last) = match id {

@@ -1,7 +1,7 @@
-//! A server together with the datagrams that are for it, and how both change with the steps of others.
+//! Nodes: a server together with the messages addressed to it.
 //!
-//! Of these there are far fewer than of states, since very many states share them: so what a server may do
-//! next, and what becomes of its part of the network, is found once and then looked up.
+//! Many global states share each node, so there are far fewer nodes than states. The model computes
+//! the enabled steps and the successors of each node once and caches them.
 
 use super::faults;
 use super::model::{Disks, Environment};
@@ -16,16 +16,16 @@ use types::ServerId;
 use zab::Message;
 use zab::obsolete::{Hazards, Peer, Sender};
 
-/// What is on its way to a server.
+/// The messages in flight to one server.
 pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
 
-/// A server, its disk, and what is on its way to it.
+/// A server, its disk, and the messages in flight to it.
 pub struct Node {
     pub id: ServerId,
     pub process: Interned<CachedProcess>,
-    /// In the order of their hashes.
+    /// The messages in flight, sorted by hash.
     pub inbox: Inbox,
-    /// The datagrams that have an effect, once that was asked.
+    /// The deliveries that have an effect, computed on first use.
     deliveries: OnceLock<Box<[&'static LocalStep]>>,
 }
 
@@ -43,34 +43,37 @@ impl Hash for Node {
     }
 }
 
-/// What the step of one server brings to another: what it sends to it, and what it has made durable.
+/// The part of a step that another server can observe: the messages sent to it and the new durable
+/// state of the sender.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Effect {
     pub from: Sender,
     pub sent: SmallVec<[Interned<Envelope>; 4]>,
 }
 
-/// What a step brings to one server.
+/// An [`Effect`] with its recipient.
 #[derive(Clone, Copy)]
 pub struct RemoteEffect {
     pub to: ServerId,
-    /// Whether what it has sent before may be obsolete now, since it has made something durable or found a leader.
+    /// Whether earlier messages of the sender may have become obsolete, because the sender made
+    /// data durable or found a leader.
     pub changes_sender: bool,
-    /// That of the effect.
+    /// The interned number of `effect`, stored here to avoid a memory access.
     pub number: u32,
     pub effect: Interned<Effect>,
 }
 
 impl RemoteEffect {
-    /// Whether it says only what is on its way already, which is what many steps do.
+    /// Returns whether the step only repeats messages that are already in flight to `node`. Many
+    /// steps do.
     pub fn is_repetition(&self, node: &Node) -> bool {
         let mut sent = self.effect.get().sent.iter();
         !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))
     }
 }
 
-/// What the rule for obsolete messages must know of the budgets: while something may still happen, it is
-/// less strict.
+/// The kinds of faults that still have budget. While a fault is possible, fewer messages are
+/// obsolete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RemainingFaults {
     fails: bool,
@@ -94,47 +97,47 @@ impl RemainingFaults {
     }
 }
 
-/// What a search remembers of the nodes that it has seen.
+/// Caches of node transitions for one search.
 #[derive(Default)]
 pub struct NodeCache {
-    /// What a node has become, by [`Key`].
+    /// The successor of a node, by [`Key`].
     next: Cache<Interned<Node>>,
-    /// What a process can do by itself.
+    /// The steps other than deliveries that a server can take.
     own_steps: Cache<&'static OwnSteps>,
 }
 
-/// What a step makes of one server of a world, where it makes something of it.
+/// A change that a step makes to one node of a state.
 pub struct Edit<'a> {
-    /// The place of the server in the world.
+    /// The index of the node in the state.
     pub slot: usize,
-    /// What it becomes depends on this alone.
+    /// The cache key, which determines the resulting node.
     key: u64,
     change: NodeChange<'a>,
 }
 
 enum NodeChange<'a> {
-    /// It takes the step.
+    /// This server takes the step.
     Own,
-    /// It is reached by the step of another one.
+    /// Another server takes the step, which affects this node.
     Reached(&'a RemoteEffect),
 }
 
 impl NodeCache {
-    /// Makes room for more.
+    /// Enlarges the caches.
     pub fn grow(&mut self) {
         self.next.grow();
         self.own_steps.grow();
     }
 
-    /// Fetches where will be looked for what a server becomes.
+    /// Prefetches the cache entry for `edit`.
     pub fn touch(&self, edit: &Edit) -> u64 {
         self.next.touch(edit.key)
     }
 }
 
-/// What a node becomes depends on this and the node alone.
+/// A change that, together with the old node, determines the new node.
 enum Key {
-    /// It has become the process with this number, and nothing is obsolete that was not before.
+    /// The server changes to the process with this number, and no further message becomes obsolete.
     Process(u32),
     /// A step of another server, by the number of its [`Effect`].
     Effect(u32),
@@ -154,7 +157,7 @@ impl Key {
         let exact = |kind: u64, number: u32| {
             assert!(
                 number < 1 << 27,
-                "so many that a key cannot tell them apart"
+                "too many interned values for a 27-bit cache key"
             );
             u64::from(node.number()) << 32 | kind << 31 | rules << 27 | u64::from(number)
         };
@@ -164,8 +167,8 @@ impl Key {
         }
     }
 
-    /// The key if the node has become `process`, and everything that is for it is judged anew: that depends
-    /// on what the others have made durable.
+    /// Returns the key for a node that changes to `process` and whose inbox is filtered again. The
+    /// filter depends on the durable state of all senders.
     fn filtered(
         node: Interned<Node>,
         process: Interned<CachedProcess>,
@@ -173,9 +176,13 @@ impl Key {
         rules: RemainingFaults,
     ) -> u64 {
         let own = Self::Process(process.number()).of(node, rules);
-        let marks = world.ids().map(|id| match id == node.id {
-            true => process.sender_hash,
-            false => world.server(id).sender_hash,
+        let marks = world.ids().map(|id| {
+            let sender = if id == node.id {
+                process
+            } else {
+                world.server(id)
+            };
+            sender.sender_hash
         });
         marks.fold(own, mix)
     }
@@ -204,7 +211,7 @@ impl Environment {
         })
     }
 
-    /// The datagrams that have an effect on this server.
+    /// Returns the deliveries that have an effect on this server.
     pub fn deliveries(&self, node: Interned<Node>) -> &'static [&'static LocalStep] {
         let node = node.get();
         node.deliveries.get_or_init(|| {
@@ -214,7 +221,7 @@ impl Environment {
         })
     }
 
-    /// What this server can do by itself, with this much of each budget left.
+    /// Returns the steps other than deliveries that this server can take within `budget`.
     pub fn own_steps_of(
         &self,
         nodes: &NodeCache,
@@ -230,7 +237,7 @@ impl Environment {
             .get(key, || process.own_steps.get(key, || find()))
     }
 
-    /// Adds what a step makes of the servers of a world.
+    /// Appends the changes that a step makes to the nodes of `world`.
     pub fn edits<'a>(
         world: &World,
         step: &'a LocalStep,
@@ -239,10 +246,11 @@ impl Environment {
     ) {
         let slot = usize::from(step.server.0) - 1;
         let node = world.nodes[slot];
-        let own = match step.view_changes {
-            true => Some(Key::filtered(node, step.after, world, rules)),
-            false => (node.process.number() != step.after_number)
-                .then(|| Key::Process(step.after_number).of(node, rules)),
+        let own = if step.view_changes {
+            Some(Key::filtered(node, step.after, world, rules))
+        } else {
+            (node.process.number() != step.after_number)
+                .then(|| Key::Process(step.after_number).of(node, rules))
         };
         all.extend(own.map(|key| Edit {
             slot,
@@ -262,7 +270,7 @@ impl Environment {
         }
     }
 
-    /// What one of the edits by `step` makes of a server of `world`.
+    /// Applies one edit of `step` and returns the new node.
     pub fn edited(
         &self,
         nodes: &NodeCache,
@@ -275,14 +283,15 @@ impl Environment {
         nodes.next.get(edit.key, || match edit.change {
             NodeChange::Reached(remote) => self.after_effect(node, remote.effect.get(), rules),
             NodeChange::Own if step.view_changes => self.filtered(node, step.after, world, rules),
-            // Nothing is obsolete that was not before.
+            // The step makes no message obsolete, so the inbox is unchanged.
             NodeChange::Own => {
                 self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox))
             }
         })
     }
 
-    /// What a server becomes if everything that is for it is judged anew, because the rules have changed.
+    /// Filters the inbox of a node again, after a budget has run out and made more messages
+    /// obsolete.
     pub fn refiltered(
         &self,
         nodes: &NodeCache,
@@ -295,7 +304,7 @@ impl Environment {
         nodes.next.get(key, find)
     }
 
-    /// What a server becomes by the step of another one.
+    /// Returns the node after a step of another server.
     fn after_effect(
         &self,
         node: Interned<Node>,
@@ -319,7 +328,7 @@ impl Environment {
         self.intern_node(node.id, node.process, inbox)
     }
 
-    /// What a server becomes if it is `process` now, and everything that is for it is judged anew.
+    /// Returns the node with the server replaced by `process` and obsolete messages removed.
     fn filtered(
         &self,
         node: Interned<Node>,
@@ -349,13 +358,13 @@ impl Environment {
         }
         let may_lose_disk = |id| faults::may_lose_disk(self, id);
         if rules.wipes && (may_lose_disk(from.id) || may_lose_disk(id)) {
-            return false; // The argument is about what is durable.
+            return false; // The rule assumes that durable data survives, and a wipe breaks that assumption.
         }
         self.zab
             .is_obsolete(from, &peer(id, to), &envelope.message, self.hazards(rules))
     }
 
-    /// What may still happen, or has happened and left something behind.
+    /// Returns the faults that can still occur, or whose earlier effects can still matter.
     fn hazards(&self, rules: RemainingFaults) -> Hazards {
         Hazards {
             compacts: self.bounds.snapshots > 0,
@@ -367,8 +376,8 @@ impl Environment {
         }
     }
 
-    /// Drops what can never have another effect than something else from the same server. That is said only
-    /// of what is told in elections.
+    /// Drops messages whose effect is always covered by another message from the same sender. Only
+    /// election messages can be superseded.
     fn drop_superseded(
         &self,
         rules: RemainingFaults,
@@ -396,7 +405,7 @@ impl Environment {
     }
 }
 
-/// A server as the rule for obsolete messages sees it.
+/// Returns the view of a sender that the obsolete-message rule needs.
 pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
     Sender {
         id,
@@ -405,7 +414,7 @@ pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
     }
 }
 
-/// A server as the rule for obsolete messages sees it.
+/// Returns the view of a recipient that the obsolete-message rule needs.
 fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
     Peer {
         id,

@@ -1,7 +1,8 @@
-//! States as bytes, for files and for other processes.
+//! Serializes states for checkpoint files and for other worker processes.
 //!
-//! States share most of their parts, so each part is written once, and a state is a list of numbers. In this process alone the numbers are
-//! enough: 20 bytes for a state of three servers.
+//! States share most of their components, so each component is written once and a state is a list
+//! of indexes. Within one process, the interned numbers are sufficient, and a state of three
+//! servers takes 20 bytes.
 
 use super::model::Environment;
 use super::node::Inbox;
@@ -13,19 +14,19 @@ use std::collections::HashMap;
 use types::ServerId;
 use zab::invariants::Record;
 
-/// Some states.
+/// A serialized batch of states.
 #[derive(Serialize, Deserialize)]
 struct Packed<P, E, R> {
     processes: Vec<P>,
     envelopes: Vec<E>,
     records: Vec<R>,
-    /// Each server by the numbers of its process and of its datagrams.
+    /// Each node as its server id, the index of its process, and the indexes of its messages.
     nodes: Vec<(ServerId, u32, Vec<u32>)>,
-    /// Each by the numbers of its servers and of its record, and the code of its budget.
+    /// Each state as the indexes of its nodes, the index of its record, and its encoded budget.
     worlds: Vec<(Vec<u32>, u32, u64)>,
 }
 
-/// Different values, in the order in which they were first met.
+/// A set of distinct values in order of insertion.
 struct Parts<T: 'static> {
     numbers: HashMap<u32, u32>,
     all: Vec<Interned<T>>,
@@ -39,7 +40,7 @@ impl<T> Parts<T> {
         }
     }
 
-    /// The place of a value.
+    /// Returns the index of a value, and inserts the value if it is new.
     fn number(&mut self, value: Interned<T>) -> u32 {
         *self.numbers.entry(value.number()).or_insert_with(|| {
             self.all.push(value);
@@ -48,12 +49,12 @@ impl<T> Parts<T> {
     }
 }
 
-/// The value at a place, if there is one.
+/// Returns the value at index `number`, or `None` if the index is out of range.
 fn at<T: Copy>(all: &[T], number: u32) -> Option<T> {
     all.get(number as usize).copied()
 }
 
-/// See [`search::engine::Expand::pack`].
+/// Serializes a batch of states.
 pub fn pack(worlds: &[World]) -> Option<Vec<u8>> {
     let (mut processes, mut envelopes) = (Parts::new(), Parts::new());
     let (mut records, mut nodes) = (Parts::new(), Parts::new());
@@ -93,7 +94,7 @@ pub fn pack(worlds: &[World]) -> Option<Vec<u8>> {
     postcard::to_stdvec(&packed).ok()
 }
 
-/// See [`search::engine::Expand::unpack`].
+/// Deserializes the output of [`pack`]. Returns `None` if the bytes are invalid.
 pub fn unpack(environment: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
     let packed: Packed<Process, Envelope, Record<u8>> = postcard::from_bytes(bytes).ok()?;
     let processes = packed.processes.into_iter();
@@ -125,7 +126,8 @@ pub fn unpack(environment: &Environment, bytes: &[u8]) -> Option<Vec<World>> {
     worlds.collect()
 }
 
-/// See [`search::engine::Expand::numbers`]: those of the servers and of the record, and the budget.
+/// Encodes each state as the interned numbers of its nodes and record, followed by its budget.
+/// Returns `None` if the batch is empty or a budget is too large.
 pub fn numbers(worlds: &[World]) -> Option<Vec<u32>> {
     let mut all = Vec::with_capacity(worlds.len() * (worlds.first()?.nodes.len() + 2));
     for world in worlds {
@@ -135,7 +137,7 @@ pub fn numbers(worlds: &[World]) -> Option<Vec<u32>> {
     Some(all)
 }
 
-/// See [`search::engine::Expand::numbered`].
+/// Decodes the output of [`numbers`]. The numbers are valid only for the same `environment`.
 pub fn numbered(environment: &Environment, numbers: &[u32]) -> Vec<World> {
     let servers = usize::from(environment.size());
     let worlds = numbers.chunks_exact(servers + 2).map(|numbers| {
@@ -167,7 +169,7 @@ mod tests {
     use std::sync::Mutex;
 
     #[test]
-    fn states_are_the_same_once_they_are_unpacked() {
+    fn states_survive_packing_and_unpacking() {
         let spec = catalogue::find("ensemble").expect("it is in the catalogue");
         let model = spec.unmodified(spec.bounds[0]);
         let all = Mutex::new(model.init_states());
@@ -179,7 +181,7 @@ mod tests {
         engine::search_and_visit(&model, limits, &Progress::default(), &look);
         let all = all.into_inner().expect("no panic");
         assert!(all.len() > 1_000);
-        // Another process has interned nothing yet.
+        // A new model has interned nothing yet, like a model in another process.
         let other = spec.unmodified(spec.bounds[0]);
         let bytes = pack(&all).expect("bytes");
         let again = unpack(&other, &bytes).expect("states");

@@ -1,7 +1,11 @@
-//! Strides: several steps in one, where the states between them need not be kept.
+//! Partial-order reduction (`--por`): combines several steps into one macro step and stores only
+//! its final state.
 //!
-//! Spec: `spec/0-assumptions.md`, "Eager steps". With `--por` the search takes what can only help at once, and what can only hinder as late
-//! as can be. What it must never do: take a step early that could keep anybody from anything, or pass a state in which an invariant is violated.
+//! The search takes a step immediately if the step disables no other step. It postpones a crash or
+//! timeout until the server takes its next role. The invariants are still evaluated in every
+//! intermediate state, and a macro step ends at the first violation.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use super::faults;
 use super::model::{Action, Environment};
@@ -13,19 +17,20 @@ use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Message, Role, State};
 
-/// When a step of a server may as well be taken.
+/// The point at which the reduction schedules a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
-    /// At once: after it everything can still happen that could happen before it.
+    /// Immediately. Every step that was possible before this step is still possible after it.
     Early,
-    /// When the server takes up its next role: it loses the one that it has, and says nothing.
+    /// Just before the server takes its next role. The step removes the current role and sends no
+    /// messages.
     Late,
-    /// It has to be tried at every moment.
+    /// At every possible point, as without the reduction.
     Any,
 }
 
 impl Timing {
-    /// That of an action which makes `after` of a server.
+    /// Classifies an action that changes a server from `before` to `after`.
     pub fn of(action: Action, before: &Process, after: &Process) -> Self {
         let is_early = match action {
             Action::Deliver(envelope) => {
@@ -40,10 +45,12 @@ impl Timing {
             _ => false,
         };
         let has_role = !matches!(role(after), None | Some(Role::Looking(_)));
-        match is_early {
-            true => Self::Early,
-            false if action.spends() != 0 && !has_role => Self::Late,
-            false => Self::Any,
+        if is_early {
+            Self::Early
+        } else if action.spends() != 0 && !has_role {
+            Self::Late
+        } else {
+            Self::Any
         }
     }
 }
@@ -52,28 +59,30 @@ fn role(process: &Process) -> Option<&Role<Writes>> {
     process.state.as_ref().map(State::role)
 }
 
-/// Whether a server leads an epoch that a quorum has promised.
+/// Returns whether a server leads an epoch that a quorum has promised.
 fn has_begun(state: Option<&State<Writes>>) -> bool {
     matches!(state.map(State::role), Some(Role::Leading(leader)) if matches!(leader.stage, zab::Stage::Broadcast(_)))
 }
 
-/// Whether no disk can lose anything any more, for want of a budget.
+/// Returns whether the budgets of all faults that can lose a pending save are used up.
 fn disks_are_safe(budget: Budget) -> bool {
     budget.crashes == 0 && budget.outages == 0 && budget.disk_errors == 0
 }
 
-/// A stride that is being taken.
+/// A macro step under construction.
 struct MacroStep<'a, F> {
     model: &'a Environment,
     memory: &'a SuccessorCache,
-    /// The state in which it began, and those after each step; these have no hashes yet.
+    /// The initial state, followed by the state after each step. The later states have no
+    /// fingerprint yet.
     path: SmallVec<[World; 12]>,
-    /// Is shown each way, when it has come to its end.
+    /// The callback that receives each completed path.
     end: F,
 }
 
 impl Environment {
-    /// Shows `end` each stride from a state: the states after its steps, without their hashes. The search keeps the last one alone.
+    /// Calls `end` once for each macro step from `world`, with the states after its steps. These
+    /// states have no fingerprints. The search stores only the last state.
     pub fn each_macro_step(
         &self,
         memory: &SuccessorCache,
@@ -105,7 +114,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         &self.path[self.path.len() - 1]
     }
 
-    /// What a step leads to; `None` if it changes nothing.
+    /// Returns the state after a step, or `None` if the step changes nothing.
     fn after(&self, step: &LocalStep) -> Option<World> {
         let world = self.world();
         let is_void = step.after == world.server(step.server)
@@ -123,7 +132,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         self.after(self.model.step_of(self.world(), action)?)
     }
 
-    /// Goes to a state, if there is one, and on from there.
+    /// Appends `next` to the path, if it exists, and continues with `on`.
     fn pass(&mut self, next: Option<World>, on: impl FnOnce(&mut Self)) {
         if let Some(next) = next {
             self.path.push(next);
@@ -132,21 +141,22 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         }
     }
 
-    /// Goes on from a state that will not be kept, unless an invariant is violated there.
+    /// Continues with `on` from an intermediate state. If that state violates an invariant, ends
+    /// the macro step there instead.
     fn leave(&mut self, on: impl FnOnce(&mut Self)) {
-        match self
-            .model
-            .satisfies_invariants(&self.memory.intermediate, self.world())
-        {
-            true => on(self),
-            false => (self.end)(&self.path),
+        let cache = &self.memory.intermediate;
+        if self.model.satisfies_invariants(cache, self.world()) {
+            on(self);
+        } else {
+            (self.end)(&self.path);
         }
     }
 
     fn take(&mut self, step: &LocalStep) {
         match step.timing {
             _ if self.is_premature(step) => {}
-            // One that is alone would never be seen but as a leader.
+            // With a single server, postponing would hide every state in which it is not the
+            // leader.
             Timing::Late if self.world().nodes.len() > 1 => {
                 self.pass(self.after(step), |on| on.take_role(step.server))
             }
@@ -154,11 +164,11 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         }
     }
 
-    /// A server that has lost its role takes up each other one.
+    /// Branches over every role that a server can take after it lost its role.
     fn take_role(&mut self, server: ServerId) {
         if role(self.world().server(server).get()).is_none() {
             return match self.after_action(Action::Restart(server)) {
-                None => self.settle(), // Its disk does not let it start.
+                None => self.settle(), // The server cannot start from this disk.
                 up => self.leave(|on| on.pass(up, |on| on.take_role(server))),
             };
         }
@@ -172,13 +182,13 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         });
     }
 
-    /// Takes early steps until there is none.
+    /// Takes early steps until none is left.
     fn settle(&mut self) {
         let all = self
             .world()
             .ids()
             .flat_map(|server| self.early_steps(server));
-        // Any will do. By this choice the end does not depend on the names of the servers.
+        // Any order is correct. Choosing by hash makes the final state independent of server ids.
         let hash = |world: &World| HashSums::of(world).seal(world.budget);
         let all = all.filter_map(|step| self.after(step));
         match all.min_by(|one, other| hash(one).cmp(&hash(other))) {
@@ -187,7 +197,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         }
     }
 
-    /// The steps of a server that may as well come first.
+    /// Returns the steps of a server that can be taken immediately.
     fn early_steps(&self, server: ServerId) -> impl Iterator<Item = &'static LocalStep> {
         let (world, node) = (self.world(), self.world().node(server));
         let is_safe = || disks_are_safe(world.budget) && !self.may_lead_alone(server);
@@ -197,7 +207,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
             Some(_) => None,
         };
         let deliveries = match node == self.path[0].node(server) {
-            true => &[], // None was early when the stride began.
+            true => &[], // No delivery to this node was early at the start of the macro step.
             false => self.model.deliveries(node),
         };
         let deliveries = deliveries
@@ -208,15 +218,15 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         own.into_iter().chain(deliveries)
     }
 
-    /// Whether a server could come to lead too soon: one that needs nobody else gives up only before its epoch has begun. Once it has, no
-    /// silence matters to it any more.
+    /// Returns whether flushing early could hide a timeout. A server that is a quorum by itself can
+    /// time out only before its epoch starts, and flushing starts that epoch.
     fn may_lead_alone(&self, server: ServerId) -> bool {
         let membership = &self.model.zab.config.membership;
         self.world().budget.timeouts > 0 && membership.is_quorum(&ServerSet::of(server))
     }
 
-    /// Whether a LOOKING server would follow somebody who does not lead. It hears nothing new there, so it may as well join when that server
-    /// leads.
+    /// Returns whether the step makes a LOOKING server follow a server that is not leading. The
+    /// follower would receive nothing new, so the step can wait until that server leads.
     fn is_premature(&self, step: &LocalStep) -> bool {
         let of = |server| role(self.world().server(server).get());
         match (of(step.server), role(step.after.get())) {

@@ -1,4 +1,4 @@
-//! What the invariants say of a state of the ensemble.
+//! Evaluates the invariants and witnesses in a state, with caching.
 
 use super::model::Environment;
 use super::state::{World, Writes};
@@ -12,36 +12,37 @@ use std::num::NonZeroU32;
 use types::ServerId;
 use zab::invariants::{self, Ensemble, Invariant, Record, Scope};
 
-/// What a search remembers of the verdicts that it has found.
+/// Cached evaluations for one search.
 #[derive(Default)]
 pub struct EvaluationCache {
-    /// By servers and record.
+    /// Evaluations of whole states, keyed by the servers and the record.
     whole: Cache<Evaluation>,
-    /// By what a predicate must see together: the hash of a [`ScopeKey`].
+    /// Evaluations of single servers and pairs, keyed by the hash of a [`ScopeKey`].
     parts: Cache<Evaluation>,
 }
 
 impl EvaluationCache {
-    /// The invariants see the servers and the record, not the network and the budgets.
+    /// Returns the cache key of a state. It covers the servers and the record, because invariants
+    /// do not read the network or the budgets.
     pub fn key(world: &World) -> u64 {
         let servers = world.ids().map(|id| world.server(id).number().into());
         servers.fold(world.record.number().into(), mix)
     }
 
-    /// Makes room for more.
+    /// Enlarges the caches.
     pub fn grow(&mut self) {
         self.whole.grow();
         self.parts.grow();
     }
 
-    /// Fetches where [`Environment::discoveries`] will look.
+    /// Prefetches the cache entry that [`Environment::discoveries`] reads.
     pub fn touch(&self, key: u64) -> u64 {
         self.whole.touch(key)
     }
 }
 
-/// What a predicate sees together, each by its number. That it is one type makes the key say which of the two it is: a
-/// hash tells neither how many numbers went in nor how long each was.
+/// The interned numbers of the values that a predicate reads. The enum tag keeps the two kinds of
+/// keys distinct; plain tuples of different lengths could hash the same bytes.
 #[derive(Clone, Copy, Hash)]
 enum ScopeKey {
     /// One server, and the record.
@@ -50,11 +51,12 @@ enum ScopeKey {
     Pair([(ServerId, u32); 2]),
 }
 
-/// Which invariants hold, and which witnesses are found: a bit for each.
+/// The result of evaluating the predicates: one bit per invariant that holds, and one bit per
+/// witness that is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(align(8))] // A word, for a `Cache`.
+#[repr(align(8))] // A `Cache` entry is one 64-bit word.
 pub struct Evaluation {
-    /// One bit more is always set: so a place in a [`Cache`] needs no other mark that there is a verdict.
+    /// One extra bit is always set, so that a [`Cache`] can use zero for an empty entry.
     holds: NonZeroU32,
     witnessed: u32,
 }
@@ -72,7 +74,7 @@ impl Evaluation {
     };
     const MARK: NonZeroU32 = NonZeroU32::new(1 << MAX_INVARIANTS).expect("a bit is set");
 
-    /// The same, but that an invariant falls.
+    /// Marks an invariant as violated.
     fn without(self, invariant: usize) -> Self {
         Self {
             holds: Self::MARK | (self.holds.get() & !(1 << invariant)),
@@ -80,7 +82,8 @@ impl Evaluation {
         }
     }
 
-    /// What both say: everything must hold in both, and a witness may be found in either.
+    /// Combines two evaluations. An invariant must hold in both, and a witness can be found in
+    /// either.
     fn and(self, other: Self) -> Self {
         Self {
             holds: Self::MARK | (self.holds.get() & other.holds.get()),
@@ -89,11 +92,11 @@ impl Evaluation {
     }
 }
 
-/// The predicates of each scope.
+/// The predicates, grouped by [`Scope`].
 #[derive(Default)]
 pub struct Scopes([Predicates; 4]);
 
-/// Some of the invariants and of the witnesses: a bit for each, as in [`Evaluation`].
+/// A subset of the invariants and witnesses, with the same bits as in [`Evaluation`].
 #[derive(Clone, Copy, Default)]
 pub struct Predicates {
     invariants: u32,
@@ -130,7 +133,7 @@ impl Scopes {
 }
 
 impl Environment {
-    /// A server as the invariants see it.
+    /// Returns the view of a server that the invariants read.
     fn observed(world: &World, id: ServerId) -> invariants::Server<'static, Writes> {
         let process = world.server(id).get();
         invariants::Server {
@@ -140,7 +143,7 @@ impl Environment {
         }
     }
 
-    /// The ensemble as the invariants see it.
+    /// Calls `f` with the view of the ensemble that the invariants read.
     pub fn observe<R>(&self, world: &World, f: impl FnOnce(&Ensemble<'_, Writes>) -> R) -> R {
         let servers: SmallVec<[_; 3]> = world.ids().map(|id| Self::observed(world, id)).collect();
         f(&Ensemble {
@@ -150,8 +153,8 @@ impl Environment {
         })
     }
 
-    /// What the invariants say of a world, each asked of the whole. A world is asked for one after the
-    /// other.
+    /// Evaluates every predicate on the whole ensemble. Caches the last result, because callers
+    /// query the same state once per property.
     fn evaluation(&self, world: &World) -> Evaluation {
         LAST_EVALUATION.with(|last| match last.get() {
             Some((id, hash, evaluation)) if (id, hash) == (self.id, world.fingerprint) => {
@@ -178,9 +181,9 @@ impl Environment {
         evaluation
     }
 
-    /// The same as [`Self::evaluation`] as far as it is asked for, by parts: each predicate is asked of as few
-    /// servers as it must see together ([`Scope`]), and of these only once. From one call to the next, what is
-    /// asked for may become less, but not more.
+    /// Returns the same result as [`Self::evaluation`] for the predicates in `asked`. Evaluates
+    /// each predicate on the smallest set of servers that its [`Scope`] allows, and caches the
+    /// result. Between calls with the same cache, `asked` may shrink but must not grow.
     fn evaluation_by_parts(
         &self,
         memory: &EvaluationCache,
@@ -188,7 +191,7 @@ impl Environment {
         asked: Predicates,
     ) -> Evaluation {
         if world.nodes.len() == 1 {
-            return self.observe(world, |all| self.evaluate(asked, all)); // There are no two servers.
+            return self.observe(world, |all| self.evaluate(asked, all)); // A single server has no pairs.
         }
         let empty = Record::default();
         let ask = |scope, servers: &[ServerId], record: &Record<u8>| {
@@ -226,7 +229,8 @@ impl Environment {
         evaluation
     }
 
-    /// What has to be asked while these properties are open, a bit for each.
+    /// Returns the predicates needed for the undecided properties, which `open` lists as a bit
+    /// mask.
     pub fn open_predicates(&self, open: u64) -> Predicates {
         let of_witness = open >> self.invariants.len();
         let indexes = self.witnesses.iter().enumerate();
@@ -237,8 +241,8 @@ impl Environment {
         }
     }
 
-    /// A bit for each property: set for invariants that do not hold and for witnesses that do, among those
-    /// that are asked for. The key is [`EvaluationCache::key`].
+    /// Returns a bit mask of properties: the violated invariants and the found witnesses among
+    /// `asked`. `key` must be the [`EvaluationCache::key`] of `world`.
     pub fn discoveries(
         &self,
         memory: &EvaluationCache,
@@ -263,7 +267,8 @@ impl Environment {
         discoveries
     }
 
-    /// Whether every invariant holds in a world, which needs no hash. `memory` is for this question alone.
+    /// Returns whether every invariant holds in `world`, which does not need a fingerprint. Do not
+    /// share `memory` with callers that search for witnesses.
     pub fn satisfies_invariants(&self, memory: &EvaluationCache, world: &World) -> bool {
         let asked = Predicates {
             witnesses: 0,
@@ -272,7 +277,7 @@ impl Environment {
         self.discoveries(memory, world, EvaluationCache::key(world), asked) == 0
     }
 
-    /// The ids of the invariants that do not hold in a world.
+    /// Returns the ids of the invariants that `world` violates.
     pub fn broken(&self, world: &World) -> impl Iterator<Item = &'static str> + use<'_> {
         let evaluation = self.evaluation(world);
         let broken = move |i: usize| evaluation.holds.get() & (1 << i) == 0;
@@ -285,8 +290,9 @@ impl Environment {
 }
 
 thread_local! {
-    /// The model, the state and the verdict that this thread asked for last. Stateright evaluates each property by a function of its
-    /// own, one after the other in the same state, and these functions have no other place where they could meet.
+    /// The model id, state fingerprint and result of this thread's last evaluation. Stateright
+    /// calls one plain function per property on the same state, and these functions have no other
+    /// way to share work.
     static LAST_EVALUATION: Cell<Option<(u64, u64, Evaluation)>> = const { Cell::new(None) };
 }
 
@@ -300,8 +306,8 @@ impl IndexedProperties for Environment {
     }
 }
 
-/// The invariants as properties, then their witnesses; and for each of these the place of an invariant
-/// that it belongs to.
+/// Returns the stateright properties: first the invariants, then their witnesses. Also returns, for
+/// each witness, the index of an invariant that uses it.
 pub fn properties<M: IndexedProperties>(
     invariants: &[Invariant<Writes>],
     witnesses: bool,
@@ -334,7 +340,7 @@ mod tests {
         ..Limits::none_in_tests(2)
     };
 
-    /// Asks both ways in every state, and by parts for one invariant and one witness alone.
+    /// Compares whole and scoped evaluation in every state, for all predicates and for a subset.
     fn compare(environment: &Environment) {
         let (of_all, of_few) = (EvaluationCache::default(), EvaluationCache::default());
         let (invariant, witness) = (1, 1 << (environment.invariants.len() / 2));
@@ -355,9 +361,10 @@ mod tests {
         engine::search_and_visit(environment, LIMITS, &Progress::default(), &look);
     }
 
-    /// As bare tuples, (1, 258, 0) for a server and (1, 2, 1, 0) for a pair were the same bytes.
+    /// As plain tuples, (1, 258, 0) for a server and (1, 2, 1, 0) for a pair would hash the same
+    /// bytes.
     #[test]
-    fn the_key_of_a_server_is_never_that_of_a_pair() {
+    fn server_keys_and_pair_keys_never_collide() {
         let mut keys = std::collections::BTreeSet::new();
         let ids = (1..=3).map(ServerId);
         for a in ids.clone() {
@@ -373,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_by_parts_is_the_verdict_on_the_whole() {
+    fn scoped_evaluation_equals_whole_evaluation() {
         for spec in catalogue::ALL {
             compare(&spec.unmodified(Bounds::new(3, 2, 1, 1)));
             compare(&spec.unmodified(Bounds::new(1, 1, 1, 1)));

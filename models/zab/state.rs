@@ -1,4 +1,5 @@
-//! The state of the environment: servers with their disks, the network, budgets, and the record.
+//! The state of a model: the servers with their disks, the network, the remaining budgets, and the
+//! ghost record.
 
 use super::bounds::Bounds;
 use super::node::Node;
@@ -16,7 +17,7 @@ use types::quorum::Membership;
 use zab::invariants::Record;
 use zab::{Change, DurableMark, Entry, Message, Payload, State, Storage};
 
-/// What the models replicate: the numbers of the client writes, 1, 2, 3... and changes of the membership.
+/// The payload that the models replicate: client writes, numbered from 1, and membership changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Writes;
 
@@ -48,40 +49,42 @@ impl Payload for Writes {
 /// One server and its disk.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Process {
-    /// What is durable.
+    /// The durable state.
     pub disk: Storage<Writes>,
     /// Saves that are not durable yet, oldest first. The newest is the actor's own storage.
     pub unsaved: Vec<Storage<Writes>>,
-    /// `None` while the server is down.
+    /// The state of the actor, or `None` while the server is down.
     pub state: Option<State<Writes>>,
 }
 
 impl Process {
-    /// What is durable, in short.
+    /// Returns a summary of the durable state.
     pub fn mark(&self) -> DurableMark {
         DurableMark::from(&self.disk)
     }
 
-    /// Whether it follows another server.
+    /// Returns whether the server follows another server.
     pub fn follows(&self) -> bool {
         let leader = self.state.as_ref().and_then(State::following);
         leader.is_some()
     }
 }
 
-/// The steps that a server can take by itself.
+/// The steps other than message deliveries that a server can take.
 pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
 
-/// A server and its disk, with the steps that it was seen to take.
+/// A [`Process`] with derived values and a cache of its steps.
 pub struct CachedProcess {
     pub process: Process,
     pub mark: DurableMark,
-    /// What the others' messages from it depend on, and its hash.
+    /// Whether the server follows another server.
     pub follows: bool,
+    /// The hash of `mark` and `follows`, which determine whether messages from this server are
+    /// obsolete.
     pub sender_hash: u64,
-    /// By the key of the action: see [`Environment::step_of`](crate::zab::model::Environment::step_of).
+    /// The cached steps, keyed by action.
     pub steps: Row<Option<&'static LocalStep>>,
-    /// What it can do by itself, by server and budget.
+    /// The cached [`OwnSteps`], keyed by server id and budget.
     pub own_steps: Row<&'static OwnSteps>,
 }
 
@@ -121,7 +124,7 @@ impl Hash for CachedProcess {
     }
 }
 
-/// A datagram on its way.
+/// A message in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Envelope {
     pub src: ServerId,
@@ -129,7 +132,7 @@ pub struct Envelope {
     pub message: Message<Writes>,
 }
 
-/// What is left of each budget.
+/// The remaining budget for each kind of event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
     pub writes: u8,
@@ -143,7 +146,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Where there is no budget: more than any step can use up.
+    /// The value of an unlimited budget. The unbounded model restores it after every step.
     pub const UNCOUNTED: u8 = u8::MAX;
 
     pub fn of(bounds: &Bounds) -> Self {
@@ -182,7 +185,7 @@ impl Budget {
         }
     }
 
-    /// All of it as one number, a byte for each part.
+    /// Encodes the budget with one byte per field.
     pub fn code(&self) -> u64 {
         u64::from_le_bytes([
             self.writes,
@@ -196,12 +199,12 @@ impl Budget {
         ])
     }
 
-    /// The budget with this [`Self::code`].
+    /// Decodes the output of [`Self::code`].
     pub fn from_code(code: u64) -> Self {
         Self::from_parts(code.to_le_bytes())
     }
 
-    /// All of it in half as many bits as [`Self::code`] has; `None` if a part is too large for that.
+    /// Encodes the budget with four bits per field. Returns `None` if a limited field exceeds 14.
     pub fn short_code(self) -> Option<u32> {
         let mut parts = self.code().to_le_bytes().into_iter().rev();
         parts.try_fold(0, |code, part| match part {
@@ -211,7 +214,7 @@ impl Budget {
         })
     }
 
-    /// The budget with this [`Self::short_code`].
+    /// Decodes the output of [`Self::short_code`].
     pub fn from_short_code(code: u32) -> Self {
         Self::from_parts(std::array::from_fn(|part| {
             match (code >> (4 * part) & 15) as u8 {
@@ -221,7 +224,8 @@ impl Budget {
         }))
     }
 
-    /// What is left of it. `spends` is the [`Self::code`] of what is taken; there must be enough.
+    /// Subtracts `spends`, which is encoded as a [`Self::code`]. No field of `spends` may exceed
+    /// the remaining budget.
     pub fn without(self, spends: u64) -> Self {
         Self::from_code(self.code() - spends)
     }
@@ -229,15 +233,17 @@ impl Budget {
 
 /// A state of the whole ensemble.
 ///
-/// The network is a set of datagrams that are never used up: so loss, duplication, delay and
-/// reordering need no actions of their own. Each server comes with the datagrams that are for it.
+/// The network is a set, and delivery does not remove a message from it. Loss, duplication, delay
+/// and reordering therefore need no separate actions. Each node holds the messages addressed to its
+/// server.
 #[derive(Clone, PartialEq, Eq)]
 pub struct World {
-    /// By server id, from 1.
+    /// The nodes, indexed by server id minus 1.
     pub nodes: SmallVec<[Interned<Node>; 4]>,
+    /// The ghost state: the facts about the past that the invariants need.
     pub record: Interned<Record<u8>>,
     pub budget: Budget,
-    /// See [`HashSums::seal`].
+    /// The hash of the state. See [`HashSums::seal`].
     pub fingerprint: u64,
 }
 
@@ -254,7 +260,7 @@ impl World {
         (1..=self.nodes.len() as u8).map(ServerId)
     }
 
-    /// The datagrams that are on their way, by recipient.
+    /// Returns all messages in flight, ordered by recipient.
     pub fn network(&self) -> impl Iterator<Item = Interned<Envelope>> + '_ {
         self.nodes
             .iter()
@@ -262,10 +268,10 @@ impl World {
     }
 }
 
-/// For each renaming of the servers, the sum of the hashes of all parts of a world.
+/// For each permutation of server ids, the sum of the hashes of all components of a state.
 ///
-/// The network is a set, and a server's place goes in with its hash, so sums will do; and the sums of a
-/// successor are found from what has changed.
+/// A sum ignores order. This is correct because the network is a set and the hash of a node
+/// includes its id. It also allows the sums of a successor to be updated incrementally.
 #[derive(Debug, PartialEq, Eq)]
 pub struct HashSums(SmallVec<[u64; 6]>);
 
@@ -284,14 +290,14 @@ impl HashSums {
         }
     }
 
-    /// Puts one part in the place of another.
+    /// Replaces the hashes of one component.
     pub fn replace(&mut self, old: &[u64], new: &[u64]) {
         for ((sum, old), new) in self.0.iter_mut().zip(old).zip(new) {
             *sum = sum.wrapping_sub(*old).wrapping_add(*new);
         }
     }
 
-    /// The hash of the world: that of the renaming that gives the least sum, and of the budget.
+    /// Returns the fingerprint of the state: the hash of the smallest sum and the budget.
     pub fn seal(&self, budget: Budget) -> u64 {
         let least = self.0.iter().fold(u64::MAX, |a, b| a.min(*b));
         fingerprint(&(least, budget.code()))
@@ -300,7 +306,7 @@ impl HashSums {
 
 impl Clone for HashSums {
     fn clone(&self) -> Self {
-        Self(SmallVec::from_slice(&self.0)) // A copy, where a derived clone is one by one.
+        Self(SmallVec::from_slice(&self.0)) // This is one memcpy. A derived `Clone` copies each element.
     }
 }
 

@@ -1,7 +1,7 @@
-//! The successors of a state of the environment.
+//! Computes the successors of a state for the search engine.
 //!
-//! A step changes one server, and with it the record and the network. All of these are looked up by what
-//! was found before (`models/zab/node.rs`, `models/zab/transition.rs`), and from what has changed follows the hash.
+//! A step changes one server, the network and the record. Each change comes from a cache (see
+//! `node.rs` and `transition.rs`), and the fingerprint is updated incrementally.
 
 use super::faults;
 use super::model::{Action, Disks, Environment};
@@ -20,19 +20,19 @@ use std::sync::atomic::AtomicU64;
 use types::ServerId;
 use zab::invariants::Record;
 
-/// What a search remembers from one state to the next.
+/// The caches that one search uses to compute successors.
 #[derive(Default)]
 pub struct SuccessorCache {
     pub(super) nodes: NodeCache,
-    /// The record after a step, by the numbers of the step and of the record before.
+    /// The record after a step, keyed by the numbers of the step and the previous record.
     records: Cache<Interned<Record<u8>>>,
     evaluations: EvaluationCache,
-    /// Those of the states that strides pass, without witnesses.
+    /// Evaluations of the intermediate states of macro steps. They do not include witnesses.
     pub(super) intermediate: EvaluationCache,
 }
 
 impl Environment {
-    /// What an action leads to; `None` if it changes nothing.
+    /// Returns the state after an action, or `None` if the action changes nothing.
     pub fn successor(
         &self,
         memory: &SuccessorCache,
@@ -43,8 +43,10 @@ impl Environment {
             Action::Outage(outage) => {
                 let mut next = world.clone();
                 for crash in outage.crashes() {
-                    let step = self.step_of(&next, crash).expect("who is up can crash");
-                    let left = next.budget; // The crashes are free.
+                    let step = self
+                        .step_of(&next, crash)
+                        .expect("a running server can crash");
+                    let left = next.budget; // The crashes of an outage do not use the crash budget.
                     next = self.after_one(memory, &next, step, left).unwrap_or(next);
                 }
                 next.budget = next.budget.without(action.spends());
@@ -64,7 +66,8 @@ impl Environment {
         Some(next)
     }
 
-    /// What a step that spends nothing leads to, but for the hash; `None` if it changes nothing.
+    /// Applies a step without using any budget and without updating the fingerprint. Returns `None`
+    /// if nothing changes.
     pub fn after_step(
         &self,
         memory: &SuccessorCache,
@@ -74,7 +77,8 @@ impl Environment {
         self.after_one(memory, world, step, world.budget)
     }
 
-    /// No datagram outlives the replacement of a disk: none from the server, and none to it.
+    /// Drops all messages from and to a server. The model assumes that no message outlives the
+    /// replacement of a disk.
     fn forget_datagrams(&self, world: &mut World, server: ServerId) {
         for node in &mut world.nodes {
             let mut inbox = node.inbox.clone();
@@ -83,8 +87,8 @@ impl Environment {
         }
     }
 
-    /// What a step of one server leads to, but for the hash, if this is left of the budget and becomes of the
-    /// servers; `None` if it changes nothing.
+    /// Applies the `edits` of a step and sets the remaining budget, without updating the
+    /// fingerprint. Returns `None` if nothing changes.
     fn after(
         &self,
         memory: &SuccessorCache,
@@ -96,7 +100,7 @@ impl Environment {
         let rules = RemainingFaults::of(budget);
         let nodes = &memory.nodes;
         let mut next = World {
-            nodes: SmallVec::from_slice(&world.nodes), // A copy, where a clone is one by one.
+            nodes: SmallVec::from_slice(&world.nodes), // Faster than `clone`, which copies each element.
             ..*world
         };
         for edit in edits {
@@ -115,7 +119,7 @@ impl Environment {
         (next != *world).then_some(next)
     }
 
-    /// What a single step leads to: see [`Self::after`].
+    /// Computes the edits of a step and applies them with [`Self::after`].
     pub(super) fn after_one(
         &self,
         memory: &SuccessorCache,
@@ -128,7 +132,7 @@ impl Environment {
         self.after(memory, world, step, budget, &edits)
     }
 
-    /// The hash of what a step leads to, from the sums of the world before it.
+    /// Computes the fingerprint of `next` incrementally from the hash sums of `world`.
     fn fingerprint_after(world: &World, sums: &HashSums, next: &World) -> u64 {
         let mut sums = sums.clone();
         for (old, new) in world.nodes.iter().zip(&next.nodes) {
@@ -142,7 +146,7 @@ impl Environment {
         sums.seal(next.budget)
     }
 
-    /// The record after a step.
+    /// Returns the ghost record after a step.
     fn record_after(
         &self,
         memory: &SuccessorCache,
@@ -158,28 +162,30 @@ impl Environment {
             };
             record.sent_before_durable |= step.sent_before_durable;
             record.left_behind |= step.left_behind;
-            let others = |id| match id == step.server {
-                true => Some(state),
-                false => world.server(id).get().state.as_ref(),
+            let others = |id| {
+                if id == step.server {
+                    Some(state)
+                } else {
+                    world.server(id).get().state.as_ref()
+                }
             };
             let before = world.server(step.server).get().state.as_ref();
             record.observe(step.server, before, state, others);
-            match record == *world.record {
-                true => world.record,
-                false => self.intern_record(record),
+            if record == *world.record {
+                world.record
+            } else {
+                self.intern_record(record)
             }
         };
-        match step.is_elected {
-            true => find(), // It depends on the other servers too.
-            false => {
-                let key = u64::from(step.number) << 32 | u64::from(world.record.number());
-                memory.records.get(key, find)
-            }
+        if step.is_elected {
+            return find(); // The result also depends on the other servers, so it is not cached.
         }
+        let key = u64::from(step.number) << 32 | u64::from(world.record.number());
+        memory.records.get(key, find)
     }
 }
 
-/// A state with its hash.
+/// Returns a copy of the state with its fingerprint computed.
 fn sealed(world: &World) -> World {
     World {
         fingerprint: HashSums::of(world).seal(world.budget),
@@ -190,7 +196,8 @@ fn sealed(world: &World) -> World {
 impl Expand for Environment {
     type Memory = SuccessorCache;
 
-    /// The least of the sums, one for each renaming; with the budget; and as a fingerprint.
+    /// Adds up three sources of hash collisions: the minimum over all permutations, hashing that
+    /// minimum with the budget, and the engine's own fingerprint.
     fn collisions(&self) -> f64 {
         collisions::minimum_hash_factor(self.renamings.len()) + 2.0
     }
@@ -202,7 +209,7 @@ impl Expand for Environment {
         memory.intermediate.grow();
     }
 
-    /// In stages: what a stage needs of all states is fetched side by side by the one before.
+    /// Processes the batch in stages. Each stage prefetches the memory that the next stage reads.
     fn successors(
         &self,
         memory: &SuccessorCache,
@@ -224,7 +231,7 @@ impl Expand for Environment {
             }
             return;
         }
-        // Room for most, so that they need not be moved.
+        // This capacity avoids reallocation for most batches.
         let mut all_steps: Vec<(usize, &LocalStep)> = Vec::with_capacity(16 * worlds.len());
         for (parent, world) in worlds.iter().enumerate() {
             for node in &world.nodes {
@@ -245,7 +252,7 @@ impl Expand for Environment {
                 RemainingFaults::of(budget),
                 &mut edits,
             );
-            // Most steps only repeat what is on its way.
+            // Skip steps that only repeat messages in flight. Most steps do.
             if edits.len() > first || step.updates_record || step.spends != 0 {
                 steps.push((parent, step, budget, first..edits.len()));
             }
@@ -263,7 +270,7 @@ impl Expand for Environment {
             }
         }
         for (parent, world) in worlds.iter().enumerate() {
-            // What depends on several servers at once.
+            // These actions depend on several servers, so they are not cached per node.
             let mut rare = Vec::new();
             faults::outage_actions(self, world, &mut rare);
             faults::replacements(self, world, &mut rare);
@@ -326,7 +333,8 @@ impl Expand for Environment {
         open: u64,
         worlds: &[World],
     ) -> impl Iterator<Item = u64> {
-        // After the invariants and the witnesses come properties that are more than a bit of a verdict.
+        // Liveness properties follow the invariants and witnesses, and they are evaluated
+        // separately.
         let predicate_count = self.invariants.len() + self.witnesses.len();
         let evaluations = &memory.evaluations;
         touch(

@@ -1,8 +1,10 @@
-//! One state for all that differ only in the names of the servers.
+//! Symmetry reduction: states that differ only in server ids count as one state.
 //!
-//! Spec: `spec/0-assumptions.md`, "Symmetry". Each interned part of a state carries the hash that it
-//! would have under each renaming; the hash of a state is the least of the sums. No state is ever
-//! renamed: the search simply takes two states for the same if their least hashes are equal.
+//! Each interned component of a state stores its hash under every permutation of the ids. The
+//! fingerprint of a state uses the permutation with the smallest sum of these hashes. The search
+//! never rewrites a state; it treats two states as equal if their fingerprints are equal.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use super::model::Environment;
 use super::state::{Envelope, Process, World};
@@ -10,22 +12,23 @@ use search::intern::{Images, fingerprint};
 use types::ServerId;
 use zab::invariants::Record;
 
-/// The ways to rename the servers of an ensemble.
+/// The permutations of server ids under which a model is symmetric. The first is the identity.
 #[derive(Clone, Debug)]
 pub struct Renamings(Vec<Vec<u8>>);
 
-/// A value that names servers.
+/// A value that contains server ids.
 pub trait Renamed {
+    /// Returns a copy with every server id mapped through `names`.
     fn renamed(&self, names: &impl Fn(ServerId) -> ServerId) -> Self;
 }
 
 impl Renamings {
-    /// Only the one that changes nothing.
+    /// Returns only the identity permutation, which disables the reduction.
     pub fn none(size: u8) -> Self {
         Self(vec![(1..=size).collect()])
     }
 
-    /// All permutations of the first `voters` of `size` servers.
+    /// Returns all permutations of the first `voters` of `size` servers.
     pub fn of_voters(voters: u8, size: u8) -> Self {
         let mut all: Vec<Vec<u8>> = vec![vec![]];
         for id in 1..=voters {
@@ -51,7 +54,7 @@ impl Renamings {
         self.0.len()
     }
 
-    /// What server `id` is called in renaming number `index`. Who is not of the ensemble keeps its name.
+    /// Maps `id` through permutation number `index`. An id outside the ensemble is unchanged.
     pub fn name(&self, index: usize, id: ServerId) -> ServerId {
         let names = &self.0[index];
         names
@@ -59,7 +62,7 @@ impl Renamings {
             .map_or(id, |name| ServerId(*name))
     }
 
-    /// The hashes of a value under all renamings.
+    /// Returns the hash of a value under each permutation.
     pub fn images<T: Renamed + std::hash::Hash>(&self, value: &T) -> Images {
         (0..self.len())
             .map(|index| fingerprint(&value.renamed(&|id| self.name(index, id))))
@@ -68,7 +71,8 @@ impl Renamings {
 }
 
 impl Environment {
-    /// Whether `other` is what `one` becomes by a renaming, all that they consist of compared.
+    /// Returns whether permutation number `index` maps `one` to `other`. Compares values, not
+    /// hashes.
     pub fn is_image(&self, index: usize, one: &World, other: &World) -> bool {
         let names = |id| self.renamings.name(index, id);
         let is_there = |envelope: &Envelope| {
@@ -139,7 +143,11 @@ mod tests {
     fn three_voters_have_six_renamings_and_observers_keep_their_names() {
         let renamings = Renamings::of_voters(3, 4);
         assert_eq!(renamings.len(), 6);
-        assert_eq!(renamings.0[0], [1, 2, 3, 4], "the first changes nothing");
+        assert_eq!(
+            renamings.0[0],
+            [1, 2, 3, 4],
+            "the first permutation is the identity"
+        );
         assert!(renamings.0.iter().all(|names| names[3] == 4));
     }
 }

@@ -1,7 +1,8 @@
-//! The timers of the servers: how long they run, and which of them a server cannot do without.
+//! Timer durations in the models, and a check that every role keeps the timers that it needs.
 //!
-//! No state of a model says which timers run: in a search any of them may fire at any time. What it must never do: let a
-//! server wait for ever.
+//! A state does not record which timers are running, because the search lets any timer fire at any
+//! time. That alone would hide a handler that forgets to set a timer and waits forever, so every
+//! step is checked for this mistake.
 
 use super::explain;
 use super::model::Environment;
@@ -12,20 +13,21 @@ use std::time::Duration;
 use types::ServerId;
 use zab::{Elections, Role, State, Timer};
 
-/// A round takes a second: in each one every server repeats its status.
+/// The heartbeat interval. It defines one round of the fair scheduler.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
-/// How long a server waits for a better vote. A vote takes a round to arrive.
+/// The time that a server waits for a better vote. A vote takes one round to arrive.
 pub const FINALIZE: Duration = Duration::from_secs(2);
-/// How long a peer may be silent: as many rounds as ZooKeeper's syncLimit has ticks.
+/// The peer timeout. It has as many rounds as ZooKeeper's usual syncLimit has ticks.
 pub const PEER: Duration = Duration::from_secs(5);
-/// How long discovery and synchronization may take: as many rounds as ZooKeeper's initLimit has ticks.
+/// The time limit for discovery and synchronization. It has as many rounds as ZooKeeper's usual
+/// initLimit has ticks.
 pub const ESTABLISH: Duration = Duration::from_secs(10);
 
-/// The timers that run at a server, each with the rounds until it fires.
+/// The running timers of one server, with one byte per timer for the remaining rounds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Timers(u128);
 
-/// The largest server id whose timer has a place in [`Timers`].
+/// The largest server id whose peer timer fits in [`Timers`].
 const LAST_ID: u8 = 12;
 
 impl Timers {
@@ -41,42 +43,46 @@ impl Timers {
         }
     }
 
-    /// 0 if the timer does not run, and one more than the rounds until it fires if it does.
+    /// Returns 0 if the timer is not running, otherwise the number of remaining rounds plus 1.
     pub fn get(self, timer: Timer) -> u8 {
         (self.0 >> Self::index(timer)) as u8
     }
 
+    /// Stores a value in the encoding of [`Self::get`].
     pub fn put(&mut self, timer: Timer, value: u8) {
         let index = Self::index(timer);
         self.0 = self.0 & !(0xff << index) | u128::from(value) << index;
     }
 
+    /// Starts a timer, or cancels it if `duration` is `None`.
     pub fn set(&mut self, timer: Timer, duration: Option<Duration>) {
         let rounds = |duration: Duration| {
-            let rounds = u8::try_from(duration.as_secs()).expect("a few rounds");
+            let rounds =
+                u8::try_from(duration.as_secs()).expect("a timer runs for at most 255 rounds");
             rounds.saturating_add(1)
         };
         self.put(timer, duration.map_or(0, rounds));
     }
 
+    /// Applies the timer commands of a step.
     pub fn follow(&mut self, step: &Step) {
         for (timer, duration) in &step.timers {
             self.set(*timer, *duration);
         }
     }
 
-    /// A round begins.
+    /// Advances the given timers by one round.
     pub fn advance(&mut self, all: &[Timer]) {
         for timer in all {
             match self.get(*timer) {
-                0 | 1 => {} // It does not run, or is due.
+                0 | 1 => {} // The timer is not running or is already due.
                 left => self.put(*timer, left - 1),
             }
         }
     }
 }
 
-/// How long a timer runs.
+/// Returns the duration of a timer.
 pub fn duration(timer: Timer) -> Duration {
     match timer {
         Timer::Heartbeat => HEARTBEAT,
@@ -87,10 +93,8 @@ pub fn duration(timer: Timer) -> Duration {
 }
 
 impl Environment {
-    /// The timers without which a server in this state could wait for ever. [`check_timers`] holds that
-    /// they run.
-    ///
-    /// [`check_timers`]: Environment::check_timers
+    /// Returns the timers without which a server in this state could wait forever.
+    /// [`Self::check_timers`] verifies that they are running.
     pub fn needed_timers(
         &self,
         id: ServerId,
@@ -124,8 +128,9 @@ impl Environment {
         needed
     }
 
-    /// Holds that a step keeps the timers running that its server needs, if they ran before. So in every
-    /// state they do, though no state of the model says which timers run.
+    /// Checks that the needed timers are running after a step, assuming that they were running
+    /// before it. By induction, they are then running in every state. Stores the first failure in
+    /// `missing_timer`.
     pub fn check_timers(
         &self,
         id: ServerId,
@@ -142,7 +147,7 @@ impl Environment {
         if let Some(timer) = needed.into_iter().find(|timer| timers.get(*timer) == 0) {
             self.missing_timer.get_or_init(|| {
                 let line = explain::server_line(id, &step.process);
-                format!("nothing will fire {timer:?} of {line}")
+                format!("timer {timer:?} is needed but not running at {line}")
             });
         }
     }
@@ -156,7 +161,7 @@ mod tests {
     use zab::Storage;
 
     #[test]
-    fn a_timer_fires_so_many_rounds_after_it_was_set() {
+    fn timer_fires_after_its_duration() {
         let mut timers = Timers::default();
         timers.set(Timer::Establish, Some(ESTABLISH));
         timers.set(Timer::Peer(ServerId(LAST_ID)), Some(PEER));
@@ -169,14 +174,14 @@ mod tests {
             timers.advance(&all);
             assert_eq!(timers.get(Timer::Establish) == 1, round == 10);
             assert_eq!(timers.get(Timer::Peer(ServerId(LAST_ID))) == 1, round >= 5);
-            assert_eq!(timers.get(Timer::Finalize), 0, "it does not run");
+            assert_eq!(timers.get(Timer::Finalize), 0, "the timer was never set");
         }
         timers.set(Timer::Establish, None);
         assert_eq!(timers.get(Timer::Establish), 0, "cancelled");
     }
 
     #[test]
-    fn a_step_that_leaves_its_server_without_a_timer_that_it_needs_is_noticed() {
+    fn detects_a_step_that_omits_a_needed_timer() {
         let spec = catalogue::find("ensemble").expect("a model of the catalogue");
         let environment = spec.unmodified(Bounds::new(3, 0, 0, 0));
         let mut step = environment.start(ServerId(1), &Storage::default()).unwrap();

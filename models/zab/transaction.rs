@@ -1,26 +1,27 @@
-//! What the models of the protocol replicate: the numbers of the clients' writes, and changes of the membership.
+//! Encodes the transactions of the models in one byte.
 //!
-//! What it must never do: take a write for a change.
+//! A client write is its number. A membership change has the high bit set and the low bit clear,
+//! which no write number does.
 
 use types::ServerId;
 use types::quorum::{Membership, ServerSet};
 use zab::Change;
 
-/// Puts in force what was proposed.
+/// The transaction that activates the proposed membership.
 pub const ACTIVATE: u8 = 0x80;
 
-/// The transaction that proposes these servers, with ids from 1 to 6, as the voters.
+/// Returns the transaction that proposes `voters`, whose ids must be 1 to 6.
 pub fn proposing(voters: ServerSet) -> u8 {
     let bits = voters.iter().map(|sid| 1 << sid.0);
     bits.fold(ACTIVATE, |all, bit: u8| all | bit)
 }
 
-/// Whether a transaction does something to the membership. No model has so many writes.
+/// Returns whether a transaction is a membership change.
 pub fn is_change(txn: u8) -> bool {
-    txn & 0x81 == ACTIVATE // Nobody has the id 0.
+    txn & 0x81 == ACTIVATE // Bit 0 is clear because no server has id 0.
 }
 
-/// What a transaction does to the membership.
+/// Decodes a membership change. Returns `None` for a client write.
 pub fn change(txn: u8) -> Option<Change> {
     is_change(txn).then(|| match txn {
         ACTIVATE => Change::Activate,
@@ -33,10 +34,10 @@ fn voters(txn: u8) -> ServerSet {
     ids.map(ServerId).collect()
 }
 
-/// What a transaction is called.
+/// Returns the name of a transaction in traces.
 pub fn name(txn: u8) -> String {
     match txn {
-        ACTIVATE => "in-force".to_owned(),
+        ACTIVATE => "activate".to_owned(),
         _ if is_change(txn) => {
             let ids = voters(txn).iter().map(|sid| sid.to_string());
             format!("voters({})", ids.collect::<Vec<_>>().join(","))
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_tells_who_votes_and_a_write_is_none() {
+    fn membership_changes_are_distinct_from_writes() {
         let voters: ServerSet = [2, 3].map(ServerId).into_iter().collect();
         let proposal = proposing(voters);
         let membership = Membership::majority(voters);

@@ -1,6 +1,7 @@
-//! What an action does to the one server that it concerns, by the handlers of the actor.
+//! Computes the effect of an action on one server by running the actor's handlers.
 //!
-//! What it must never do: let a server see more than its own state, its disk and the action.
+//! A handler sees only the state of its server, its disk and the action. The result can therefore
+//! be cached and reused in every global state that contains this server.
 
 use super::coverage::{self, Input, InstrumentedActor, is_effect};
 use super::faults::{self, CrashOutcome};
@@ -24,46 +25,49 @@ use zab::{
     torn,
 };
 
-/// What a step does to one server, as the handlers bring it about.
+/// The result of running the handlers for one action on one server.
 pub struct Step {
     pub process: Process,
     pub sent: SmallVec<[Envelope; 8]>,
-    /// Timers that were set, with how long they run, or cancelled, in order. The search leaves them
-    /// alone: there a timer may fire at any time. A fair schedule follows them.
+    /// The timer commands in order: a duration for a timer that is set, `None` for one that is
+    /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
+    /// scheduler follows them.
     pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
+    /// Whether the server sent a message that depends on data that is not durable yet.
     pub sent_before_durable: bool,
+    /// Whether a leader failed to send a learner all the proposals that it needs.
     pub left_behind: bool,
-    /// What the server has decided without the others.
+    /// The transaction that the server committed while it ran standalone.
     pub alone: Option<Entry<u8>>,
 }
 
-/// What a step does to one server, with all its parts interned. It depends on that server and the
-/// action alone, so it is computed once and looked up from then on.
+/// A [`Step`] with interned components. It depends only on the server and the action, so it is
+/// computed once and cached.
 pub struct LocalStep {
-    /// No other step has it.
+    /// A number that is unique among the steps of this model.
     pub number: u32,
     pub server: ServerId,
     /// See [`Action::spends`].
     pub spends: u64,
     pub timing: Timing,
     pub after: Interned<CachedProcess>,
-    /// That of the process after it: so this need not be looked at.
+    /// The interned number of `after`, stored here to avoid a memory access.
     pub after_number: u32,
-    /// What the others get of it.
+    /// The effects on other servers.
     pub remote_effects: SmallVec<[RemoteEffect; 2]>,
-    /// Whether it changes what is obsolete: see [`Zab::is_alike`](zab::Zab::is_alike).
+    /// Whether the step can change which messages to this server are obsolete.
     pub view_changes: bool,
     pub sent_before_durable: bool,
     pub left_behind: bool,
     pub alone: Option<Entry<u8>>,
     /// Whether a LOOKING server becomes a leader.
     pub is_elected: bool,
-    /// Whether the record may have to take note of it.
+    /// Whether the step can change the ghost record.
     pub updates_record: bool,
 }
 
 impl Step {
-    /// The step that ends with `process` and brings about nothing else.
+    /// Returns a step that results in `process` and has no other effects.
     pub fn of(process: Process) -> Self {
         Self {
             process,
@@ -77,8 +81,8 @@ impl Step {
 }
 
 impl Environment {
-    /// Runs a handler of server `id`, called because the timers `fired` have fired or for another
-    /// reason. `None` if it changes and says nothing.
+    /// Runs a handler of server `id` and checks its timers. `fired` lists the timers that caused
+    /// the call, if any. Returns `None` if the handler changes no state and sends nothing.
     fn step(
         &self,
         id: ServerId,
@@ -101,8 +105,9 @@ impl Environment {
         has_effect.then_some(step)
     }
 
-    /// Runs a handler of server `id`, and says whether it changed or said anything; it may have set
-    /// timers even if not. `None` if the server is down.
+    /// Runs a handler of server `id`. Returns the step and whether it changed the state, sent a
+    /// message or requested a save. A step without such an effect can still set timers. Returns
+    /// `None` if the server is down.
     pub fn handle(
         &self,
         id: ServerId,
@@ -128,7 +133,7 @@ impl Environment {
         Some((step, has_effect))
     }
 
-    /// The actor, with a note of each step that it takes.
+    /// Returns the actor, wrapped so that it counts handler coverage.
     fn instrumented(&self) -> InstrumentedActor<'_, Writes> {
         InstrumentedActor {
             zab: &self.zab,
@@ -136,7 +141,7 @@ impl Environment {
         }
     }
 
-    /// Carries out what the actor wants: sends and saves. Timers are noted.
+    /// Executes the actor's commands. Sends and saves take effect, and timer commands are recorded.
     fn carry_out(&self, id: ServerId, step: &mut Step, mut out: Out<Writes>) {
         loop {
             let mut durable = 0;
@@ -152,7 +157,7 @@ impl Environment {
                             message,
                         });
                     }
-                    Command::Send(..) => unreachable!("a server sends only messages of peers"),
+                    Command::Send(..) => unreachable!("the actor sends only peer messages"),
                     Command::Save(storage) if self.bounds.pending_saves => {
                         step.process.unsaved.push(storage);
                     }
@@ -164,7 +169,7 @@ impl Environment {
                         step.timers.push((timer, Some(range.start)));
                     }
                     Command::CancelTimer(timer) => step.timers.push((timer, None)),
-                    Command::ChooseRandom(..) => unreachable!("Zab draws no lots"),
+                    Command::ChooseRandom(..) => unreachable!("the actor makes no random choices"),
                 }
             }
             if durable == 0 {
@@ -187,12 +192,14 @@ impl Environment {
         }
     }
 
-    /// A save has become durable, as far as the server is told.
+    /// Updates the disk for a save that is reported as durable. A storage mutant may persist less
+    /// than it reports.
     pub fn report(&self, process: &mut Process, save: Storage<Writes>) {
         process.disk = torn::reported(self.zab.config.variant, &process.disk, save);
     }
 
-    /// The start of a server; `None` if it is refused, because transactions are missing on its disk.
+    /// Starts a server. Returns `None` if it cannot start because transactions are missing from its
+    /// disk.
     pub fn start(&self, id: ServerId, disk: &Storage<Writes>) -> Option<Step> {
         if disk.incomplete_epoch().is_some() {
             return None;
@@ -209,7 +216,8 @@ impl Environment {
         Some(step)
     }
 
-    /// The step of the server that an action concerns, with this much of each budget left before it.
+    /// Computes the effect of an action on its server. `budget` is the remaining budget before the
+    /// step.
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
         let variant = self.zab.config.variant;
         let fails = |input, disk| {
@@ -235,10 +243,12 @@ impl Environment {
                 let txn = match self.bounds.reconfigure {
                     Some(reconfiguration) if reconfiguration.write == number => {
                         let now = self.zab.voter_config(process.state.as_ref()?).now.voters;
-                        // Without budgets it happens again and again: back and forth.
-                        transaction::proposing(match now == reconfiguration.voters() {
-                            true => self.zab.config.membership.voters,
-                            false => reconfiguration.voters(),
+                        // The unbounded model reconfigures repeatedly and alternates between the
+                        // two sets of voters.
+                        transaction::proposing(if now == reconfiguration.voters() {
+                            self.zab.config.membership.voters
+                        } else {
+                            reconfiguration.voters()
                         })
                     }
                     Some(_) | None => number,
@@ -290,7 +300,8 @@ impl Environment {
         }
     }
 
-    /// How the actor of a server reacts to a message, or to silence.
+    /// Returns the outcome that the actor reports for a message, a link report or a timeout.
+    /// Returns `None` for other actions.
     pub fn reaction(&self, process: &Process, action: Action) -> Option<StepOutcome> {
         let state = process.state.as_ref()?;
         let id = Id::from(action.server());
@@ -318,7 +329,7 @@ impl Environment {
         reactions.max_by_key(|reaction| matches!(reaction, StepOutcome::StartedElection(_)))
     }
 
-    /// The server is told that its oldest pending save is durable.
+    /// Notifies the server that its oldest pending save is durable.
     fn saved(&self, server: ServerId, process: &Process) -> Option<Step> {
         self.step(server, process, &[], |zab, id, state, out| {
             zab.on_msg(id, state, id, Msg::Saved(1), out);
@@ -339,7 +350,7 @@ impl Environment {
         })
     }
 
-    /// A step with all its parts interned, and with what follows from it for the others.
+    /// Interns a step and computes its effects on the other servers.
     pub fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
         let server = action.server();
         let (old, new) = (before.state.as_ref(), step.process.state.as_ref());
@@ -395,7 +406,7 @@ impl Environment {
     }
 }
 
-/// A server as the rule for obsolete messages sees it.
+/// Returns the view of a recipient that the obsolete-message rule needs.
 fn as_peer(id: ServerId, process: &Process) -> Peer<'_, Writes> {
     Peer {
         id,
@@ -404,7 +415,7 @@ fn as_peer(id: ServerId, process: &Process) -> Peer<'_, Writes> {
     }
 }
 
-/// Whether the record may take note of what has become of a server.
+/// Returns whether this change of a server's state can change the ghost record.
 fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> bool {
     let Some(new) = new else { return false };
     let stage = |s: &State<Writes>| match s.role() {
@@ -420,7 +431,7 @@ fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> b
         || (new.is_leading() && old.map(summary) != Some(summary(new)))
 }
 
-/// The timers that fire when a server hears from nobody for long.
+/// Returns the timers that fire when a server receives no messages for a long time.
 fn silence(state: &State<Writes>) -> SmallVec<[Timer; 4]> {
     match state.role() {
         Role::Looking(_) => SmallVec::new(),

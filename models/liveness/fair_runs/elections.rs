@@ -1,7 +1,10 @@
-//! The same questions without an oracle: the servers hold their elections themselves.
+//! Liveness with the real election instead of the oracle.
 //!
-//! Spec: `spec/13-liveness.md`, "With the election". While the faults go on, any server may crash or give up at any time, again and again. After that
-//! nobody is told who leads. What it must never do: take a timer for shorter than the messages that it waits for, once the faults have ended.
+//! While faults continue, any server can crash or time out at any time, any number of times. After
+//! the faults end, the servers must elect a leader by themselves, and a timer fires only after the
+//! messages that it waits for have arrived.
+//!
+//! Spec: `spec/13-liveness.md`.
 
 use super::suffix::{LocalClass, Target};
 use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
@@ -15,11 +18,11 @@ use smallvec::SmallVec;
 use types::{Epoch, Round, ServerId};
 use zab::{State, Storage};
 
-/// What can happen, and whether that may be relied on.
+/// The enabled actions, each with its fairness class if it has one.
 type Possible = SmallVec<[(Action, Option<Class>); 16]>;
 
 impl Live<'_> {
-    /// Everything that can happen, always in the same order.
+    /// Returns all transitions with the real election, in a deterministic order.
     pub fn with_elections(
         &self,
         cache: &LiveCache,
@@ -27,7 +30,8 @@ impl Live<'_> {
         nodes: &Nodes,
     ) -> Vec<Transition> {
         let mut all: Vec<Transition> = Vec::new();
-        // The next round or epoch may be one that somebody knows of, or lie before it.
+        // The next round or epoch can equal a number that is already in use, or lie in a gap before
+        // it.
         for nodes in [nodes.clone(), self.spread(cache, nodes)] {
             let world = self.world(&nodes);
             for (action, class) in self.possible(cache, faults, &world) {
@@ -81,7 +85,8 @@ impl Live<'_> {
                 _ => {}
             }
         }
-        // A server waits longer for a better vote than messages take, and longer for anything else than for that.
+        // The wait for a better vote is longer than any message delay, and all other timeouts are
+        // longer still.
         let is_quiescent = |all: &Possible| !faults && all.iter().all(|(_, class)| class.is_none());
         let timer = |server, kind| own(server, kind).map(Class::strong);
         if is_quiescent(&all) {
@@ -105,7 +110,8 @@ impl Live<'_> {
         all
     }
 
-    /// The servers after a step, if it changes one. Who crashes starts again: to be down for a while is to be slow.
+    /// Returns the servers after a step, or `None` if no server changes. A crashed server restarts
+    /// at once, because being down for a while is equivalent to being slow.
     fn after(&self, world: &World, action: Action) -> Option<Nodes> {
         let (environment, server) = (&self.model.environment, action.server());
         let mut process = environment.step_of(world, action)?.after;
@@ -117,11 +123,12 @@ impl Live<'_> {
         (process != world.server(server)).then_some(nodes)
     }
 
-    /// The faults end, and one server may stay down.
+    /// Returns the transition that ends the faults. The server `down`, if any, stays down
+    /// permanently.
     fn end(&self, cache: &LiveCache, nodes: &Nodes, down: Option<ServerId>) -> Transition {
         let mut nodes = nodes.clone();
         if let Some(id) = down {
-            // Nobody will see its disk again.
+            // The server never restarts, so its disk contents do not matter.
             let gone = self.model.environment.intern_process(Process {
                 disk: Storage::default(),
                 unsaved: Vec::new(),
@@ -136,7 +143,7 @@ impl Live<'_> {
         Transition::unfair(Event::End { down }, to)
     }
 
-    /// Who leads, if the ensemble is at work, and who is down.
+    /// Returns the current leader (server 1 if there is none) and the server that is down.
     pub fn order_of(&self, nodes: &Nodes) -> Target {
         let down = nodes.iter().find(|node| node.process.state.is_none());
         let leads =
@@ -154,7 +161,8 @@ impl Live<'_> {
             .is_none_or(|most| alive() <= most.into())
     }
 
-    /// The same servers with epochs and rounds in their order, and without what no step reads.
+    /// Renumbers epochs and rounds by their order, and clears fields that no later step reads. Also
+    /// returns whether a delivered transaction was trimmed.
     fn with_small_numbers(&self, cache: &LiveCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = || {
             nodes
@@ -185,7 +193,7 @@ impl Live<'_> {
         self.canonical(&cache.memory, &nodes.iter().map(plain).collect())
     }
 
-    /// The same servers with a free number after each epoch and each round.
+    /// Renumbers epochs and rounds so that an unused number follows each of them.
     fn spread(&self, cache: &LiveCache, nodes: &Nodes) -> Nodes {
         let twice = |epoch: Epoch| Epoch(2 * epoch.0);
         let spread = |node: &Interned<Node>| {
@@ -201,7 +209,7 @@ impl Live<'_> {
         nodes.iter().map(spread).collect()
     }
 
-    /// A server after a change, which is known by `name`.
+    /// Applies `change` to a server. The result is cached under `name`.
     fn changed(
         &self,
         cache: &LiveCache,

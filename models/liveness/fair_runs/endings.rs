@@ -1,9 +1,11 @@
-//! How the faults can end.
+//! Enumerates the states in which the fault-free suffix can start.
 //!
-//! Spec: `spec/13-liveness.md`, "Where it begins". A state of the model without budgets stands for many: there a server keeps
-//! its role until it takes up another one, and promises that came to nothing are forgotten. Neither makes a difference to what
-//! is safe. But a server that is down or LOOKING has to be won anew, and one that has promised a later epoch can refuse the
-//! leader's. What it must never do: leave out an ending that makes it harder.
+//! One state of the unbounded model represents many concrete states. In that model, a server keeps
+//! its role until it takes another one, and promises for epochs that never start are omitted.
+//! Neither affects safety, but both affect liveness: a LOOKING server must rejoin, and a server
+//! that promised a later epoch rejects the leader's epoch. This module restores those cases.
+//!
+//! Spec: `spec/13-liveness.md`.
 
 use super::{Event, Live, LiveCache, LiveState, Nodes, PROMISES, Transition};
 use crate::unbounded::model::role;
@@ -17,15 +19,16 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
 use zab::{Role, State};
 
-/// What the leader is called.
+/// The id of the leader after renaming.
 const FIRST: ServerId = ServerId(1);
 
-/// What may have become of a server when the faults end: what it has lost its role by, and what it is then. The first one may be
-/// that it keeps it.
+/// The possible states of one server when the faults end. Each entry holds how the server lost its
+/// role (`None` if it kept the role) and the resulting node.
 type Endings = SmallVec<[(Option<Option<model::Action>>, Interned<Node>); 4]>;
 
 impl Live<'_> {
-    /// The last faults, with each server that may lead from then on.
+    /// Returns a transition for each choice of the future leader and each combination of lost
+    /// roles.
     pub fn last_faults(&self, cache: &LiveCache, nodes: &Nodes) -> Vec<Transition> {
         let world = self.world(nodes);
         let mut steps = Vec::new();
@@ -82,7 +85,9 @@ impl Live<'_> {
         endings
     }
 
-    /// The servers after the last faults. The leader has noticed who is gone, unless that is everybody: then it would not lead.
+    /// Returns the servers after the last faults. A leader that keeps its role has disconnected the
+    /// followers that left. If all of them left, it has not noticed yet, because it would otherwise
+    /// have stepped down.
     fn after_last_faults(
         &self,
         leader: ServerId,
@@ -104,7 +109,8 @@ impl Live<'_> {
         nodes
     }
 
-    /// The same state in which the leader is server 1, if all names will do. Of the ways to call the others it takes always the same one.
+    /// Renames the servers so that the leader is server 1, if renaming is enabled. Chooses the ids
+    /// of the other servers canonically.
     fn renamed(&self, cache: &LiveCache, leader: ServerId, nodes: Nodes) -> (ServerId, Nodes) {
         let order =
             |nodes: &Nodes| -> SmallVec<[_; 3]> { nodes.iter().map(|node| node.order()).collect() };
@@ -115,7 +121,7 @@ impl Live<'_> {
         }
     }
 
-    /// The state under all names by which the leader is server 1.
+    /// Returns the state under each permutation that maps the leader to server 1.
     pub fn images(
         &self,
         cache: &LiveCache,
@@ -144,8 +150,8 @@ impl Live<'_> {
         self.node(names(node.id), process)
     }
 
-    /// What those may have promised to others who have lost their role: in any order, later epochs than all that are known. And
-    /// whether the faults of one server go on.
+    /// Returns a transition for each order in which the LOOKING servers may have promised epochs
+    /// above all known epochs, combined with each choice of at most one permanently faulty server.
     pub fn promises(&self, cache: &LiveCache, leader: ServerId, nodes: &Nodes) -> Vec<Transition> {
         let world = self.world(nodes);
         let parts = &cache.memory.parts;
@@ -185,8 +191,8 @@ impl Live<'_> {
     }
 }
 
-/// Every order in which some of `count` servers may have promised later epochs: 0 for who has promised none, and no number left
-/// out below the highest.
+/// Returns every relative order of promises by `count` servers. The value 0 means no new promise.
+/// Other values are ranks without gaps, and servers can share a rank.
 fn orders(count: usize) -> Vec<SmallVec<[u32; 3]>> {
     let mut all: Vec<SmallVec<[u32; 3]>> = vec![SmallVec::new()];
     for _ in 0..count {
@@ -212,7 +218,7 @@ mod tests {
     use super::orders;
 
     #[test]
-    fn some_may_have_promised_the_same_epoch() {
+    fn counts_orders_with_ties() {
         let count = |servers| orders(servers).len();
         assert_eq!([count(0), count(1), count(2), count(3)], [1, 2, 6, 26]);
     }

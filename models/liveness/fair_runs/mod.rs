@@ -1,8 +1,10 @@
-//! Does the ensemble get to work, whatever has happened to it, and stay there? Asked of every fair run.
+//! Checks that the ensemble recovers and keeps serving on every fair run.
 //!
-//! Spec: `spec/13-liveness.md`. In any state of the model without budgets the faults may end (`endings.rs`), and everything that
-//! can follow is explored (`peace.rs`): not one schedule, but all. The search for runs without an end is in
-//! `models/search/fair.rs`.
+//! The faults can end in any state of the unbounded model (`endings.rs`). The check builds the
+//! graph of all fault-free continuations (`suffix.rs`, or `elections.rs` with the real election).
+//! It then searches that graph for a fair cycle with [`search::fair`].
+//!
+//! Spec: `spec/13-liveness.md`.
 
 mod elections;
 mod endings;
@@ -30,51 +32,55 @@ use zab::invariants::Record;
 
 type Nodes = SmallVec<[Interned<Node>; 4]>;
 
-/// A state, and how far the end of the faults has come.
+/// A state of the liveness graph: the servers, and the stage of the transition from faulty to
+/// fault-free operation.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum LiveState {
-    /// Any state of the model without budgets: the faults go on.
+    /// A state of the unbounded model. The faults have not ended yet.
     Faults(Nodes),
-    /// Who leads from now on is decided, and who has lost its role by then; but not what those have promised to others.
+    /// The future leader and the lost roles are chosen. The promises of the LOOKING servers are not
+    /// chosen yet.
     Elected { leader: ServerId, nodes: Nodes },
-    /// No fault happens any more, but to a server that is left out of what is asked.
+    /// The fault-free suffix. Only the `faulty` server can still fail, and the properties do not
+    /// apply to it.
     Suffix {
         leader: ServerId,
         faulty: Option<ServerId>,
         nodes: Nodes,
     },
-    /// The servers hold their elections themselves, while the faults go on or after them.
+    /// The servers run the real election. `faults` is true until the faults end.
     Held { faults: bool, nodes: Nodes },
 }
 
-/// What happens in a step.
+/// The label of a transition.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The last faults: how each server loses its role, if it does.
+    /// The last faults: the crashes and timeouts in `lost` occur, and the oracle settles on
+    /// `leader`.
     Last {
         leader: ServerId,
         lost: SmallVec<[model::Action; 3]>,
     },
-    /// Servers that have promised later epochs than all that are known, to somebody who is gone.
+    /// The servers in `by` have promised epochs above all known epochs to leaders that no longer
+    /// lead.
     Promised {
         by: SmallVec<[ServerId; 3]>,
         faulty: Option<ServerId>,
     },
-    /// The faults end where nobody is told who leads.
-    End {
-        down: Option<ServerId>,
-    },
+    /// The faults end in the model with the real election.
+    End { down: Option<ServerId> },
+    /// A step of the bounded model.
     Step(model::Action),
 }
 
-/// What happens, and what it leads to.
+/// A labelled edge of the liveness graph.
 pub struct Transition {
     pub event: Event,
     pub step: Step<LiveState>,
 }
 
 impl Transition {
-    /// One that nobody may rely on.
+    /// Returns a transition that no fairness constraint requires.
     fn unfair(event: Event, to: LiveState) -> Self {
         let step = Step {
             to,
@@ -85,31 +91,32 @@ impl Transition {
     }
 }
 
-/// Every epoch that was promised is known.
+/// Retains every promised epoch during renumbering.
 const PROMISES: Retain = Retain {
     promises: true,
     ..Retain::MINIMAL
 };
 
-/// What can follow from each state, once the faults end there.
+/// The generator of the liveness graph for one unbounded model.
 pub struct Live<'a> {
     model: &'a Unbounded,
-    /// Nothing is asked of the past.
+    /// An empty ghost record. The liveness properties do not read the past.
     record: Interned<Record<u8>>,
-    /// Whether the leader is always called 1. Only the states in which the faults end are renamed so; from there on each server
-    /// keeps its name, so that it can be said of each what it does for ever.
+    /// Whether the servers are renamed so that the leader is server 1. Renaming happens only once,
+    /// when the faults end. After that, each server keeps its id, because fairness is defined per
+    /// server.
     renames: bool,
-    /// Votes that make no sense. They may arrive as long as the faults go on.
+    /// Malformed votes, which can arrive until the faults end.
     malformed_votes: Inbox,
 }
 
-/// What an exploration remembers from one state to the next.
+/// The caches for one exploration.
 #[derive(Default)]
 pub struct LiveCache {
     memory: SearchCache,
-    /// A node with other names or numbers, by its number and what has changed.
+    /// Renamed or renumbered nodes, keyed by the node and the change.
     renamed: Cache<Interned<Node>>,
-    /// Whether a server takes a message for a sign that its leader is there, by the numbers of both.
+    /// Whether a message resets the peer timer of its recipient, keyed by the numbers of both.
     contacts: Cache<&'static bool>,
 }
 
@@ -125,7 +132,8 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// The state with these servers. It has no hash: the nodes tell states apart.
+    /// Builds a state from these nodes. Its fingerprint is not computed, because the nodes identify
+    /// the state.
     fn world(&self, nodes: &Nodes) -> World {
         World {
             nodes: nodes.clone(),
@@ -135,13 +143,14 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// A server, and nothing on its way to it: that follows from what the others say.
+    /// Returns a node with an empty inbox. The messages in flight are derived from the states of
+    /// the senders.
     fn node(&self, id: ServerId, process: Interned<CachedProcess>) -> Interned<Node> {
         let environment = &self.model.environment;
         environment.intern_node(id, process, Inbox::new())
     }
 
-    /// Everything that can happen, always in the same order.
+    /// Returns all transitions from a state, in a deterministic order.
     pub fn transitions(&self, memory: &LiveCache, live_state: &LiveState) -> Vec<Transition> {
         match live_state {
             LiveState::Faults(nodes) => self.last_faults(memory, nodes),
@@ -155,7 +164,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Who is to lead and of whom nothing is asked, once the faults have ended.
+    /// Returns the expected leader and the faulty server, or `None` if the faults have not ended.
     pub fn order(&self, live_state: &LiveState) -> Option<Target> {
         match live_state {
             LiveState::Suffix { leader, faulty, .. } => Some((*leader, *faulty)),
@@ -167,7 +176,7 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Where it begins, in a state of the model.
+    /// Converts a state of the model into an initial state of the liveness graph.
     fn first(&self, world: &World) -> LiveState {
         if !self.model.bounds.election {
             return LiveState::Faults(world.nodes.clone());

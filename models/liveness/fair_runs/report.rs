@@ -1,4 +1,4 @@
-//! Asks both questions of everything that can follow, and says what came of it.
+//! Runs the fair-cycle search for both liveness properties and collects the results.
 
 use super::suffix::Target;
 use super::trace::Run;
@@ -16,31 +16,32 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// What is asked of every fair run, by name.
+/// The ids of the properties that every fair run must satisfy.
 pub const SERVES: &str = "serves_in_the_end";
 pub const DELIVERS: &str = "delivers_in_the_end";
 
-/// At least so many states are explored of those that follow, whatever the limit: a run without an end is seen only if all of
-/// its steps are known.
+/// The lowest effective limit on states in the suffix. The search finds a cycle only if it has
+/// explored all of its steps, so a smaller limit is raised to this value.
 const MIN_SUFFIX_STATES: usize = 500_000;
 
-/// What was explored, and the run that was found, if there is one.
+/// The result of a liveness check.
 pub struct Report {
-    /// The states in which the faults may end.
+    /// The number of states in which the faults can end.
     pub faults: usize,
-    /// Those that follow, and their steps.
+    /// The number of states in the fault-free suffix.
     pub states: usize,
+    /// The number of transitions in the graph.
     pub steps: usize,
-    /// How many components were looked at, for both questions.
+    /// The number of strongly connected components examined for both properties.
     pub components: usize,
-    /// Whether that was everything.
+    /// Whether the search explored every state.
     pub is_complete: bool,
     pub elapsed: Duration,
-    /// The property that does not hold, with a run that shows it.
+    /// The violated property and a counterexample, if one was found.
     pub against: Option<(&'static str, Run)>,
 }
 
-/// Explores everything that can follow the faults, from every state of the model within the limits.
+/// Checks both liveness properties from every state of the model, within `limits`.
 pub fn check(model: &Unbounded, limits: Limits) -> Report {
     if model.bounds.election {
         return with_elections(model, limits);
@@ -76,15 +77,15 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
         let nodes = explored.states[number as usize].nodes();
         let world = worlds.iter().map(|(_, world)| world);
         let world = world.clone().find(|world| world.nodes == *nodes);
-        let world = world.expect("it began with this state");
+        let world = world.expect("a lasso starts in a state of the model");
         report.against = build_trace(model, &outcome, world, limits)
-            .or_else(|| unreachable!("{property} does not hold, whatever the servers are called"));
+            .or_else(|| unreachable!("{property} is violated only when servers are renamed"));
     }
     report.elapsed = started.elapsed();
     report
 }
 
-/// The same where the servers hold their elections: the faults are a part of the graph.
+/// Checks both properties with the real election. The faults are transitions of the same graph.
 fn with_elections(model: &Unbounded, limits: Limits) -> Report {
     let started = Instant::now();
     let path = Path {
@@ -123,7 +124,8 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
     }
 }
 
-/// The run from a state, in which every server keeps its name from the beginning.
+/// Repeats the search from one state without renaming, so that each server has the same id
+/// throughout the counterexample.
 fn build_trace(
     model: &Unbounded,
     outcome: &Outcome,
@@ -143,7 +145,7 @@ fn build_trace(
 }
 
 impl Live<'_> {
-    /// Everything that can follow if the faults end in some states.
+    /// Builds the graph of all continuations from the given states.
     pub fn explore<'w>(
         &self,
         worlds: impl Iterator<Item = &'w World>,
@@ -159,12 +161,13 @@ impl Live<'_> {
                 }
                 let states = grouped(progress.distinct.load(Relaxed));
                 let queue = grouped(progress.queue.load(Relaxed));
-                format!("after the faults: {states} states, {queue} to be explored")
+                format!("fault-free suffix: {states} states, {queue} queued")
             },
         )
     }
 
-    /// Both questions: the property, a run that is against it, and the number of components.
+    /// Returns, for each property, its id, a violating lasso if one exists, and the number of
+    /// components examined.
     pub fn against(
         &self,
         explored: &Explored<LiveState>,
@@ -185,7 +188,7 @@ impl Live<'_> {
         [(SERVES, idle, components), (DELIVERS, late, others)]
     }
 
-    /// The first property that does not hold, and the state in which the faults end then.
+    /// Returns the first violated property and the number of the state in which its lasso starts.
     fn question(
         &self,
         explored: &Explored<LiveState>,

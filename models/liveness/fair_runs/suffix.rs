@@ -1,7 +1,9 @@
-//! What happens once the faults have ended.
+//! The fault-free suffix: its transitions, its fairness classes and its goal states.
 //!
-//! Spec: `spec/13-liveness.md`, "What may be relied on". The steps of the model with budgets, by the production handlers. What
-//! it must never do: rely on a message that nobody repeats, or let a server wait that nobody speaks to.
+//! Every transition runs the production handlers. Fairness applies only to messages that their
+//! sender retransmits, and a server that receives no useful messages eventually times out.
+//!
+//! Spec: `spec/13-liveness.md`.
 
 use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
 use crate::unbounded::model::{SearchCache, role};
@@ -16,14 +18,14 @@ use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use zab::{Message, Msg, Role, State, Timer};
 
-/// What servers say again and again.
+/// The messages that servers keep retransmitting in a state.
 pub type Retransmissions = SmallVec<[Interned<Envelope>; 12]>;
 
-/// Who leads once the faults have ended, and whose faults go on.
+/// The server that must lead after the faults end, and the permanently faulty server, if any.
 pub type Target = (ServerId, Option<ServerId>);
 
 impl Live<'_> {
-    /// Everything that can happen, always in the same order.
+    /// Returns all transitions of the fault-free suffix, in a deterministic order.
     pub fn suffix(&self, cache: &LiveCache, order: Target, nodes: &Nodes) -> Vec<Transition> {
         let environment = &self.model.environment;
         let world = self.world(nodes);
@@ -58,11 +60,12 @@ impl Live<'_> {
                 all.push((Action::Write(server), None));
             }
         }
-        // Timeouts are longer than everything else takes.
+        // Timeouts are longer than the delay of any other fair step.
         let is_quiescent = all.iter().all(|(_, class)| class.is_none());
         for server in world.ids().filter(|id| is_relied_on(*id)) {
             if self.steps_down(cache, &world, (server, faulty), &repeated, is_quiescent) {
-                // A timer runs on while others begin and end something.
+                // A timer keeps running while other servers start and abandon attempts, so it is
+                // strongly fair.
                 let class = self.of_server(server, LocalClass::StepsDown);
                 all.push((Action::Timeout(server), class.map(Class::strong)));
             }
@@ -99,7 +102,8 @@ impl Live<'_> {
         all.into_iter().filter_map(after).collect()
     }
 
-    /// The class of a message: by who speaks to whom, and of what.
+    /// Returns the fairness class of a message. There is one class per sender, recipient and
+    /// message type.
     pub fn of_link(&self, envelope: &Envelope) -> Option<Class> {
         let Envelope { src, dst, message } = envelope;
         let others = self.model.environment.size() - 1;
@@ -107,14 +111,15 @@ impl Live<'_> {
         Class::new(link * KINDS + kind(message))
     }
 
-    /// The class of what a server does by itself.
+    /// Returns the fairness class of a local step of a server.
     pub fn of_server(&self, server: ServerId, own: LocalClass) -> Option<Class> {
         let size = self.model.environment.size();
         let links = size * (size - 1) * KINDS;
         Class::new(links + 3 * (server.0 - 1) + own as u8)
     }
 
-    /// The same servers with numbers as small as they can be; and whether a transaction is left out now that all have delivered.
+    /// Renumbers the servers into canonical form. Also returns whether this trimmed a transaction
+    /// that all servers have delivered.
     pub fn canonical(&self, memory: &SearchCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = nodes.iter().map(|node| node.process.state.as_ref());
         let delivered = states.map(|state| state.map_or(Zxid::ZERO, State::committed));
@@ -128,7 +133,8 @@ impl Live<'_> {
         (next.nodes, numbering.trims())
     }
 
-    /// What the servers say as long as they stay as they are: on each heartbeat, and in answer to that.
+    /// Returns the messages that the servers keep sending while their states do not change:
+    /// heartbeats, and the responses that these cause.
     pub fn repeated(&self, world: &World) -> Retransmissions {
         let environment = &self.model.environment;
         let heartbeats = world.ids().map(Action::Heartbeat);
@@ -151,15 +157,17 @@ impl Live<'_> {
         repeated
     }
 
-    /// Whether a message changes the server that receives it.
+    /// Returns whether a message changes the state of its recipient.
     pub fn changes(&self, world: &World, envelope: Interned<Envelope>) -> bool {
         let process = world.server(envelope.dst);
         let step = self.model.environment.delivery(process, envelope);
         step.is_some_and(|step| step.after != process)
     }
 
-    /// Whether a timer of a server may fire. A follower gives up a leader from whom it hears nothing, and who makes nothing of
-    /// what it says. Everybody else waits until nothing is left that has to happen, `is_quiescent`.
+    /// Returns whether a server may time out. A follower may time out if neither it nor its leader
+    /// sends anything useful to the other. A leader that is not established may time out if it
+    /// cannot make progress. In all other cases, a timeout requires `is_quiescent`, which means
+    /// that no other fair step is enabled.
     pub fn steps_down(
         &self,
         cache: &LiveCache,
@@ -185,7 +193,7 @@ impl Live<'_> {
             return false;
         };
         match state.role() {
-            Role::Looking(_) => false, // It is told whom to follow.
+            Role::Looking(_) => false, // The election ends this role, not a timeout.
             Role::Following(follower) => {
                 let leader = follower.leader;
                 let affects_leader = |envelope: &Interned<Envelope>| {
@@ -197,15 +205,17 @@ impl Live<'_> {
             Role::Leading(leader) => {
                 let voter_config = self.model.environment.zab.voter_config(state);
                 let with_it = || contacts().union(&ServerSet::of(id));
-                match leader.established() {
-                    true => is_quiescent && !voter_config.is_quorum(&with_it()),
-                    false => is_quiescent || !self.can_progress(world, (id, faulty), repeated),
+                if leader.established() {
+                    is_quiescent && !voter_config.is_quorum(&with_it())
+                } else {
+                    is_quiescent || !self.can_progress(world, (id, faulty), repeated)
                 }
             }
         }
     }
 
-    /// Whether a leader and another server can still bring about something between them, now or once the other one is told to follow it.
+    /// Returns whether the leader and some healthy server can still change each other's state, now
+    /// or after that server starts to follow the leader.
     fn can_progress(
         &self,
         world: &World,
@@ -239,7 +249,7 @@ impl Live<'_> {
         })
     }
 
-    /// Whether a server takes a message for a sign that its sender is there: it sets the timer anew.
+    /// Returns whether a message resets the recipient's peer timer for the sender.
     fn resets_timer(
         &self,
         cache: &LiveCache,
@@ -255,14 +265,13 @@ impl Live<'_> {
             });
             let is_set =
                 |timer: &(Timer, Option<_>)| timer.0 == Timer::Peer(*src) && timer.1.is_some();
-            match handled.is_some_and(|(step, _)| step.timers.iter().any(is_set)) {
-                true => &true,
-                false => &false,
-            }
+            let resets = handled.is_some_and(|(step, _)| step.timers.iter().any(is_set));
+            if resets { &true } else { &false }
         })
     }
 
-    /// Whether all of whom it is asked serve, in the epoch of the leader.
+    /// Returns whether the leader is established and every healthy server serves clients in its
+    /// epoch.
     pub fn is_converged(&self, (leader, faulty): Target, nodes: &Nodes) -> bool {
         let world = self.world(nodes);
         let Some(leads) = &world.server(leader).get().process.state else {
@@ -281,7 +290,7 @@ impl Live<'_> {
             && world.ids().filter(|id| Some(*id) != faulty).all(serves)
     }
 
-    /// Who does not serve, or has not delivered everything, in words.
+    /// Describes which healthy servers do not serve or have not delivered all transactions.
     pub fn idle(&self, (leader, faulty): Target, nodes: &Nodes) -> String {
         let world = self.world(nodes);
         let asked = || world.ids().filter(|id| Some(*id) != faulty);
@@ -290,22 +299,21 @@ impl Live<'_> {
         let idle: Vec<_> = asked().filter(|id| !serves(id)).collect();
         let last = state(leader).map(|state| state.storage().history.last_zxid());
         let late = asked().filter(|id| state(*id).map(State::committed) != last);
-        let (which, does) = match idle.is_empty() {
-            false => (idle, "not serve"),
-            true => (
-                late.collect(),
-                "not know of all writes that they are committed",
-            ),
+        let (which, does) = if idle.is_empty() {
+            (late.collect(), "not deliver all writes")
+        } else {
+            (idle, "not serve")
         };
         let names: Vec<_> = which.iter().map(|id| format!("server {id}")).collect();
         match names.len() {
-            0 => format!("not everybody follows server {leader} in its epoch"),
+            0 => format!("some servers do not follow server {leader} in its epoch"),
             1 => format!("{} does {does}", names[0]),
             _ => format!("{} do {does}", names.join(" and ")),
         }
     }
 
-    /// Whether they have delivered everything that the leader has.
+    /// Returns whether the ensemble has converged and every healthy server has delivered the
+    /// leader's whole history.
     pub fn is_done(&self, order: Target, nodes: &Nodes) -> bool {
         let (leader, faulty) = order;
         let world = self.world(nodes);
@@ -319,17 +327,18 @@ impl Live<'_> {
     }
 }
 
-/// What a server does by itself, and may be relied on to do.
+/// The fairness classes of the local steps of a server.
 #[derive(Clone, Copy)]
 pub enum LocalClass {
-    /// It is told whom to follow, or has waited long enough for a better vote.
+    /// The oracle names the leader, or the wait for a better vote ends.
     Elected,
-    /// Its oldest pending save becomes durable.
+    /// The oldest pending save becomes durable.
     Saves,
+    /// The server times out.
     StepsDown,
 }
 
-/// How many kinds of messages there are.
+/// The number of message types that have their own fairness class.
 const KINDS: u8 = 9;
 
 fn kind(message: &Message<Writes>) -> u8 {
@@ -342,7 +351,7 @@ fn kind(message: &Message<Writes>) -> u8 {
         Message::Propose(_) => 5,
         Message::Ack(_) => 6,
         Message::Commit(_) => 7,
-        // Nobody is refused, and nobody observes here.
+        // This check has no diverged histories and no observers, so only votes use this class.
         Message::Reject(_) | Message::Notification(_) | Message::Inform(_) => 8,
     }
 }

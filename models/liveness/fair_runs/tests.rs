@@ -1,4 +1,5 @@
-//! The protocol gets to work, protocols that never do are noticed, and everything is asked about that faults can leave behind.
+//! Tests that the protocol is live, that non-live mutants are caught, and that the check starts
+//! from all relevant states.
 
 use super::report::SERVES;
 use super::{Live, LiveCache, LiveState, Nodes, Report, check};
@@ -16,7 +17,7 @@ use zab::{Mutant, Storage};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-/// Without transactions.
+/// Returns a model of three servers without writes.
 fn model(variant: Mutant) -> Unbounded {
     Unbounded::for_liveness(Bounds::new(3, 0), variant)
 }
@@ -29,7 +30,7 @@ fn report(variant: Mutant, max_states: Option<usize>) -> Report {
     check(&model(variant), limits)
 }
 
-/// Every state of a model.
+/// Returns every state of a model.
 fn all<M>(model: &M) -> Vec<World>
 where
     M: Expand<State = World> + Sync,
@@ -41,7 +42,7 @@ where
 }
 
 #[test]
-fn the_ensemble_gets_to_work_whatever_has_happened() {
+fn unmodified_protocol_is_live() {
     let report = report(Mutant::Unmodified, None);
     assert!(report.is_complete);
     assert!(report.against.is_none());
@@ -49,7 +50,7 @@ fn the_ensemble_gets_to_work_whatever_has_happened() {
 }
 
 #[test]
-fn protocols_that_never_get_to_work_are_noticed() {
+fn catches_mutants_that_are_not_live() {
     for variant in [
         Mutant::NoNewEpoch,
         Mutant::LaterPromiseIgnored,
@@ -60,14 +61,17 @@ fn protocols_that_never_get_to_work_are_noticed() {
         let report = report(variant, Some(300));
         let (property, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
         assert_eq!(property, SERVES, "{variant:?}");
-        let why = run.trace.explanation.expect("it is told");
-        let is_lasso = why.contains("for ever") || why.contains("nothing has to happen any more");
+        let why = run
+            .trace
+            .explanation
+            .expect("a counterexample has an explanation");
+        let is_lasso = why.contains("forever") || why.contains("no fair step is enabled");
         assert!(is_lasso, "{variant:?}: {why}");
         assert_eq!(run.diagram.rows.len(), run.trace.steps.len() + 1);
     }
 }
 
-/// With the election that the servers hold, and one epoch at a time as long as the faults go on.
+/// Checks liveness with the real election and at most one epoch per state during the faults.
 fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
     let model = Unbounded::for_liveness(Bounds::ELECTION.with_epochs(1), variant);
     check(
@@ -80,16 +84,16 @@ fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
 }
 
 #[test]
-fn the_servers_find_a_leader_by_themselves_whatever_has_happened() {
+fn unmodified_protocol_is_live_with_the_real_election() {
     let report = with_elections(Mutant::Unmodified, None);
     assert!(report.is_complete);
     assert!(report.against.is_none());
     assert_eq!(report.faults, 119_410);
 }
 
-/// ZOOKEEPER-1419, 1514, 3769 and 975.
+/// Covers ZOOKEEPER-1419, ZOOKEEPER-1514, ZOOKEEPER-3769 and ZOOKEEPER-975.
 #[test]
-fn elections_that_never_end_are_noticed_with_no_schedule_being_named() {
+fn catches_elections_that_never_end() {
     for (variant, goes_round) in [
         (Mutant::VotesCycle, true),
         (Mutant::JoinInsistsOnRound, false),
@@ -98,14 +102,17 @@ fn elections_that_never_end_are_noticed_with_no_schedule_being_named() {
     ] {
         let report = with_elections(variant, Some(150_000));
         let (_, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
-        let why = run.trace.explanation.expect("it is told");
-        assert_eq!(why.contains("for ever"), goes_round, "{variant:?}: {why}");
+        let why = run
+            .trace
+            .explanation
+            .expect("a counterexample has an explanation");
+        assert_eq!(why.contains("forever"), goes_round, "{variant:?}: {why}");
     }
 }
 
-/// Only the states in which the faults end are renamed. With all names there are more of them, and the same is found.
+/// Without renaming, the graph is larger and the verdicts are the same.
 #[test]
-fn what_the_servers_are_called_makes_no_difference() {
+fn renaming_servers_changes_no_verdict() {
     for (variant, holds) in [
         (Mutant::Unmodified, true),
         (Mutant::LaterPromiseIgnored, false),
@@ -125,10 +132,10 @@ fn what_the_servers_are_called_makes_no_difference() {
     }
 }
 
-/// A state of the model without budgets forgets what was promised in vain. Whatever budgets leave on the disks when all servers
-/// have lost their roles must be among the states in which the faults can end.
+/// The unbounded model omits promises for epochs that never start. Every combination of disks that
+/// the bounded model reaches must still be a start state of the suffix, with all servers LOOKING.
 #[test]
-fn what_is_left_on_the_disks_is_asked_about() {
+fn suffix_starts_from_every_reachable_disk_state() {
     let model = model(Mutant::Unmodified);
     let live = Live::new(&model, true);
     let explored = live.explore(all(&model).iter(), LIMITS);
@@ -139,7 +146,7 @@ fn what_is_left_on_the_disks_is_asked_about() {
     for world in all(&spec(model.bounds).unmodified(budgets::Bounds::new(3, 0, 2, 0))) {
         let disks = || world.ids().map(|id| &world.server(id).get().process.disk);
         let begun = disks().map(|disk| disk.current_epoch).max();
-        // A promise that lies before an epoch that has begun keeps nobody from anything.
+        // A promise below an epoch that has started cannot block a leader, so the suffix omits it.
         let mut late = disks().filter(|disk| Some(disk.accepted_epoch) < begun);
         if late.any(|disk| disk.accepted_epoch > disk.current_epoch) {
             continue;
@@ -148,7 +155,7 @@ fn what_is_left_on_the_disks_is_asked_about() {
             let step = model
                 .environment
                 .start(id, &Storage::clone(disk).without_hearsay())
-                .expect("nothing is missing");
+                .expect("the disk has a complete history");
             live.node(id, model.environment.intern_process(step.process))
         };
         let nodes: Nodes = world.ids().zip(disks()).map(started).collect();

@@ -1,4 +1,4 @@
-//! A run without an end, step by step: the way there, and the cycle that repeats.
+//! Formats a liveness counterexample: a path followed by a cycle that repeats forever.
 
 use super::{Event, Live, LiveCache, LiveState, Transition};
 use crate::unbounded::Unbounded;
@@ -12,16 +12,16 @@ use search::engine::Path;
 use search::fair::{Branching, Explored, Lasso, Taken};
 use serde_json::Value;
 
-/// A run on which something never comes true, to be printed and drawn.
+/// A liveness counterexample as a trace and a sequence diagram.
 pub struct Run {
     pub trace: Trace,
     pub diagram: Diagram,
 }
 
-/// The steps of a run so far.
+/// A counterexample under construction.
 struct TraceBuilder {
     steps: Vec<Step>,
-    /// For the diagram.
+    /// Each state with the action taken from it, for the diagram.
     path: Vec<(World, Option<model::Action>)>,
     descriptions: Vec<String>,
 }
@@ -40,7 +40,8 @@ impl TraceBuilder {
 }
 
 impl Live<'_> {
-    /// The run that begins with the steps of a path of the model without budgets and goes on with a lasso.
+    /// Builds the counterexample that consists of a path of the unbounded model followed by a
+    /// lasso.
     pub fn build_trace(
         &self,
         path: &Path<Unbounded>,
@@ -65,7 +66,7 @@ impl Live<'_> {
             explored,
             prefix_end,
             &lasso.cycle,
-            "for ever: ",
+            "forever: ",
         );
         let live_state = &explored.states[prefix_end as usize];
         let idle = self
@@ -73,9 +74,9 @@ impl Live<'_> {
             .map(|order| self.idle(order, live_state.nodes()));
         let idle = idle.unwrap_or_default();
         let explanation = match builder.steps.len() {
-            last if last < begins => format!("nothing has to happen any more; {idle}"),
-            last if last == begins => format!("step {last} repeats for ever; before it {idle}"),
-            last => format!("steps {begins} to {last} repeat for ever; before them {idle}"),
+            last if last < begins => format!("no fair step is enabled, and {idle}"),
+            last if last == begins => format!("step {last} repeats forever; before it, {idle}"),
+            last => format!("steps {begins} to {last} repeat forever; before them, {idle}"),
         };
         let about = model.info();
         let mut diagram = model.environment.diagram(&builder.path);
@@ -98,7 +99,8 @@ impl Live<'_> {
         Run { trace, diagram }
     }
 
-    /// Adds steps of a graph from a state with this number to a story, and says where they end.
+    /// Appends graph steps that start in state number `first`, and prefixes each description with
+    /// `before`. Returns the number of the final state.
     fn append_steps(
         &self,
         builder: &mut TraceBuilder,
@@ -116,7 +118,7 @@ impl Live<'_> {
             let Transition { event, step } = all.swap_remove(taken.number);
             last = taken.to;
             let (action, sentence) = match event {
-                // It is told with what was promised.
+                // This event is printed on the same line as the promises that follow it.
                 Event::Last { .. } => {
                     ending = event.to_string();
                     continue;
@@ -146,24 +148,24 @@ impl std::fmt::Display for Event {
                 }
                 write!(
                     f,
-                    "the faults end, and whoever looks for a leader is told server {leader}"
+                    "the faults end, and the oracle elects server {leader} from now on"
                 )
             }
             Self::Promised { by, faulty } => {
                 for id in by {
                     write!(
                         f,
-                        "; server {id} has promised a later epoch to somebody who is gone"
+                        "; server {id} has promised a later epoch to a former leader"
                     )?;
                 }
                 match faulty {
-                    Some(faulty) => write!(f, "; the faults of server {faulty} go on"),
+                    Some(faulty) => write!(f, "; server {faulty} remains faulty"),
                     None => Ok(()),
                 }
             }
             Self::End { down: None } => f.write_str("the faults end"),
             Self::End { down: Some(id) } => {
-                write!(f, "server {id} goes down for good, and the faults end")
+                write!(f, "server {id} stops permanently, and the faults end")
             }
             Self::Step(action) => f.write_str(&explain::describe_action(action)),
         }

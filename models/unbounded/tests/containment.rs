@@ -1,4 +1,4 @@
-//! Does the model without budgets contain the others? Asked of every state that these have.
+//! Tests that the unbounded model reaches every outcome of the bounded models.
 
 use crate::unbounded::bounds::Bounds;
 use crate::unbounded::model::spec;
@@ -19,7 +19,7 @@ use types::{Round, Zxid};
 use zab::invariants::Record;
 use zab::{Entry, History, Lineage, Message, Role, Snapshot, State, Storage};
 
-/// One state of a model for each value of `key`.
+/// Explores a model and returns one state for each value of `key`.
 fn one_of_each<M>(model: &M, key: impl Fn(&World) -> u64 + Sync) -> Vec<World>
 where
     M: Expand<State = World> + Sync,
@@ -36,13 +36,14 @@ where
     found.into_values().collect()
 }
 
-/// What is on the disks and what was delivered, as it is.
+/// Hashes the disks and the delivered transactions without renumbering.
 fn disks(world: &World) -> u64 {
     let disks: Vec<_> = world.nodes.iter().map(|node| &node.process.disk).collect();
     fingerprint(&(disks, &world.record.delivered))
 }
 
-/// The same with small numbers, under any names, with one content for all writes, and without promises.
+/// Hashes the disks and the delivered transactions in canonical form. Ignores server ids, write
+/// payloads and accepted epochs.
 fn outcome(model: &Unbounded, world: &World) -> u64 {
     let environment = &model.environment;
     let alike = |entry: &Entry<u8>| Entry {
@@ -63,7 +64,8 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
         let entries = history.entries().iter().map(alike).collect();
         let disk = Storage::<Writes> {
             accepted_epoch: disk.current_epoch,
-            history: History::from_parts(history.start(), entries, snapshot).expect("it was one"),
+            history: History::from_parts(history.start(), entries, snapshot)
+                .expect("the history is valid"),
             lineage: Lineage::default(),
             ..*disk
         };
@@ -96,7 +98,8 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
     HashSums::of(&canonical).seal(Budget::default())
 }
 
-/// Whatever comes to be on the disks and to be delivered within budgets does so without them, with so many epochs alive.
+/// Asserts that the unbounded model, limited to `epochs` epochs per state, reaches every
+/// combination of disks and delivered transactions that the bounded model reaches.
 fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
     let entries = budgets.writes + u8::from(budgets.reconfigure.is_some() && budgets.writes > 1);
     let model = unmodified(Bounds::like(budgets, entries).with_epochs(epochs));
@@ -113,7 +116,7 @@ fn assert_contained(budgets: budgets::Bounds, epochs: u8) {
 }
 
 #[test]
-fn epochs_that_overlap_come_to_nothing_that_they_would_not_one_after_the_other() {
+fn sorted_runs_reach_all_outcomes_of_overlapping_epochs() {
     assert_contained(budgets::Bounds::new(3, 2, 2, 0).with_por(), 3);
     assert_contained(budgets::Bounds::new(3, 1, 1, 1), 3);
     assert_contained(budgets::Bounds::new(4, 1, 1, 0), 2);
@@ -123,7 +126,7 @@ fn epochs_that_overlap_come_to_nothing_that_they_would_not_one_after_the_other()
 }
 
 #[test]
-fn what_pending_saves_leave_is_reached_without_budgets() {
+fn contains_outcomes_with_pending_saves() {
     assert_contained(
         budgets::Bounds::new(3, 1, 1, 1)
             .with_pending_saves()
@@ -133,7 +136,7 @@ fn what_pending_saves_leave_is_reached_without_budgets() {
 }
 
 #[test]
-fn what_snapshots_leave_is_reached_without_budgets() {
+fn contains_outcomes_with_snapshots() {
     let bounds = budgets::Bounds {
         snapshots: 2,
         link_failures: 1,
@@ -148,7 +151,7 @@ fn what_snapshots_leave_is_reached_without_budgets() {
 }
 
 #[test]
-fn what_becomes_of_servers_without_a_vote_is_reached_without_budgets() {
+fn contains_outcomes_with_observers_and_reconfiguration() {
     let observed = budgets::Bounds {
         observers: 1,
         ..budgets::Bounds::new(2, 1, 1, 1)
@@ -161,7 +164,7 @@ fn what_becomes_of_servers_without_a_vote_is_reached_without_budgets() {
     assert_contained(replaced, 2);
 }
 
-/// A server without what only an election reads.
+/// Clears the fields of a server that only the election reads.
 fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
     let mut process = process.clone();
     match process.state.as_mut().map(State::role_mut) {
@@ -173,9 +176,10 @@ fn without_election(process: &Process, looking: &Role<Writes>) -> Process {
     process
 }
 
-/// So all that holds whatever an oracle says holds with the election, too.
+/// This refinement implies that invariants checked with the oracle also hold with the real
+/// election.
 #[test]
-fn every_step_with_the_election_is_one_with_an_oracle_or_none() {
+fn real_election_refines_the_oracle() {
     let replaced = budgets::Bounds {
         reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
         ..budgets::Bounds::new(2, 1, 1, 0)

@@ -1,4 +1,4 @@
-//! Is a state of the quotient as good as all those that it stands for?
+//! Tests that a canonical state can simulate every state that it represents.
 
 mod containment;
 
@@ -26,7 +26,8 @@ fn with_whole_budgets(model: &Unbounded, mut world: World) -> World {
     world
 }
 
-/// Whether a datagram belongs to the offer of a snapshot that all have. That brings nothing which the answer to a learner's own report would not.
+/// Returns whether a message is part of a SNAP whose snapshot contains only the trimmed prefix.
+/// Such a SNAP adds nothing to the response to the learner's own AckEpoch.
 fn offers_nothing(inbox: &[Interned<Envelope>], repeated: &Envelope) -> bool {
     let is_empty = |other: &Envelope| {
         matches!(&other.message, Message::Sync(zab::SyncStep { epoch, step: Difference::Snap { snapshot, .. }, .. })
@@ -36,9 +37,10 @@ fn offers_nothing(inbox: &[Interned<Envelope>], repeated: &Envelope) -> bool {
     is_empty(repeated) || (ends_it && inbox.iter().any(|other| is_empty(other)))
 }
 
-/// Runs at random of an ensemble whose states are not settled, so that its numbers grow, beside the quotient.
+/// Runs random walks without renumbering. For each step, checks that the canonical form of the
+/// source state has a matching step.
 #[test]
-fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
+fn renumbering_commutes_with_steps() {
     let members = Some(budgets::Reconfiguration::of_range(1, 2, 3));
     let ensembles = [
         WIDE,
@@ -62,14 +64,14 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
         },
     ];
     let models = ensembles.map(unmodified);
-    let memory = SearchCache::default(); // It remembers nothing.
+    let memory = SearchCache::default(); // The default cache has no capacity.
     for (seed, model) in (0..120).zip(models.iter().cycle()) {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut world = model.environment.init_states().remove(0);
         for _ in 0..100 {
             let mut actions = Vec::new();
             model.all_actions(&memory, &world, &mut actions);
-            // Otherwise nobody would have a role for long.
+            // Make role changes rare, so that leaders live long enough to commit.
             let often = random.next_u32() % 8 > 0;
             let is_rare = |action: &Action| {
                 matches!(
@@ -81,16 +83,21 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
                 actions.retain(|action| !is_rare(action));
             }
             let Some(chosen) = (random.next_u32() as usize).checked_rem(actions.len()) else {
-                break; // A leader that needs nobody has not given up after all.
+                break; // No action is enabled, because a leader that is a quorum by itself did not step down.
             };
             let action = actions[chosen];
             let Some(next) = model.taken(&memory, &world, action) else {
                 continue;
             };
             let next = with_whole_budgets(model, model.normalize(&memory, next));
-            let canonical = |world| model.canonical(&memory, world).expect("there is room");
+            let canonical = |world| {
+                model
+                    .canonical(&memory, world)
+                    .expect("the state is within the bounds")
+            };
             let (before, after) = (canonical(&world), canonical(&next));
-            // A leader that has dropped only what all have can send transactions here, where it had to send a snapshot.
+            // The canonical state may have more messages. If a leader discarded only the shared
+            // prefix, it can send a DIFF where the original had to send a SNAP.
             let covers = |other: &World| {
                 let mut nodes = other.nodes.iter().zip(&after.nodes);
                 (other.record, other.budget) == (after.record, after.budget)
@@ -102,7 +109,8 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
                             })
                     })
             };
-            // A server without a vote that takes over an epoch after it has promised a later one: here that promise may be forgotten.
+            // Exception: a non-voter adopts an epoch after it promised a later one. The canonical
+            // form may omit that promise.
             let mark = |world: &World| world.server(action.step().server()).mark;
             let (old, new) = (mark(&world), mark(&next));
             let comes_back =
@@ -120,10 +128,11 @@ fn a_step_and_then_the_quotient_is_the_quotient_and_then_a_step() {
     }
 }
 
-/// A run of the model with budgets: each step with the state after it.
+/// A run of the bounded model: each action with the state after it.
 type Run = Vec<(steps::Action, World)>;
 
-/// An epoch that began in a run: by the step `at`, with the promise that `first` had given by the step `promised`.
+/// The start of an epoch in a run. The server `first` promised in step `promised`, and the leader
+/// received the promise in step `at`.
 struct EpochStart {
     leader: ServerId,
     epoch: Epoch,
@@ -174,7 +183,7 @@ fn has_begun(world: &World, server: ServerId, epoch: Epoch) -> bool {
         if leader.epoch() == Some(epoch) && matches!(leader.stage, Stage::Broadcast(_)))
 }
 
-/// Whom a server follows, in which epoch.
+/// Returns the leader and epoch that a server follows.
 fn follows(world: &World, server: ServerId) -> Option<(ServerId, Epoch)> {
     match role(world, server) {
         Some(Role::Following(follower)) => Some((follower.leader, follower.epoch?)),
@@ -182,36 +191,39 @@ fn follows(world: &World, server: ServerId) -> Option<(ServerId, Epoch)> {
     }
 }
 
-/// The run without budgets beside a run with them. A server keeps its role until it takes up another one, everything is said that can be, and a
-/// server promises an epoch only if that begins.
+/// A run of the unbounded model that simulates a run of the bounded model. In this run, a server
+/// keeps its role until it takes another one, all possible messages are sent, and servers promise
+/// only epochs that start.
 struct Shadow<'a> {
     model: &'a Unbounded,
     memory: &'a SearchCache,
     world: World,
-    /// How each server has lost the role that it still has here.
+    /// For each server, the fault that ended its role in the bounded run but is not yet applied
+    /// here.
     lost: BTreeMap<ServerId, steps::Action>,
 }
 
 impl Shadow<'_> {
     fn take(&mut self, action: Action) {
         let next = self.model.taken(self.memory, &self.world, action);
-        let next = next.unwrap_or_else(|| panic!("{action:?} is no step of\n{:?}", self.world));
+        let next = next.unwrap_or_else(|| panic!("{action:?} is not enabled in\n{:?}", self.world));
         self.world = with_whole_budgets(self.model, self.model.normalize(self.memory, next));
     }
 
-    /// How a server loses the role that it has here.
+    /// Returns the fault that ends the current role of a server in this run.
     fn loss(&mut self, server: ServerId) -> Option<steps::Action> {
         let lost = self.lost.remove(&server);
         match role(&self.world, server) {
             Some(Role::Looking(_)) => {
                 lost.filter(|lost| matches!(lost, steps::Action::Crash { .. }))
             }
-            // Who follows a leader into a later epoch does as if it had given up in between.
+            // Following the same leader into a later epoch is simulated by a timeout and a new
+            // join.
             _ => Some(lost.unwrap_or(steps::Action::Timeout(server))),
         }
     }
 
-    /// A server follows a leader in an epoch that has begun.
+    /// Makes a server join an epoch that has started.
     fn join(&mut self, server: ServerId, (leader, epoch): (ServerId, Epoch)) {
         let inbox = &self.world.node(server).get().inbox;
         let mut inbox = inbox.iter().copied();
@@ -225,12 +237,12 @@ impl Shadow<'_> {
         }
     }
 
-    /// Takes what a step of the run with budgets comes to here.
+    /// Simulates step number `index` of the bounded run.
     fn follow(&mut self, run: &Run, index: usize, epoch_starts: &[EpochStart]) {
         let (action, after) = &run[index];
         let server = action.server();
         match action {
-            // After a crash nothing more is lost by a timeout.
+            // A timeout after a crash loses nothing more, so keep the crash.
             steps::Action::Timeout(_) => {
                 self.lost.entry(server).or_insert(*action);
             }
@@ -250,7 +262,7 @@ impl Shadow<'_> {
                             apart: false,
                             first: Some(begins.first),
                         });
-                        // Who had promised it before, and waits.
+                        // Join the servers that promised this epoch earlier and are waiting.
                         for id in after.ids().filter(|id| *id != begins.first) {
                             if follows(after, id) == Some((begins.leader, begins.epoch)) {
                                 self.join(id, (begins.leader, begins.epoch));
@@ -265,7 +277,7 @@ impl Shadow<'_> {
                 Message::FollowerInfo(_) | Message::AckEpoch(_) => {}
                 _ if after.server(server) == run[index - 1].1.server(server) => {}
                 _ => {
-                    // The same datagram, by the interner of the other model.
+                    // Intern the same message in the unbounded model.
                     let again = smallvec::smallvec![(**by).clone()];
                     let mut again = self.model.environment.intern_envelopes(again);
                     let by = again.pop().expect("there is one");
@@ -276,7 +288,8 @@ impl Shadow<'_> {
         }
     }
 
-    /// Whether a server has the same on its disk, but for a promise that came to nothing, and every datagram that may matter to it.
+    /// Returns whether a server has the same disk in both runs, ignoring promises for epochs that
+    /// never start, and has every relevant message in its inbox.
     fn covers(&self, world: &World, id: ServerId) -> bool {
         let (ours, theirs) = (self.world.node(id).get(), world.node(id).get());
         let accepted = ours.process.disk.accepted_epoch;
@@ -289,7 +302,7 @@ impl Shadow<'_> {
             Message::FollowerInfo(_) | Message::NewEpoch(_) | Message::AckEpoch(_) => false,
             Message::Sync(zab::SyncStep { epoch, .. })
             | Message::NewLeader(zab::NewLeader { epoch, .. }) => epoch <= accepted,
-            // Of an epoch whose number was given out twice.
+            // Ignore an Ack for an epoch with the same number and a different leader.
             Message::Ack(zab::Ack { epoch, .. }) => has_begun(&self.world, id, epoch),
             _ => true,
         };
@@ -312,7 +325,7 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
     for _ in 0..300 {
         let mut actions = Vec::new();
         budgets.actions_of_servers(&world, &mut actions);
-        // Otherwise nobody would have a role for long.
+        // Make crashes and timeouts rare, so that leaders live long enough to commit.
         let is_rare = |action: &steps::Action| {
             matches!(
                 action,
@@ -325,7 +338,8 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
             continue;
         };
         if let Some(next) = budgets.next_state(&world, actions[chosen]) {
-            // So each write has the same content, as without budgets.
+            // Restore the budget, so that all writes have the same payload, as in the unbounded
+            // model.
             let budget = world.budget;
             world = World { budget, ..next };
             run.push((actions[chosen], world.clone()));
@@ -335,7 +349,7 @@ fn run_at_random(budgets: &Environment, seed: u64) -> Run {
 }
 
 #[test]
-fn what_can_happen_with_budgets_can_happen_without() {
+fn unbounded_model_simulates_random_bounded_runs() {
     let budgets = model::spec(WIDE).unmodified(budgets::Bounds::new(3, 9, 99, 99));
     let (model, memory) = (unmodified(WIDE), SearchCache::default());
     let (mut epochs, mut delivered) = (0, 0);
@@ -351,7 +365,8 @@ fn what_can_happen_with_budgets_can_happen_without() {
         for (index, (action, world)) in run.iter().enumerate() {
             shadow.follow(&run, index, &epoch_starts);
             for id in world.ids() {
-                // It has begun its epoch here, and there it has yet to hear of the promise.
+                // The leader has started its epoch here, but in the bounded run it has not received
+                // the promise yet.
                 let is_ahead =
                     |b: &EpochStart| b.leader == id && (b.promised..b.at).contains(&index);
                 let covers = epoch_starts.iter().any(is_ahead) || shadow.covers(world, id);
