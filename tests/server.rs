@@ -223,14 +223,14 @@ fn null_data_is_still_null_after_a_restart_from_the_log_and_from_a_snapshot() {
     let mut client = server.client();
     let cases = [("/null", Data::NULL), ("/empty", Data::default())];
     for (path, data) in &cases {
-        let reply = client.ask(&create_with(path, data.clone()));
+        let reply = client.ask(&create_with(*path, data.clone()));
         assert!(reply.result.is_ok(), "{reply:?}");
     }
     for round in 0..2 {
         server.restart(Signal::SIGKILL);
         let mut client = server.client();
         for (path, expected) in &cases {
-            match client.ask(&get(path)).result {
+            match client.ask(&get(*path)).result {
                 Ok(Response::Data(data, stat)) => {
                     assert_eq!((&data, stat.data_length), (expected, 0), "{path}");
                 }
@@ -543,7 +543,7 @@ fn a_session_moves_to_a_new_connection_with_its_password_only() {
         with_stat: false,
     };
     assert!(client.ask(&ephemeral).result.is_ok());
-    let session = client.session;
+    let session = client.session.id;
     let resume = |password: Bytes| {
         let request = ConnectRequest {
             protocol_version: 0,
@@ -561,7 +561,7 @@ fn a_session_moves_to_a_new_connection_with_its_password_only() {
     let (_, response) = resume(vec![1; 16].into());
     assert_eq!((response.session, response.timeout_ms), (SessionId(0), 0));
     assert!(client.ask(&get("/mine")).result.is_ok());
-    let (stream, response) = resume(client.password.clone());
+    let (stream, response) = resume(client.session.password.clone());
     assert_eq!(response.session, session);
     client.stream = stream;
     assert!(client.ask(&get("/mine")).result.is_ok());
@@ -636,7 +636,7 @@ fn four_letter_commands_have_the_format_that_scripts_expect() {
         "{}",
         server.word("stat")
     );
-    let session = format!("sid=0x{:x},", client.session.0);
+    let session = format!("sid=0x{:x},", client.session.id.0);
     assert!(
         server.word("cons").contains(&session),
         "{}",

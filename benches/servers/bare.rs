@@ -1,11 +1,12 @@
-//! What this machine allows: a server that does nothing but what no such server can leave out.
+//! A minimal replicated server that shows the upper limit of this machine's performance.
 //!
-//! It keeps no data and looks into no request. A read gets the same bytes each time. A write goes to the leader and from there to the
-//! others, and is answered when a majority has flushed it. One thread does all that and waits for the disk itself; nothing may fail.
-//! What it must never do: answer a write before those flushes.
+//! The server stores no data and does not parse requests beyond their opcode. Every read gets the
+//! same reply. A write goes to the leader, which proposes it to all servers. The client gets its
+//! reply only after a majority has flushed the write to disk. One thread does all the work,
+//! including the flushes, and the server tolerates no failures.
 
 use bytes::{Buf, BufMut, BytesMut};
-use client::dial::session::take_message;
+use client::wire::take_frame;
 use jute::opcode::{GET_DATA, PING};
 use jute::{ConnectResponse, encode_connect_response};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
@@ -20,16 +21,18 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use znode::SessionId;
 
-/// The log goes round and round in so many bytes.
-const LOG: usize = 16 << 20;
-/// So many bytes of requests go in one datagram at most.
-const DATAGRAM: usize = 60_000;
-/// The bytes of the answer to a write, and to a read of 100 bytes.
-const WRITTEN: usize = 84;
-const READ: usize = WRITTEN + 104;
+/// The size of the log file, which is used as a ring buffer.
+const LOG_BYTES: usize = 16 << 20;
+/// The maximum size of the requests in one datagram.
+const MAX_DATAGRAM_BYTES: usize = 60_000;
+/// The sizes of the replies to a write and to a read of 100 bytes.
+const WRITE_REPLY_BYTES: usize = 84;
+const READ_REPLY_BYTES: usize = WRITE_REPLY_BYTES + 104;
 
-/// A datagram is its kind, the server that it is about, a number, and requests. The number counts the writes of that server which
-/// are in it; or, from a follower, the proposals that it has flushed; or, to one, its writes that are committed.
+// A datagram consists of a kind, a server index, a number and requests. The number is:
+// * in FORWARD and PROPOSE, the count of that server's writes in the datagram;
+// * in ACK, the count of proposals that the server has flushed;
+// * in COMMIT, the count of that server's writes that are newly committed.
 const FORWARD: u8 = 0;
 const PROPOSE: u8 = 1;
 const ACK: u8 = 2;
@@ -42,8 +45,8 @@ const PEERS: Token = Token(usize::MAX - 1);
 struct Client {
     stream: TcpStream,
     received: BytesMut,
-    answers: Vec<u8>,
-    is_greeted: bool,
+    replies: Vec<u8>,
+    has_session: bool,
 }
 
 struct Server {
@@ -51,22 +54,27 @@ struct Server {
     peers: Vec<SocketAddr>,
     socket: UdpSocket,
     clients: BTreeMap<usize, Client>,
-    /// The clients that have answers to be sent.
-    answered: Vec<usize>,
-    /// Who waits for a write, in order; and the last ones of these writes, which are still here.
+    /// The clients that have unsent replies.
+    ready_clients: Vec<usize>,
+    /// The clients that wait for a write, in the order of their writes.
     waiting: VecDeque<usize>,
+    /// The count and the bytes of the writes that have not been forwarded to the leader yet.
     unsent: (u64, Vec<u8>),
     log: File,
     offset: usize,
     unflushed: Vec<u8>,
-    /// How many proposals there were, and how many of them each server has flushed.
+    /// The number of proposals so far.
     proposed: u64,
+    /// The number of proposals that each server has flushed.
     flushed: Vec<u64>,
-    /// At the leader, of each proposal that is not committed: whose writes it has, and how many.
+    /// On the leader: the origin server and the number of writes of each uncommitted proposal.
     open: VecDeque<(usize, u64)>,
 }
 
-/// Serves until it is killed. The file has the place of this server, its address for clients, and those of all servers for each other.
+/// Serves clients until the process is killed.
+///
+/// The configuration file contains this server's index, its client address, and the peer addresses
+/// of all servers.
 pub fn serve(config: &Path) -> Result<(), Box<dyn Error>> {
     let text = fs::read_to_string(config)?;
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -82,7 +90,7 @@ pub fn serve(config: &Path) -> Result<(), Box<dyn Error>> {
     registry.register(&mut server.socket, PEERS, Interest::READABLE)?;
     let (mut buffer, mut next) = (vec![0; 1 << 16], 0);
     loop {
-        // perf interrupts it.
+        // perf interrupts this call.
         let _ = poll.poll(&mut events, None);
         for event in &events {
             match event.token() {
@@ -101,7 +109,7 @@ pub fn serve(config: &Path) -> Result<(), Box<dyn Error>> {
                 Token(client) => server.on_requests(client, &mut buffer)?,
             }
         }
-        server.end_turn()?;
+        server.end_iteration()?;
     }
 }
 
@@ -111,25 +119,25 @@ impl Client {
         Ok(Self {
             stream,
             received: BytesMut::new(),
-            answers: Vec::new(),
-            is_greeted: false,
+            replies: Vec::new(),
+            has_session: false,
         })
     }
 
-    /// Zeros say that nothing has failed.
-    fn answer(&mut self, length: usize) {
-        self.answers.put_u32(length as u32);
-        self.answers.put_bytes(0, length);
+    /// Queues a reply of `length` zero bytes. A zero error code means success.
+    fn queue_reply(&mut self, length: usize) {
+        self.replies.put_u32(length as u32);
+        self.replies.put_bytes(0, length);
     }
 }
 
 impl Server {
     fn new(me: usize, peers: Vec<SocketAddr>, config: &Path) -> io::Result<Self> {
         let socket = UdpSocket::bind(peers[me])?;
-        setsockopt(&socket, sockopt::RcvBufForce, &LOG)
-            .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &LOG))?;
+        setsockopt(&socket, sockopt::RcvBufForce, &LOG_BYTES)
+            .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &LOG_BYTES))?;
         let mut log = File::create(config.with_file_name("writes"))?;
-        (0..LOG / 4096).try_for_each(|_| log.write_all(&[0; 4096]))?;
+        (0..LOG_BYTES / 4096).try_for_each(|_| log.write_all(&[0; 4096]))?;
         log.sync_all()?;
         Ok(Self {
             me,
@@ -137,7 +145,7 @@ impl Server {
             peers,
             socket,
             clients: BTreeMap::new(),
-            answered: Vec::new(),
+            ready_clients: Vec::new(),
             waiting: VecDeque::new(),
             unsent: (0, Vec::new()),
             log,
@@ -164,18 +172,18 @@ impl Server {
                 }
             }
         }
-        while let Some(request) = take_message(&mut client.received)? {
-            if !std::mem::replace(&mut client.is_greeted, true) {
-                client.answers = encode_connect_response(&ConnectResponse {
+        while let Some(request) = take_frame(&mut client.received)? {
+            if !std::mem::replace(&mut client.has_session, true) {
+                client.replies = encode_connect_response(&ConnectResponse {
                     timeout_ms: 30_000,
                     session: SessionId(1),
                     password: vec![0; 16].into(),
                     read_only: Some(false),
                 });
             } else if [GET_DATA, PING].contains(&(&request[4..]).get_i32()) {
-                client.answer(READ);
+                client.queue_reply(READ_REPLY_BYTES);
             } else {
-                if self.unsent.1.len() + request.len() > DATAGRAM {
+                if self.unsent.1.len() + request.len() > MAX_DATAGRAM_BYTES {
                     self.forward()?;
                 }
                 self.waiting.push_back(id);
@@ -184,7 +192,7 @@ impl Server {
             }
         }
         self.clients.insert(id, client);
-        self.answered.push(id);
+        self.ready_clients.push(id);
         Ok(())
     }
 
@@ -196,21 +204,22 @@ impl Server {
     }
 
     fn send(&mut self, to: usize, head: (u8, usize, u64), requests: &[u8]) -> io::Result<()> {
-        let (kind, about, number) = head;
-        let datagram = [&[kind, about as u8], &number.to_be_bytes()[..], requests].concat();
-        match to == self.me {
-            true => self.on_datagram(&datagram),
-            false => self.socket.send_to(&datagram, self.peers[to]).map(drop),
+        let (kind, origin, number) = head;
+        let datagram = [&[kind, origin as u8], &number.to_be_bytes()[..], requests].concat();
+        if to == self.me {
+            self.on_datagram(&datagram)
+        } else {
+            self.socket.send_to(&datagram, self.peers[to]).map(drop)
         }
     }
 
     fn on_datagram(&mut self, mut rest: &[u8]) -> io::Result<()> {
-        let (kind, about, number) = (rest.get_u8(), rest.get_u8().into(), rest.get_u64());
+        let (kind, origin, number) = (rest.get_u8(), rest.get_u8().into(), rest.get_u64());
         match kind {
             FORWARD => {
-                self.open.push_back((about, number));
+                self.open.push_back((origin, number));
                 for to in 0..self.peers.len() {
-                    self.send(to, (PROPOSE, about, number), rest)?;
+                    self.send(to, (PROPOSE, origin, number), rest)?;
                 }
             }
             PROPOSE => {
@@ -218,14 +227,14 @@ impl Server {
                 self.unflushed.extend_from_slice(rest);
             }
             ACK => {
-                self.flushed[about] = number;
+                self.flushed[origin] = number;
                 self.commit()?;
             }
             _ => {
                 for id in self.waiting.drain(..number as usize) {
                     if let Some(client) = self.clients.get_mut(&id) {
-                        client.answer(WRITTEN);
-                        self.answered.push(id);
+                        client.queue_reply(WRITE_REPLY_BYTES);
+                        self.ready_clients.push(id);
                     }
                 }
             }
@@ -233,40 +242,40 @@ impl Server {
         Ok(())
     }
 
-    /// Tells those who wait for it what a majority has flushed.
+    /// Commits the proposals that a majority has flushed, and notifies their origin servers.
     fn commit(&mut self) -> io::Result<()> {
         let mut flushed = self.flushed.clone();
         flushed.sort_unstable();
         let left = self.proposed - flushed[(flushed.len() - 1) / 2];
         let mut counts = vec![0; self.peers.len()];
-        for (whose, count) in self.open.drain(..self.open.len() - left as usize) {
-            counts[whose] += count;
+        for (origin, count) in self.open.drain(..self.open.len() - left as usize) {
+            counts[origin] += count;
         }
         let waiting = counts.into_iter().enumerate();
         let mut waiting = waiting.filter(|(_, count)| *count > 0);
         waiting.try_for_each(|(to, count)| self.send(to, (COMMIT, to, count), &[]))
     }
 
-    fn end_turn(&mut self) -> io::Result<()> {
+    fn end_iteration(&mut self) -> io::Result<()> {
         self.forward()?;
-        self.send_answers();
+        self.send_replies();
         if !self.unflushed.is_empty() {
             self.log.write_all_at(&self.unflushed, self.offset as u64)?;
             self.log.sync_data()?;
-            self.offset = (self.offset + self.unflushed.len()) % LOG;
+            self.offset = (self.offset + self.unflushed.len()) % LOG_BYTES;
             self.unflushed.clear();
             self.send(LEADER, (ACK, self.me, self.proposed), &[])?;
-            self.send_answers();
+            self.send_replies();
         }
         Ok(())
     }
 
-    /// Who does not take them at once is closed.
-    fn send_answers(&mut self) {
-        for id in self.answered.drain(..) {
+    /// Sends the queued replies. Disconnects a client whose socket does not accept them at once.
+    fn send_replies(&mut self) {
+        for id in self.ready_clients.drain(..) {
             if let Some(client) = self.clients.get_mut(&id) {
-                let sent = client.stream.write_all(&client.answers);
-                client.answers.clear();
+                let sent = client.stream.write_all(&client.replies);
+                client.replies.clear();
                 if sent.is_err() {
                     self.clients.remove(&id);
                 }

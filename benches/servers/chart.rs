@@ -1,20 +1,21 @@
-//! Requests a second as bars, a group for each load. What it must never do: begin a bar elsewhere than at zero.
+//! Draws throughput as a bar chart with one group of bars per load. All bars start at zero.
 
-use super::rounds::Spread;
+use super::rounds::Summary;
 
-/// In pixels: a line, a column of groups, what is left of the bars, and the longest bar.
+// Sizes in pixels: the line height, the width of a column of groups, the space for labels, and the
+// longest bar.
 const LINE: usize = 18;
 const COLUMN: usize = 420;
 const LABEL: usize = 125;
-const LONGEST: f64 = 220.0;
+const MAX_BAR: f64 = 220.0;
 
-/// One load, with a bar for each ensemble.
+/// The results of one load, with one bar per ensemble.
 pub struct Group {
     pub name: String,
-    pub bars: Vec<Spread>,
+    pub bars: Vec<Summary>,
 }
 
-/// An SVG picture in two columns. Each group has its own scale.
+/// Returns an SVG image with two columns of groups. Each group has its own scale.
 pub fn draw(names: &[&str], groups: &[Group]) -> String {
     let (rows, each) = (groups.len().div_ceil(2), (names.len() + 2) * LINE);
     let (width, height) = (2 * COLUMN, rows * each + 2 * LINE);
@@ -24,38 +25,35 @@ pub fn draw(names: &[&str], groups: &[Group]) -> String {
         ),
         r#"<rect width="100%" height="100%" fill="white"/>"#.to_owned(),
         format!(
-            r#"<text x="8" y="{LINE}">Requests a second: the median, and a line from the least to the greatest. Each load has its own scale.</text>"#
+            r#"<text x="8" y="{LINE}">Requests per second: median, with a line from minimum to maximum. Each load has its own scale.</text>"#
         ),
     ];
-    for (place, Group { name, bars }) in groups.iter().enumerate() {
+    for (index, Group { name, bars }) in groups.iter().enumerate() {
         let (x, y) = (
-            place / rows * COLUMN + LABEL,
-            place % rows * each + 3 * LINE,
+            index / rows * COLUMN + LABEL,
+            index % rows * each + 3 * LINE,
         );
         lines.push(format!(
             r#"<g transform="translate({x} {y})"><text font-weight="bold">{name}</text>"#
         ));
-        let scale = LONGEST / bars.iter().map(|bar| bar.greatest).fold(1.0, f64::max);
+        let scale = MAX_BAR / bars.iter().map(|bar| bar.max).fold(1.0, f64::max);
         let named = names.iter().zip(bars).enumerate();
-        lines.extend(named.map(|(row, (name, spread))| bar(row, name, spread, scale)));
+        lines.extend(named.map(|(row, (name, summary))| bar(row, name, summary, scale)));
         lines.push("</g>".to_owned());
     }
     lines.join("\n") + "\n</svg>\n"
 }
 
-fn bar(row: usize, name: &str, spread: &Spread, scale: f64) -> String {
-    let [least, median, greatest] =
-        [spread.least, spread.median, spread.greatest].map(|figure| (figure * scale).round());
+fn bar(row: usize, name: &str, summary: &Summary, scale: f64) -> String {
+    let [min, median, max] =
+        [summary.min, summary.median, summary.max].map(|metric| (metric * scale).round());
     let colour = if row == 0 { "#2b7bba" } else { "#b8b8b8" };
     let y = (row + 1) * LINE;
     [
         format!(r#"<g transform="translate(0 {y})"><text x="-6" text-anchor="end">{name}</text>"#),
         format!(r#"<rect y="-11" width="{median}" height="14" fill="{colour}"/>"#),
-        format!(r#"<path d="M{least} -4H{greatest}" stroke="black"/>"#),
-        format!(
-            r#"<text x="{greatest}" dx="6">{:.0}</text></g>"#,
-            spread.median
-        ),
+        format!(r#"<path d="M{min} -4H{max}" stroke="black"/>"#),
+        format!(r#"<text x="{max}" dx="6">{:.0}</text></g>"#, summary.median),
     ]
     .concat()
 }

@@ -1,9 +1,10 @@
-//! Servers of one kind on this machine, alone or as an ensemble. What it must never do: leave a process or a directory behind.
+//! Runs the servers of one program on this machine. Dropping an ensemble kills its processes and
+//! removes its directory.
 
-use super::client::Client;
 use super::etcd;
 use super::load::{Clients, Load};
 use super::program::{Kind, Program};
+use super::zookeeper;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::error::Error;
@@ -15,30 +16,31 @@ use std::{fmt, fs};
 use support::free_port;
 use tempfile::TempDir;
 
-/// How long the servers may take until they have a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long one of them may take to open a session, before it is tried again.
-const ANSWER: Duration = Duration::from_millis(200);
-/// Linux counts the time of processes in these.
+/// How long the servers may take to elect a leader.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long one attempt to open a session may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+/// The unit of the CPU times in `/proc`.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Which servers an ensemble has.
+/// The size and the network of an ensemble.
 #[derive(Clone, Copy, clap::Args)]
 pub struct Shape {
-    /// Servers with a vote
+    /// The number of voters
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..100))]
     voters: u8,
-    /// Servers without
+    /// The number of observers
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..100))]
     observers: u8,
-    /// Where the servers speak with each other: at an address of this machine beside 127.0.0.1 the datagrams are as small as in a network
+    /// The address for traffic between servers. With a local address other than 127.0.0.1,
+    /// datagrams are as small as on a real network
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
     peers_at: Ipv4Addr,
 }
 
 impl Shape {
-    /// A server that stands alone.
-    pub const ALONE: Self = Self {
+    /// A single standalone server.
+    pub const STANDALONE: Self = Self {
         voters: 1,
         observers: 0,
         peers_at: Ipv4Addr::LOCALHOST,
@@ -92,62 +94,62 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// An ensemble of each.
+    /// Starts one ensemble for each program.
     pub fn start_all(programs: Vec<Program>, shape: Shape) -> Result<Vec<Self>, Box<dyn Error>> {
         let start = |program| Self::start(program, shape);
         programs.into_iter().map(start).collect()
     }
 
-    /// Starts the processes. Returns how long it takes until each serves clients.
+    /// Starts the processes. Returns the time until all servers serve clients.
     fn run(&mut self) -> Result<Duration, Box<dyn Error>> {
-        let begun = Instant::now();
+        let start = Instant::now();
         for member in &self.members {
             self.processes.push(self.program.spawn(member)?);
         }
-        self.wait(begun)
+        self.wait(start)
     }
 
-    /// Kills a server and empties its disk.
-    pub fn wipe(&mut self, place: usize) -> Result<(), Box<dyn Error>> {
-        self.processes[place].kill()?;
-        self.processes[place].wait()?;
-        // To remove the files would keep the disk busy, which the others share here.
+    /// Kills a server and moves its data away.
+    pub fn wipe(&mut self, index: usize) -> Result<(), Box<dyn Error>> {
+        self.processes[index].kill()?;
+        self.processes[index].wait()?;
+        // Deleting the files would load the disk, which all servers share here.
         let aside = tempfile::tempdir_in(&self.dir)?.keep();
         Ok(fs::rename(
-            self.members[place].home.join("version-2"),
+            self.members[index].home.join("version-2"),
             aside,
         )?)
     }
 
-    /// Starts it again. Returns how long it takes until it serves clients.
-    pub fn revive(&mut self, place: usize) -> Result<Duration, Box<dyn Error>> {
-        self.processes[place] = self.program.spawn(&self.members[place])?;
+    /// Restarts a killed server. Returns the time until it serves clients.
+    pub fn restart_member(&mut self, index: usize) -> Result<Duration, Box<dyn Error>> {
+        self.processes[index] = self.program.spawn(&self.members[index])?;
         self.wait(Instant::now())
     }
 
-    fn wait(&mut self, begun: Instant) -> Result<Duration, Box<dyn Error>> {
+    fn wait(&mut self, start: Instant) -> Result<Duration, Box<dyn Error>> {
         for (member, process) in self.members.iter().zip(&mut self.processes) {
             while !serves(self.program.kind, member.clients) {
-                if process.try_wait()?.is_some() || begun.elapsed() > PATIENCE {
+                if process.try_wait()?.is_some() || start.elapsed() > STARTUP_TIMEOUT {
                     let log = fs::read_to_string(member.home.join("log"))?;
                     let (name, id) = (self.program.name(), member.id);
-                    return Err(format!("{name}: server {id} does not serve:\n{log}").into());
+                    return Err(format!("{name}: server {id} did not start:\n{log}").into());
                 }
                 std::thread::sleep(Duration::from_millis(2));
             }
         }
-        Ok(begun.elapsed())
+        Ok(start.elapsed())
     }
 
     pub fn name(&self) -> &str {
         self.program.name()
     }
 
-    /// Starts clients, spread over the servers.
-    pub fn put_under(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
+    /// Starts a load, with the clients spread over the servers.
+    pub fn start_load(&self, load: &Load) -> Result<Box<dyn Clients>, Box<dyn Error>> {
         Ok(match self.program.kind {
             Kind::Plain | Kind::Encrypted | Kind::Bare => Box::new(load.start(&self.addresses())?),
-            Kind::Etcd => Box::new(etcd::start(&load.plan, &self.addresses())?),
+            Kind::Etcd => Box::new(etcd::start(&load.workload, &self.addresses())?),
         })
     }
 
@@ -155,7 +157,7 @@ impl Ensemble {
         self.processes.iter().map(Child::id)
     }
 
-    /// Stops the servers in order and starts them again. Returns how long it takes until each serves clients.
+    /// Stops the servers cleanly and restarts them. Returns the time until all serve clients.
     pub fn restart(&mut self) -> Result<Duration, Box<dyn Error>> {
         for process in &mut self.processes {
             kill(Pid::from_raw(process.id().try_into()?), Signal::SIGTERM)?;
@@ -165,30 +167,31 @@ impl Ensemble {
         self.run()
     }
 
-    /// The memory that the servers have, in bytes.
+    /// Returns the total resident memory of the servers, in bytes.
     pub fn memory(&self) -> Result<u64, Box<dyn Error>> {
         let mut kilobytes = 0;
         for process in &self.processes {
             let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
             let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-            let figure = line.and_then(|line| line.split_whitespace().next());
-            kilobytes += figure.ok_or("/proc has another form")?.parse::<u64>()?;
+            let metric = line.and_then(|line| line.split_whitespace().next());
+            kilobytes += metric.ok_or("unexpected format in /proc")?.parse::<u64>()?;
         }
         Ok(kilobytes * 1024)
     }
 
-    /// Where clients connect.
+    /// Returns the client addresses of the servers.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.members.iter().map(|member| member.clients).collect()
     }
 
-    /// How long the servers have had a processor, all together.
-    pub fn processor_time(&self) -> Result<Duration, Box<dyn Error>> {
+    /// Returns the total CPU time of the servers.
+    pub fn cpu_time(&self) -> Result<Duration, Box<dyn Error>> {
         let mut ticks = 0;
         for process in &self.processes {
             let stat = fs::read_to_string(format!("/proc/{}/stat", process.id()))?;
-            // The name of the program, in brackets, may hold spaces. After it, user time is the 12th field, and system time the 13th.
-            let (_, rest) = stat.rsplit_once(')').ok_or("/proc has another form")?;
+            // The program name is in parentheses and may contain spaces. User time is the 12th
+            // field after it, and system time is the 13th.
+            let (_, rest) = stat.rsplit_once(')').ok_or("unexpected format in /proc")?;
             for field in rest.split_whitespace().skip(11).take(2) {
                 ticks += field.parse::<u32>()?;
             }
@@ -200,17 +203,20 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 }
 
-/// Whether a client gets a session. etcd has none: it lets requests wait until it has a leader.
+/// Returns whether a server is ready. etcd has no sessions and queues requests until it has a
+/// leader, so a connection is enough.
 fn serves(kind: Kind, address: SocketAddr) -> bool {
     match kind {
-        Kind::Plain | Kind::Encrypted => Client::connect_within(address, ANSWER).is_ok(),
+        Kind::Plain | Kind::Encrypted => {
+            zookeeper::connect_within(address, CONNECT_TIMEOUT).is_ok()
+        }
         Kind::Etcd | Kind::Bare => std::net::TcpStream::connect(address).is_ok(),
     }
 }

@@ -1,9 +1,11 @@
-//! The same loads for etcd: `Put` and `Range` of its gRPC service `KV`, a connection and a key for each client. What it must never do: ask
-//! more of etcd than of the others. So its reads are "serializable": the server answers from what it has.
+//! Runs the same loads against etcd, with the `Put` and `Range` methods of its gRPC service `KV`.
+//!
+//! Each client has its own connection and key. Reads are "serializable": the server responds from
+//! its local state, as a ZooKeeper server does.
 
 use super::load::Clients;
 use bytes::{BufMut, Bytes};
-use client::load::Plan;
+use client::load::Workload;
 use h2::client::SendRequest;
 use hdrhistogram::Histogram;
 use prost::Message;
@@ -18,7 +20,7 @@ use tokio::task::JoinSet;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// How many keys were created: each has a new name.
+/// The number of keys created so far. It makes each new key unique.
 static CREATED: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Message)]
@@ -37,36 +39,36 @@ struct Range {
     serializable: bool,
 }
 
-/// Clients at work.
+/// A running load.
 pub struct Running {
     shared: Arc<Shared>,
     thread: JoinHandle<Result<(), Failure>>,
 }
 
 struct Shared {
-    plan: Plan,
-    asked: AtomicU64,
-    ends: AtomicBool,
+    workload: Workload,
+    read_credit: AtomicU64,
+    stopping: AtomicBool,
     times: Mutex<Histogram<u64>>,
 }
 
-/// Lets the clients begin, when each of them has written its key.
-pub fn start(plan: &Plan, servers: &[SocketAddr]) -> Result<Running, Box<dyn Error>> {
+/// Connects the clients, lets each write its key, and then starts the load.
+pub fn start(workload: &Workload, servers: &[SocketAddr]) -> Result<Running, Box<dyn Error>> {
     let shared = Arc::new(Shared {
-        plan: plan.clone(),
-        asked: AtomicU64::new(0),
-        ends: AtomicBool::new(false),
+        workload: workload.clone(),
+        read_credit: AtomicU64::new(0),
+        stopping: AtomicBool::new(false),
         times: Mutex::new(Histogram::new(3)?),
     });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let mut clients = Vec::new();
-    for (number, server) in (0..plan.clients).zip(servers.iter().cycle()) {
+    for (number, server) in (0..workload.clients).zip(servers.iter().cycle()) {
         let client = runtime.block_on(Client::connect(*server, number, Arc::clone(&shared)));
         clients.extend(vec![
             client.map_err(|error| error.to_string())?;
-            plan.outstanding.into()
+            workload.outstanding.into()
         ]);
     }
     let work = async {
@@ -84,19 +86,19 @@ impl Shared {
 }
 
 impl Clients for Running {
-    fn answered(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.shared.times().len()
     }
 
     fn stop(self: Box<Self>) -> Result<Histogram<u64>, Box<dyn Error>> {
-        self.shared.ends.store(true, Relaxed);
+        self.shared.stopping.store(true, Relaxed);
         let ended = self.thread.join().expect("a client does not panic");
         ended.map_err(|error| error.to_string())?;
         Ok(self.shared.times().clone())
     }
 }
 
-/// Asks one thing at a time. Clones share the connection.
+/// Sends one request at a time. Clones share the connection.
 #[derive(Clone)]
 struct Client {
     connection: SendRequest<Bytes>,
@@ -126,11 +128,18 @@ impl Client {
 
     async fn work(self) -> Result<(), Failure> {
         let Shared {
-            plan, asked, ends, ..
+            workload,
+            read_credit,
+            stopping,
+            ..
         } = &*self.shared;
-        while !ends.load(Relaxed) {
-            let (begun, key, reads) = (Instant::now(), self.key.clone(), u64::from(plan.reads));
-            if asked.fetch_add(reads, Relaxed) % 100 < reads {
+        while !stopping.load(Relaxed) {
+            let (start, key, reads) = (
+                Instant::now(),
+                self.key.clone(),
+                u64::from(workload.read_percent),
+            );
+            if read_credit.fetch_add(reads, Relaxed) % 100 < reads {
                 self.call(
                     "Range",
                     Range {
@@ -139,7 +148,7 @@ impl Client {
                     },
                 )
                 .await?;
-            } else if plan.creates {
+            } else if workload.creates {
                 self.put(format!("{key}-{:010}", CREATED.fetch_add(1, Relaxed)))
                     .await?;
             } else {
@@ -147,13 +156,13 @@ impl Client {
             }
             self.shared
                 .times()
-                .record(begun.elapsed().as_micros().try_into()?)?;
+                .record(start.elapsed().as_micros().try_into()?)?;
         }
         Ok(())
     }
 
     async fn put(&self, key: String) -> Result<(), Failure> {
-        let value = vec![b'x'; self.shared.plan.size];
+        let value = vec![b'x'; self.shared.workload.data_bytes];
         self.call("Put", Put { key, value }).await
     }
 
@@ -175,7 +184,7 @@ impl Client {
         let end = body.trailers().await?.unwrap_or(head.headers);
         match end.get("grpc-status") {
             Some(status) if status == "0" => Ok(()),
-            _ => Err(format!("{method} fails: {end:?}").into()),
+            _ => Err(format!("{method} failed: {end:?}").into()),
         }
     }
 }

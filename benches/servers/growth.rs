@@ -1,11 +1,12 @@
-//! One server whose tree grows: what znodes cost it, and whom a large tree holds up.
+//! Measures how a large tree affects the memory use, latency and restart time of one server.
 
 use super::Others;
-use super::client::{Client, create, set};
 use super::ensemble::{Ensemble, Shape};
 use super::program::Program;
 use super::tree::{FILLERS, PIPELINE, Tree};
+use super::zookeeper::{connect, create, send_all, set, time};
 use clap::Parser;
+use client::requests::{exists, get_children};
 use jute::Request;
 use std::error::Error;
 use std::io;
@@ -14,36 +15,38 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Requests that a client has on the way while it is measured how long writes take.
+/// The number of requests that each client keeps in flight while write latency is measured.
 const STEADY_PIPELINE: usize = 8;
-/// Until a server has given back the memory that only its start has needed.
-const REST: Duration = Duration::from_secs(3);
+/// The time for a server to release the memory that it needed only during startup.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// What many znodes cost one server
+/// Measure the cost of many znodes on one server
 #[derive(Parser)]
 pub struct Options {
     #[command(flatten)]
     others: Others,
     #[command(flatten)]
     tree: Tree,
-    /// Watches that one client sets, each on another path, before there are znodes
+    /// The number of watches that one client sets on different paths, before the znodes exist
     #[arg(long, default_value_t = 1_000_000)]
     watches: usize,
-    /// Znodes with one parent more
+    /// The number of children of one additional parent
     #[arg(long, default_value_t = 100_000)]
     children: usize,
-    /// Writes to the full tree: servers take a snapshot after 50,000 to 100,000
+    /// The number of writes to the full tree. Servers take a snapshot after 50,000 to 100,000
+    /// writes
     #[arg(long, default_value_t = 200_000)]
     writes: usize,
 }
 
-/// What was measured of one server.
-struct Figures {
+/// The measurements of one server.
+struct Measurements {
     creates_per_second: f64,
-    /// Resident bytes, of the full tree and after a restart.
+    /// The resident memory in bytes, with the full tree and after a restart.
     memory: [u64; 2],
-    /// To list the many children after a change and once more, and the longest that a neighbour's read took meanwhile.
+    /// The time to list the large parent after a change, and the time to list it again.
     list: [Duration; 2],
+    /// The slowest read of another client during the listings.
     neighbour: Duration,
     writes_per_second: f64,
     slowest_write: Duration,
@@ -51,44 +54,38 @@ struct Figures {
     bytes_of_watch: u64,
 }
 
-/// Fills the tree, and adds the many children.
+/// Creates the tree and the large parent.
 fn fill(address: SocketAddr, options: &Options) -> io::Result<()> {
     options.tree.fill(address)?;
-    let mut client = Client::connect(address)?;
-    client.create_if_missing("/many")?;
+    let mut client = connect(address)?;
+    client.call_batch(&[create("/many".to_owned(), 0)])?;
     let many = (0..options.children).map(|number| create(format!("/many/lock-{number:010}"), 0));
-    client.call_all(many, PIPELINE)?;
+    send_all(&mut client, many, PIPELINE)?;
     Ok(())
 }
 
-/// Lists the many children some times: the medians, and the longest that another client's read took.
+/// Lists the large parent repeatedly. Returns the median times of the first and the second listing
+/// after a change, and the slowest read of another client.
 fn list(address: SocketAddr) -> io::Result<([Duration; 2], Duration)> {
-    let ends = AtomicBool::new(false);
+    let stopping = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let neighbour = scope.spawn(|| {
-            let mut client = Client::connect(address)?;
+            let mut client = connect(address)?;
             let mut longest = Duration::ZERO;
-            let read = Request::Exists {
-                path: "/many".to_owned(),
-                watch: false,
-            };
-            while !ends.load(Ordering::Relaxed) {
-                longest = longest.max(client.call(&read)?);
+            let read = [exists("/many")];
+            while !stopping.load(Ordering::Relaxed) {
+                longest = longest.max(time(&mut client, &read)?);
             }
             Ok(longest)
         });
-        let mut client = Client::connect(address)?;
-        let list = Request::GetChildren {
-            path: "/many".to_owned(),
-            watch: false,
-            with_stat: false,
-        };
+        let mut client = connect(address)?;
+        let list = [get_children("/many")];
         let twice = |number| {
-            client.call(&create(format!("/many/lock-9{number:09}"), 0))?;
-            Ok((client.call(&list)?, client.call(&list)?))
+            client.call_batch(&[create(format!("/many/lock-9{number:09}"), 0)])?;
+            Ok((time(&mut client, &list)?, time(&mut client, &list)?))
         };
         let times: io::Result<(Vec<_>, Vec<_>)> = (0..9).map(twice).collect();
-        ends.store(true, Ordering::Relaxed);
+        stopping.store(true, Ordering::Relaxed);
         let neighbour: io::Result<Duration> = neighbour.join().expect("a client does not panic");
         let medians = <[_; 2]>::from(times?).map(|mut times: Vec<Duration>| {
             times.sort();
@@ -98,16 +95,16 @@ fn list(address: SocketAddr) -> io::Result<([Duration; 2], Duration)> {
     })
 }
 
-/// Writes with few requests on the way, and says how long the slowest took. A snapshot is taken meanwhile.
+/// Writes in small batches while the server takes a snapshot. Returns the slowest batch's duration.
 fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration> {
     std::thread::scope(|scope| {
         let share = options.writes / FILLERS;
         let work = move |writer: usize| {
             let first = writer * options.tree.znodes / FILLERS;
-            let places =
+            let indexes =
                 (0..share).map(|number| first + number % (options.tree.znodes / FILLERS).max(1));
-            let requests = places.map(|number| set(options.tree.path(number), options.tree.bytes));
-            Client::connect(address)?.call_all(requests, STEADY_PIPELINE)
+            let requests = indexes.map(|number| set(options.tree.path(number), options.tree.bytes));
+            send_all(&mut connect(address)?, requests, STEADY_PIPELINE)
         };
         let writers: Vec<_> = (0..FILLERS)
             .map(|writer| scope.spawn(move || work(writer)))
@@ -123,35 +120,35 @@ fn slowest_write(address: SocketAddr, options: &Options) -> io::Result<Duration>
     })
 }
 
-/// Sets the watches, and says by how many bytes the server grows for each.
+/// Sets the watches and returns the server's memory growth per watch, in bytes.
 fn watch(server: &Ensemble, options: &Options) -> Result<u64, Box<dyn Error>> {
-    let mut client = Client::connect(server.addresses()[0])?;
+    let mut client = connect(server.addresses()[0])?;
     let before = server.memory()?;
     let watch = |number| Request::AddWatch {
         path: options.tree.path(number),
         mode: 0,
     };
-    client.call_all((0..options.watches).map(watch), PIPELINE)?;
+    send_all(&mut client, (0..options.watches).map(watch), PIPELINE)?;
     Ok(server.memory()?.saturating_sub(before) / options.watches.max(1) as u64)
 }
 
-fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error>> {
-    let mut server = Ensemble::start(program, Shape::ALONE)?;
+fn measure(program: Program, options: &Options) -> Result<Measurements, Box<dyn Error>> {
+    let mut server = Ensemble::start(program, Shape::STANDALONE)?;
     let address = server.addresses()[0];
     let bytes_of_watch = watch(&server, options)?;
     server.restart()?;
-    let begun = Instant::now();
+    let start = Instant::now();
     fill(address, options)?;
-    let filled = begun.elapsed();
+    let filled = start.elapsed();
     let memory = server.memory()?;
     let (list, neighbour) = list(address)?;
-    let begun = Instant::now();
+    let start = Instant::now();
     let slowest_write = slowest_write(address, options)?;
-    let writes_per_second = options.writes as f64 / begun.elapsed().as_secs_f64();
+    let writes_per_second = options.writes as f64 / start.elapsed().as_secs_f64();
     let restart = server.restart()?;
-    Client::connect(address)?.call(&set("/many".to_owned(), options.tree.bytes))?;
-    sleep(REST);
-    Ok(Figures {
+    connect(address)?.call_batch(&[set("/many".to_owned(), options.tree.bytes)])?;
+    sleep(SETTLE_TIME);
+    Ok(Measurements {
         creates_per_second: (options.tree.znodes + options.children) as f64 / filled.as_secs_f64(),
         memory: [memory, server.memory()?],
         bytes_of_watch,
@@ -163,8 +160,8 @@ fn measure(program: Program, options: &Options) -> Result<Figures, Box<dyn Error
     })
 }
 
-/// A small tree, to see that it works.
-pub fn try_out() -> Result<(), Box<dyn Error>> {
+/// Runs the benchmark with a small tree, as a test.
+pub fn smoke_test() -> Result<(), Box<dyn Error>> {
     let small = [
         "growth",
         "--znodes",
@@ -187,26 +184,26 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         ..
     } = options;
     println!(
-        "One server, {tree} and {children} empty ones with one parent; then {writes} writes\n"
+        "One server with {tree}, and {children} empty children of one parent; then {writes} writes\n"
     );
     println!(
-        "| server | creates/s | MB | to list the {children}; again | a neighbour's read meanwhile, at most | writes/s | slowest write | restart, to the first session | MB then | bytes more for a watch |"
+        "| server | creates/s | MB | listing {children} children; again | slowest concurrent read | writes/s | slowest write | restart to first session | MB after restart | bytes per watch |"
     );
     println!("{}|", "| --- ".repeat(10));
     for program in options.others.programs()? {
         let name = program.name().to_owned();
-        let figures = measure(program, options)?;
+        let measurements = measure(program, options)?;
         let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1e3);
-        let [full, restarted] = figures.memory.map(|bytes| bytes / 1_000_000);
+        let [full, restarted] = measurements.memory.map(|bytes| bytes / 1_000_000);
         println!(
             "| {name} | {:.0} | {full} | {} | {} | {:.0} | {} | {} | {restarted} | {} |",
-            figures.creates_per_second,
-            figures.list.map(ms).join("; "),
-            ms(figures.neighbour),
-            figures.writes_per_second,
-            ms(figures.slowest_write),
-            ms(figures.restart),
-            figures.bytes_of_watch,
+            measurements.creates_per_second,
+            measurements.list.map(ms).join("; "),
+            ms(measurements.neighbour),
+            measurements.writes_per_second,
+            ms(measurements.slowest_write),
+            ms(measurements.restart),
+            measurements.bytes_of_watch,
         );
     }
     Ok(())

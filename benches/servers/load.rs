@@ -1,7 +1,7 @@
-//! Clients that ask as fast as they are answered: those of `keepright bench`. What it must never do: count a request that was not done.
+//! The loads of the benchmarks. They use the closed-loop clients of `keepright bench`.
 
-use client::dial::Dialer;
-use client::load::{Plan, Running, Target};
+use client::load::{LoadTest, Workload};
+use client::{ConnectString, Connector};
 use hdrhistogram::Histogram;
 use members::Endpoint;
 use std::error::Error;
@@ -9,9 +9,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-/// The size of a value unless another one is named, in bytes.
-const USUAL: usize = 100;
-/// The kinds of load: the name, how many requests in a hundred read, and whether the others create.
+/// The default size of a value.
+const DEFAULT_DATA_BYTES: usize = 100;
+/// The kinds of load: the name, the percentage of reads, and whether writes create znodes.
 const KINDS: [(&str, u8, bool); 4] = [
     ("set", 0, false),
     ("get", 100, false),
@@ -19,43 +19,50 @@ const KINDS: [(&str, u8, bool); 4] = [
     ("create", 0, true),
 ];
 
-/// What clients do, written as `set:16x100` or `set:16x100:1000`: the kind, clients times requests on the way, and bytes.
+/// A load, written as `KIND:CLIENTSxIN_FLIGHT[:BYTES]`, for example `set:16x100:1000`.
 #[derive(Clone)]
 pub struct Load {
     name: String,
-    pub plan: Plan,
+    pub workload: Workload,
 }
 
-/// Clients at work.
+/// A running load.
 pub trait Clients {
-    /// How many requests were answered until now.
-    fn answered(&self) -> u64;
-    /// Ends them, and says how long their requests took, in microseconds. It is an error if one was not done.
+    /// Returns the number of requests that have succeeded so far.
+    fn completed(&self) -> u64;
+    /// Stops the load and returns the latencies in microseconds. Fails if any request failed.
     fn stop(self: Box<Self>) -> Result<Histogram<u64>, Box<dyn Error>>;
 }
 
 impl Load {
-    /// Starts clients of ZooKeeper's protocol.
-    pub fn start(&self, servers: &[SocketAddr]) -> Result<Running, Box<dyn Error>> {
-        let places = servers.iter().map(|address| Endpoint {
+    /// Starts clients that use ZooKeeper's protocol.
+    pub fn start(&self, servers: &[SocketAddr]) -> Result<LoadTest, Box<dyn Error>> {
+        let servers = servers.iter().map(|address| Endpoint {
             host: address.ip().to_string(),
             port: address.port(),
         });
-        let target = Target::new(places.collect(), String::new(), Dialer::default())?;
-        Ok(self.plan.start(&target)?)
+        let target = ConnectString {
+            servers: servers.collect(),
+            chroot: String::new(),
+        };
+        Ok(LoadTest::start(
+            &self.workload,
+            &target,
+            &Connector::default(),
+        )?)
     }
 }
 
-impl Clients for Running {
-    fn answered(&self) -> u64 {
-        Running::answered(self)
+impl Clients for LoadTest {
+    fn completed(&self) -> u64 {
+        LoadTest::completed(self)
     }
 
     fn stop(self: Box<Self>) -> Result<Histogram<u64>, Box<dyn Error>> {
-        let figures = Running::stop(*self)?;
-        match figures.refused + figures.lost {
-            0 => Ok(figures.reads + figures.writes),
-            _ => Err(format!("requests were not done: {:?}", figures.problem).into()),
+        let results = LoadTest::stop(*self)?;
+        match results.rejected + results.lost {
+            0 => Ok(results.reads + results.writes),
+            _ => Err(format!("some requests failed: {:?}", results.last_error).into()),
         }
     }
 }
@@ -64,26 +71,29 @@ impl FromStr for Load {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let plan = plan(text).ok_or(
-            "write set:16x100, or with bytes set:16x100:1000; get, mix and create are kinds, too",
+        let workload = workload(text).ok_or(
+            "expected KIND:CLIENTSxIN_FLIGHT[:BYTES], such as set:16x100; kinds: set, get, mix, create",
         )?;
         let name = text.to_owned();
-        Ok(Self { name, plan })
+        Ok(Self { name, workload })
     }
 }
 
-fn plan(text: &str) -> Option<Plan> {
+fn workload(text: &str) -> Option<Workload> {
     let mut parts = text.splitn(3, ':');
     let kind = parts.next()?;
     let (_, reads, creates) = KINDS.into_iter().find(|(name, ..)| *name == kind)?;
     let (clients, outstanding) = parts.next()?.split_once('x')?;
     let count = |text: &str| text.parse().ok().filter(|count| *count > 0);
-    Some(Plan {
+    Some(Workload {
         clients: count(clients)?,
         outstanding: count(outstanding)?,
-        reads,
+        read_percent: reads,
         creates,
-        size: parts.next().map_or(Ok(USUAL), str::parse).ok()?,
+        data_bytes: parts
+            .next()
+            .map_or(Ok(DEFAULT_DATA_BYTES), str::parse)
+            .ok()?,
         rate: None,
     })
 }

@@ -1,19 +1,24 @@
-//! This build beside other servers: other builds, Apache ZooKeeper, etcd.
+//! Compares this build with other builds, Apache ZooKeeper and etcd.
 //!
-//!     cargo bench -p keepright --bench servers -- requests [SERVER...] [--zookeeper] ...   # reads and writes of an ensemble, and what they cost
-//!     cargo bench -p keepright --bench servers -- neighbours [SERVER...] [--zookeeper] ...   # small writes beside large ones
-//!     cargo bench -p keepright --bench servers -- growth [SERVER...] [--zookeeper] ...   # one server with many znodes
-//!     cargo bench -p keepright --bench servers -- rejoin [SERVER...] [--zookeeper] ...   # a follower learns them anew
+//! ```text
+//! cargo bench -p keepright --bench servers -- BENCHMARK [SERVER...] [--zookeeper] ...
+//! ```
 //!
-//! Needs Linux, which says how much time and memory a process has had, and free ports below 32,000. `--zookeeper` installs Java and ZooKeeper
-//! 3.9.5 if they are missing (`tests/zookeeper/classpath.sh`). What it must never do: count what was not acknowledged.
+//! | benchmark | measures |
+//! | --- | --- |
+//! | `requests` | the throughput, latency and cost of reads and writes |
+//! | `neighbours` | the latency of small writes while other clients write large values |
+//! | `growth` | one server with many znodes |
+//! | `rejoin` | the effect on clients while a follower resynchronizes |
+//!
+//! The benchmarks need Linux, because they read CPU time and memory use from `/proc`, and free
+//! ports below 32,000. `--zookeeper` installs Java and ZooKeeper 3.9.5 if they are missing
+//! (`tests/zookeeper/classpath.sh`). Only acknowledged requests are counted.
 
-#![allow(clippy::disallowed_macros)] // A bench has a reader.
+#![allow(clippy::disallowed_macros)] // A panic on a closed pipe is acceptable in a benchmark.
 
 mod bare;
-mod calls;
 mod chart;
-mod client;
 mod ensemble;
 mod etcd;
 mod growth;
@@ -23,7 +28,9 @@ mod program;
 mod rejoin;
 mod requests;
 mod rounds;
+mod syscalls;
 mod tree;
+mod zookeeper;
 
 use clap::{Parser, Subcommand};
 use program::Program;
@@ -35,41 +42,41 @@ use std::process::ExitCode;
 #[derive(Parser)]
 struct Options {
     #[command(subcommand)]
-    what: Option<What>,
-    /// What cargo bench adds
+    benchmark: Option<Benchmark>,
+    /// Passed by `cargo bench`
     #[arg(long, hide = true, global = true)]
     bench: bool,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Benchmark {
     Requests(requests::Options),
     Neighbours(neighbours::Options),
     Growth(growth::Options),
     Rejoin(rejoin::Options),
-    /// Be one of the servers of `requests --bare`
+    /// Run one of the servers for `requests --bare`
     #[command(hide = true)]
     Bare {
         config: PathBuf,
     },
 }
 
-/// What this build is compared with.
+/// The servers with which this build is compared.
 #[derive(clap::Args)]
 struct Others {
-    /// Other builds of keepright, beside this one; paths begin at the top of the repository
+    /// Also measure these builds of keepright. Paths are relative to the repository root
     #[arg(value_name = "SERVER")]
     builds: Vec<PathBuf>,
-    /// Apache ZooKeeper as well: 3.9, or with `--zookeeper=3.9,3.8` both
+    /// Also measure Apache ZooKeeper: version 3.9, or both versions with `--zookeeper=3.9,3.8`
     #[arg(long, num_args = 0..=1, require_equals = true, value_delimiter = ',', default_missing_value = "3.9")]
     zookeeper: Vec<String>,
 }
 
 impl Others {
-    /// This build, and the others.
+    /// Returns this build, followed by the other programs.
     fn programs(&self) -> Result<Vec<Program>, Box<dyn Error>> {
         let mut programs = vec![this_build()];
-        // Cargo starts a benchmark in the folder of its package.
+        // Cargo runs a benchmark in the directory of its package.
         let builds = self.builds.iter();
         programs.extend(builds.map(|path| {
             Program::keepright(&path.display().to_string(), support::root().join(path))
@@ -87,19 +94,17 @@ fn this_build() -> Program {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let done = match (options.what, options.bench) {
-        (Some(What::Requests(options)), _) => requests::compare(&options),
-        (Some(What::Neighbours(options)), _) => neighbours::compare(&options),
-        (Some(What::Growth(options)), _) => growth::compare(&options),
-        (Some(What::Rejoin(options)), _) => rejoin::compare(&options),
-        (Some(What::Bare { config }), _) => bare::serve(&config),
-        (None, true) => {
-            Err("say what to compare: requests, neighbours, growth or rejoin (--help)".into())
-        }
-        // Without cargo bench it is a test of itself.
-        (None, false) => requests::try_out()
-            .and_then(|()| neighbours::try_out())
-            .and_then(|()| growth::try_out()),
+    let done = match (options.benchmark, options.bench) {
+        (Some(Benchmark::Requests(options)), _) => requests::compare(&options),
+        (Some(Benchmark::Neighbours(options)), _) => neighbours::compare(&options),
+        (Some(Benchmark::Growth(options)), _) => growth::compare(&options),
+        (Some(Benchmark::Rejoin(options)), _) => rejoin::compare(&options),
+        (Some(Benchmark::Bare { config }), _) => bare::serve(&config),
+        (None, true) => Err("specify a benchmark: requests, neighbours, growth or rejoin".into()),
+        // Under `cargo test`, run short versions of the benchmarks as a test.
+        (None, false) => requests::smoke_test()
+            .and_then(|()| neighbours::smoke_test())
+            .and_then(|()| growth::smoke_test()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

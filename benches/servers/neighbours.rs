@@ -1,6 +1,4 @@
-//! How long small writes take beside clients that write large values.
-//!
-//! What it must never do: compare what was measured at different times.
+//! Measures the latency of small writes while other clients write large values.
 
 use super::Others;
 use super::ensemble::{Ensemble, Shape};
@@ -11,50 +9,51 @@ use std::error::Error;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Until the load is even.
-const BEGINNING: Duration = Duration::from_millis(500);
+/// The time for the load to reach a steady state.
+const RAMP_UP: Duration = Duration::from_millis(500);
 
-/// How long small writes take beside large ones
+/// Measure the latency of small writes alongside large writes
 #[derive(Parser)]
 pub struct Options {
     #[command(flatten)]
     others: Others,
-    /// How often each ensemble has its turn
+    /// How often each ensemble is measured
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// How long a turn is measured
+    /// The duration of each measurement
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// The clients whose times are measured
+    /// The load whose latency is measured
     #[arg(long, default_value = "set:16x1")]
     small: Load,
-    /// Their neighbours
+    /// The concurrent load with large values
     #[arg(long, default_value = "set:3x8:900000")]
     large: Load,
     #[command(flatten)]
     shape: Shape,
 }
 
-/// What was measured in a turn: megabytes of large values in a second, and how long small writes took, in milliseconds.
-struct Turn {
+/// One measurement: the throughput of large values in MB/s, and the latency of small writes in
+/// milliseconds.
+struct Sample {
     large: f64,
     median: f64,
     p99: f64,
     longest: f64,
 }
 
-fn measure(ensemble: &Ensemble, options: &Options) -> Result<Turn, Box<dyn Error>> {
-    let large = ensemble.put_under(&options.large)?;
-    sleep(BEGINNING);
-    let small = ensemble.put_under(&options.small)?;
-    let (before, begun) = (large.answered(), Instant::now());
+fn measure(ensemble: &Ensemble, options: &Options) -> Result<Sample, Box<dyn Error>> {
+    let large = ensemble.start_load(&options.large)?;
+    sleep(RAMP_UP);
+    let small = ensemble.start_load(&options.small)?;
+    let (before, start) = (large.completed(), Instant::now());
     sleep(Duration::from_secs_f64(options.seconds));
-    let (after, took) = (large.answered(), begun.elapsed());
+    let (after, took) = (large.completed(), start.elapsed());
     let small = small.stop()?;
     large.stop()?;
     let ms = |micros: u64| micros as f64 / 1e3;
-    Ok(Turn {
-        large: ((after - before) as usize * options.large.plan.size) as f64
+    Ok(Sample {
+        large: ((after - before) as usize * options.large.workload.data_bytes) as f64
             / 1e6
             / took.as_secs_f64(),
         median: ms(small.value_at_quantile(0.5)),
@@ -63,8 +62,8 @@ fn measure(ensemble: &Ensemble, options: &Options) -> Result<Turn, Box<dyn Error
     })
 }
 
-/// A short run, to see that it works.
-pub fn try_out() -> Result<(), Box<dyn Error>> {
+/// Runs a short version of the benchmark, as a test.
+pub fn smoke_test() -> Result<(), Box<dyn Error>> {
     compare(&Options::parse_from([
         "neighbours",
         "--rounds",
@@ -77,31 +76,31 @@ pub fn try_out() -> Result<(), Box<dyn Error>> {
 pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     let ensembles = Ensemble::start_all(options.others.programs()?, options.shape)?;
     let rounds = |count| Rounds::of(&ensembles, count, |ensemble| measure(ensemble, options));
-    rounds(1)?; // To warm up.
-    let turns = rounds(options.rounds)?;
+    rounds(1)?; // Warm up.
+    let samples = rounds(options.rounds)?;
     println!(
-        "{} beside {}; {} rounds\n",
+        "{} alongside {}; {} rounds\n",
         options.small, options.large, options.rounds
     );
     println!(
-        "Median (least to greatest); a ratio is this build's figure divided by the other one's.\n"
+        "Median (minimum to maximum). A ratio is this build's value divided by the other's.\n"
     );
     println!(
         "| servers | large, MB/s | small, median ms | p99 | longest | ratio of MB/s | ratio of the p99 |"
     );
     println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for (place, ensemble) in ensembles.iter().enumerate() {
-        let all = |figure| turns.spread(place, figure);
-        let ratio = |figure| turns.ratio(place, figure);
+    for (index, ensemble) in ensembles.iter().enumerate() {
+        let all = |metric| samples.summary(index, metric);
+        let ratio = |metric| samples.ratio(index, metric);
         println!(
             "| {} | {:.1} | {:.1} | {:.1} | {:.1} | {:.2} | {:.2} |",
             ensemble.name(),
-            all(|turn| turn.large),
-            all(|turn| turn.median),
-            all(|turn| turn.p99),
-            all(|turn| turn.longest),
-            ratio(|turn| turn.large),
-            ratio(|turn| turn.p99),
+            all(|sample| sample.large),
+            all(|sample| sample.median),
+            all(|sample| sample.p99),
+            all(|sample| sample.longest),
+            ratio(|sample| sample.large),
+            ratio(|sample| sample.p99),
         );
     }
     Ok(())

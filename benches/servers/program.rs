@@ -1,4 +1,4 @@
-//! The servers that are compared, and how each is configured. What it must never do: turn off the flushes of one of them.
+//! The server programs that are compared, and their configurations. All run with fsync enabled.
 
 use super::ensemble::Member;
 use std::error::Error;
@@ -6,23 +6,23 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A server.
+/// A server program.
 pub struct Program {
     name: String,
     path: PathBuf,
-    /// What stands before the name of the configuration.
+    /// The arguments that precede the path of the configuration file.
     arguments: Vec<String>,
     pub kind: Kind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It takes a `zoo.cfg`.
+    /// keepright or ZooKeeper, configured by a `zoo.cfg`.
     Plain,
-    /// The same with a key, by which the servers encrypt what they say to each other.
+    /// keepright with an ensemble key, which encrypts the traffic between servers.
     Encrypted,
     Etcd,
-    /// It has the same clients as ZooKeeper: see `bare.rs`.
+    /// The minimal server in `bare.rs`, which accepts ZooKeeper clients.
     Bare,
 }
 
@@ -41,7 +41,7 @@ impl Program {
         Self::new(name.to_owned(), path, &["server", "--config"], Kind::Plain)
     }
 
-    /// The same, with a key of the ensemble.
+    /// Enables encryption between the servers.
     pub fn encrypted(self) -> Self {
         Self {
             name: format!("{}, encrypted", self.name),
@@ -50,7 +50,7 @@ impl Program {
         }
     }
 
-    /// The same, with so many threads for the connections.
+    /// Sets the number of threads for client connections.
     pub fn with_threads(mut self, threads: u8) -> Self {
         self.name = format!("{}, clientThreads={threads}", self.name);
         self.arguments
@@ -58,7 +58,7 @@ impl Program {
         self
     }
 
-    /// Apache ZooKeeper 3.8 or 3.9, which is installed if it is missing.
+    /// Returns Apache ZooKeeper 3.8 or 3.9, and installs it if it is missing.
     pub fn zookeeper(version: &str) -> Result<Self, Box<dyn Error>> {
         let script = support::root().join("tests/zookeeper/classpath.sh");
         let class_path = first_line(Command::new(script).arg(version))?;
@@ -72,7 +72,7 @@ impl Program {
         ))
     }
 
-    /// The etcd that is installed.
+    /// Returns the etcd on the `PATH`.
     pub fn etcd() -> Result<Self, Box<dyn Error>> {
         let name = first_line(Command::new("etcd").arg("--version"))?.replace(" Version:", "");
         Ok(Self::new(
@@ -83,7 +83,7 @@ impl Program {
         ))
     }
 
-    /// The server of `bare.rs`, which is this program.
+    /// Returns the minimal server in `bare.rs`, which is part of this benchmark's binary.
     pub fn bare() -> Result<Self, Box<dyn Error>> {
         let (name, path) = ("bare server".to_owned(), std::env::current_exe()?);
         Ok(Self::new(name, path, &["bare"], Kind::Bare))
@@ -93,7 +93,7 @@ impl Program {
         &self.name
     }
 
-    /// Writes into the home of each member what it needs to start, and into `dir` what they share.
+    /// Writes each member's configuration into its directory, and the shared key into `dir`.
     pub fn configure(&self, dir: &Path, members: &[Member]) -> Result<(), Box<dyn Error>> {
         let key = dir.join("ensemble.key");
         if self.kind == Kind::Encrypted {
@@ -120,7 +120,7 @@ impl Program {
         Ok(())
     }
 
-    /// Starts a member. What it says goes to the file `log` in its home.
+    /// Starts a member. Its output goes to the file `log` in its directory.
     pub fn spawn(&self, member: &Member) -> Result<std::process::Child, Box<dyn Error>> {
         let log = fs::File::create(member.home.join("log"))?;
         let mut command = Command::new(&self.path);
@@ -164,18 +164,18 @@ fn etcd_yaml(own: &Member, members: &[Member]) -> String {
         format!("listen-peer-urls: http://{}", own.peers),
         format!("initial-advertise-peer-urls: http://{}", own.peers),
         format!("initial-cluster: {}", all.collect::<Vec<_>>().join(",")),
-        // Else each slow request is logged.
+        // Otherwise etcd logs every slow request.
         "logger: zap\nlog-level: error".to_owned(),
     ]
     .join("\n")
 }
 
-/// What a command says first, if it succeeds.
+/// Runs a command and returns the first line of its output.
 fn first_line(command: &mut Command) -> Result<String, Box<dyn Error>> {
     let output = command.stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| format!("{command:?}: {error}"))?;
     if !output.status.success() {
-        return Err(format!("{command:?} fails: see above").into());
+        return Err(format!("{command:?} failed; see its output above").into());
     }
     Ok(String::from_utf8(output.stdout)?.lines().take(1).collect())
 }

@@ -1,6 +1,7 @@
-//! A follower loses its disk and learns a large tree anew: how long that takes, and what the clients of the others notice.
+//! Measures how long a follower with an empty disk takes to receive a large tree, and how that
+//! affects the clients of the other servers.
 //!
-//! What it must never do: go on if one of these clients has lost a request, as it would in an election.
+//! The benchmark fails if one of those clients loses a request, as it would in an election.
 
 use super::Others;
 use super::ensemble::{Ensemble, Shape};
@@ -12,20 +13,20 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long the load is measured while nothing is wrong.
+/// How long the baseline is measured before the follower loses its data.
 const BEFORE: Duration = Duration::from_secs(3);
 
-/// What clients notice while a follower learns a large tree anew
+/// Measure client latency while a follower resynchronizes a large tree
 #[derive(Parser)]
 pub struct Options {
     #[command(flatten)]
     others: Others,
     #[command(flatten)]
     tree: Tree,
-    /// What the clients of the other servers do
+    /// The load on the other servers
     #[arg(long, default_value = "set:16x1")]
     load: Load,
-    /// How often the follower loses its disk
+    /// How often the follower loses its data
     #[arg(long, default_value_t = 3)]
     times: u16,
     #[command(flatten)]
@@ -38,20 +39,20 @@ fn follows(server: SocketAddr) -> io::Result<bool> {
     Ok(io::read_to_string(stream)?.contains("Mode: follower"))
 }
 
-/// One row of the table.
+/// Wipes and restarts one follower, and returns the measurements as a table row.
 fn measure(ensemble: &mut Ensemble, load: &Load) -> Result<String, Box<dyn Error>> {
     let mut others = ensemble.addresses();
     let follower = others
         .iter()
         .position(|server| follows(*server).unwrap_or(false));
-    let follower = follower.ok_or("nobody follows")?;
+    let follower = follower.ok_or("the ensemble has no follower")?;
     others.remove(follower);
     let clients = Box::new(load.start(&others)?);
     std::thread::sleep(BEFORE);
     let before = Clients::stop(clients)?;
     ensemble.wipe(follower)?;
     let clients = Box::new(load.start(&others)?);
-    let took = ensemble.revive(follower)?.as_secs_f64();
+    let took = ensemble.restart_member(follower)?.as_secs_f64();
     let meanwhile = Clients::stop(clients)?;
     let times = [
         before.value_at_quantile(0.99),
@@ -64,7 +65,7 @@ fn measure(ensemble: &mut Ensemble, load: &Load) -> Result<String, Box<dyn Error
 
 pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     println!("{}; {}; {}\n", options.shape, options.tree, options.load);
-    println!("| servers | s until it serves | p99 before, ms | p99 meanwhile | longest |");
+    println!("| servers | resynchronization, s | p99 before, ms | p99 during | maximum |");
     println!("| --- | --- | --- | --- | --- |");
     for program in options.others.programs()? {
         let mut ensemble = Ensemble::start(program, options.shape)?;

@@ -1,13 +1,14 @@
-//! How many requests an ensemble answers in a second, how long they take, and what each costs the servers.
+//! Measures the throughput and latency of an ensemble, and the cost of each request.
 //!
-//! Each server that is compared has an ensemble of its own on this machine. What it must never do: measure a Java server before it is warm.
+//! Each program runs its own ensemble on this machine. A warm-up precedes the measurements, so that
+//! a Java server runs compiled code.
 
-use super::calls::{self, Calls};
 use super::chart::{self, Group};
 use super::ensemble::{Ensemble, Shape};
 use super::load::Load;
 use super::program::Program;
 use super::rounds::Rounds;
+use super::syscalls::{self, Syscalls};
 use super::{Others, this_build};
 use clap::Parser;
 use std::error::Error;
@@ -15,73 +16,75 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Until a load is even.
-const BEGINNING: Duration = Duration::from_millis(300);
-/// Creates are last: what they leave would slow the others down.
+/// The time for a load to reach a steady state.
+const RAMP_UP: Duration = Duration::from_millis(300);
+/// The default loads. Creates come last, because their znodes would slow down the other loads.
 const LOADS: &str = "set:1x1,set:16x1,set:100x1,set:16x100,mix:16x100,get:1x1,get:16x1,get:100x1,get:16x100,create:16x100";
-/// What servers are warmed up with.
-const WARMING: [&str; 3] = ["set:16x100", "mix:16x100", "mix:16x1"];
+/// The loads of the warm-up.
+const WARM_UP_LOADS: [&str; 3] = ["set:16x100", "mix:16x100", "mix:16x1"];
 
-/// How many requests ensembles answer, and what each costs
+/// Measure the throughput, latency and cost of requests
 #[derive(Parser)]
 pub struct Options {
     #[command(flatten)]
     others: Others,
-    /// etcd as well, which must be installed; its reads ask no other server, like those of the others
+    /// Also measure etcd, which must be installed. Its reads are local, like those of the others
     #[arg(long, conflicts_with = "observers")]
     etcd: bool,
-    /// A server that only passes requests on and flushes them as well: it shows what this machine allows
+    /// Also measure a minimal server that only forwards and flushes requests. It shows the limit of
+    /// this machine
     #[arg(long, conflicts_with = "observers")]
     bare: bool,
-    /// This build with a key as well, by which the servers encrypt what they say to each other
+    /// Also measure this build with encryption between the servers
     #[arg(long)]
     encrypted: bool,
-    /// This build with so many threads for the connections as well
+    /// Also measure this build with these numbers of client threads
     #[arg(long, value_delimiter = ',')]
     threads: Vec<u8>,
-    /// What clients do: set, get, mix (nine gets to one set) or create; clients times requests on the way; bytes, if not 100
+    /// The loads, as KIND:CLIENTSxIN_FLIGHT[:BYTES]. KIND is set, get, mix (90% gets) or create.
+    /// BYTES defaults to 100
     #[arg(long, value_delimiter = ',', default_value = LOADS)]
     loads: Vec<Load>,
-    /// How often each ensemble has its turn under each load
+    /// How often each ensemble is measured under each load
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// How long a turn is measured
+    /// The duration of each measurement
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// How long each ensemble works before anything is measured, in seconds
+    /// The duration of each ensemble's warm-up, in seconds
     #[arg(long, default_value_t = 30.0)]
     warm_up: f64,
-    /// Draws the result into this SVG file; its path begins at the top of the repository
+    /// Draw the results into this SVG file. The path is relative to the repository root
     #[arg(long)]
     chart: Option<PathBuf>,
     #[command(flatten)]
     shape: Shape,
 }
 
-/// What was measured in a turn.
-struct Turn {
+/// One measurement of one ensemble.
+struct Sample {
     per_second: f64,
-    /// What a request cost all servers together, in microseconds of processor time.
+    /// The CPU time of all servers per request, in microseconds.
     cost: f64,
-    /// How long requests took, in milliseconds.
+    /// The median latency in milliseconds.
     median: f64,
     p99: f64,
-    /// The memory of a server afterwards.
+    /// The average resident memory of a server after the measurement.
     megabytes: f64,
 }
 
-fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Turn, Box<dyn Error>> {
-    let clients = ensemble.put_under(load)?;
-    sleep(BEGINNING);
-    let (before, cpu_before) = (clients.answered(), ensemble.processor_time()?);
-    let begun = Instant::now();
+fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Sample, Box<dyn Error>> {
+    let clients = ensemble.start_load(load)?;
+    sleep(RAMP_UP);
+    let (before, cpu_before) = (clients.completed(), ensemble.cpu_time()?);
+    let start = Instant::now();
     sleep(Duration::try_from_secs_f64(seconds)?);
-    let (after, cpu_after) = (clients.answered(), ensemble.processor_time()?);
-    let took = begun.elapsed().as_secs_f64();
+    let (after, cpu_after) = (clients.completed(), ensemble.cpu_time()?);
+    let took = start.elapsed().as_secs_f64();
     let times = clients.stop()?;
     let requests = (after - before) as f64;
     let ms = |quantile| times.value_at_quantile(quantile) as f64 / 1e3;
-    Ok(Turn {
+    Ok(Sample {
         per_second: requests / took,
         cost: (cpu_after - cpu_before).as_secs_f64() * 1e6 / requests,
         median: ms(0.5),
@@ -90,8 +93,8 @@ fn measure(ensemble: &Ensemble, load: &Load, seconds: f64) -> Result<Turn, Box<d
     })
 }
 
-/// A short run, to see that it works.
-pub fn try_out() -> Result<(), Box<dyn Error>> {
+/// Runs a short version of the benchmark, as a test.
+pub fn smoke_test() -> Result<(), Box<dyn Error>> {
     let short = "requests --bare --rounds 1 --seconds 0.2 --warm-up 0 --loads create:2x2";
     compare(&Options::parse_from(short.split(' ')))
 }
@@ -110,29 +113,31 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     programs.extend(options.etcd.then(Program::etcd).transpose()?);
     programs.extend(options.bare.then(Program::bare).transpose()?);
     let ensembles = Ensemble::start_all(programs, shape)?;
-    for load in WARMING {
-        let (load, share) = (load.parse()?, options.warm_up / WARMING.len() as f64);
+    for load in WARM_UP_LOADS {
+        let (load, share) = (load.parse()?, options.warm_up / WARM_UP_LOADS.len() as f64);
         Rounds::of(&ensembles, 1, |ensemble| measure(ensemble, &load, share))?;
     }
-    println!("{shape}; medians (least to greatest) of {rounds} rounds of {seconds} s\n");
+    println!("{shape}; medians (minimum to maximum) of {rounds} rounds of {seconds} s\n");
     println!(
-        "| load | servers | requests/s | this build does so many times as many | median ms | p99 ms | µs of processor time | flushes of 1,000 | system calls of 1,000 | MB |"
+        "| load | servers | requests/s | speedup of this build | median ms | p99 ms | CPU µs per request | fsyncs per 1,000 | system calls per 1,000 | MB |"
     );
     println!("{}|", "| --- ".repeat(10));
     let mut groups = Vec::new();
     for load in &options.loads {
-        // To be counted slows calls down. So that has a round of its own, in which the servers get used to this load.
+        // Counting slows down system calls, so it gets a separate round. That round also warms the
+        // servers up for this load.
         let calls = Rounds::of(&ensembles, 1, |ensemble| {
-            calls::count(ensemble, load, seconds / 2.0)
+            syscalls::count(ensemble, load, seconds / 2.0)
         })?;
-        let turns = Rounds::of(&ensembles, rounds, |ensemble| {
+        let samples = Rounds::of(&ensembles, rounds, |ensemble| {
             measure(ensemble, load, seconds)
         })?;
-        for (place, ensemble) in ensembles.iter().enumerate() {
-            let figures = row(&turns, place, calls.turns(place)[0]);
-            println!("| {load} | {} | {figures} |", ensemble.name());
+        for (index, ensemble) in ensembles.iter().enumerate() {
+            let measurements = row(&samples, index, calls.samples(index)[0]);
+            println!("| {load} | {} | {measurements} |", ensemble.name());
         }
-        let bars = (0..ensembles.len()).map(|place| turns.spread(place, |turn| turn.per_second));
+        let bars =
+            (0..ensembles.len()).map(|index| samples.summary(index, |sample| sample.per_second));
         groups.push(Group {
             name: load.to_string(),
             bars: bars.collect(),
@@ -145,19 +150,20 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The figures of one ensemble.
-fn row(turns: &Rounds<Turn>, place: usize, calls: Option<Calls>) -> String {
-    let median = |figure| turns.spread(place, figure).median;
-    let ratio = (place > 0).then(|| format!("{:.2}", turns.ratio(place, |turn| turn.per_second)));
+/// Formats the results of one ensemble as table cells.
+fn row(samples: &Rounds<Sample>, index: usize, calls: Option<Syscalls>) -> String {
+    let median = |metric| samples.summary(index, metric).median;
+    let ratio =
+        (index > 0).then(|| format!("{:.2}", samples.ratio(index, |sample| sample.per_second)));
     let calls = calls.map(|calls| format!("{:.0} | {:.0}", calls.flushes, calls.all));
     format!(
         "{} | {} | {:.2} | {:.2} | {:.1} | {} | {:.0}",
-        turns.spread(place, |turn| turn.per_second),
+        samples.summary(index, |sample| sample.per_second),
         ratio.unwrap_or_default(),
-        median(|turn| turn.median),
-        median(|turn| turn.p99),
-        median(|turn| turn.cost),
+        median(|sample| sample.median),
+        median(|sample| sample.p99),
+        median(|sample| sample.cost),
         calls.as_deref().unwrap_or("? | ?"),
-        median(|turn| turn.megabytes),
+        median(|sample| sample.megabytes),
     )
 }

@@ -1,76 +1,78 @@
-//! Ensembles take turns under one load. What it must never do: compare turns of different rounds, since a machine is not equally fast all
-//! the time.
+//! Measures several ensembles in rotation under the same load.
+//!
+//! The speed of a machine varies over time, so ratios compare only measurements from the same
+//! round.
 
 use super::ensemble::Ensemble;
 use std::error::Error;
 use std::fmt;
 
-/// What was measured: for each ensemble, a turn of each round.
+/// The measurements of each ensemble, one per round.
 pub struct Rounds<T>(Vec<Vec<T>>);
 
 impl<T> Rounds<T> {
-    /// Measures each ensemble so many times. Each round begins with another one.
+    /// Measures each ensemble `count` times. Each round starts with a different ensemble.
     pub fn of(
         ensembles: &[Ensemble],
         count: u16,
         measure: impl Fn(&Ensemble) -> Result<T, Box<dyn Error>>,
     ) -> Result<Self, Box<dyn Error>> {
-        let mut turns: Vec<Vec<T>> = ensembles.iter().map(|_| Vec::new()).collect();
+        let mut samples: Vec<Vec<T>> = ensembles.iter().map(|_| Vec::new()).collect();
         for round in 0..usize::from(count) {
-            for turn in 0..ensembles.len() {
-                let place = (round + turn) % ensembles.len();
-                let named = |error| format!("{}: {error}", ensembles[place].name());
-                turns[place].push(measure(&ensembles[place]).map_err(named)?);
+            for sample in 0..ensembles.len() {
+                let index = (round + sample) % ensembles.len();
+                let named = |error| format!("{}: {error}", ensembles[index].name());
+                samples[index].push(measure(&ensembles[index]).map_err(named)?);
             }
         }
-        Ok(Self(turns))
+        Ok(Self(samples))
     }
 
-    /// The turns of one ensemble.
-    pub fn turns(&self, place: usize) -> &[T] {
-        &self.0[place]
+    /// Returns the measurements of one ensemble.
+    pub fn samples(&self, index: usize) -> &[T] {
+        &self.0[index]
     }
 
-    /// A figure of one ensemble.
-    pub fn spread(&self, place: usize, figure: fn(&T) -> f64) -> Spread {
-        Spread::of(self.0[place].iter().map(figure))
+    /// Summarizes one metric of one ensemble over all rounds.
+    pub fn summary(&self, index: usize, metric: fn(&T) -> f64) -> Summary {
+        Summary::of(self.0[index].iter().map(metric))
     }
 
-    /// The figure of the first ensemble, divided by that of this one.
-    pub fn ratio(&self, place: usize, figure: fn(&T) -> f64) -> Spread {
-        let pairs = self.0[0].iter().zip(&self.0[place]);
-        Spread::of(pairs.map(|(first, own)| figure(first) / figure(own)))
+    /// Summarizes the first ensemble's metric divided by this ensemble's, round by round.
+    pub fn ratio(&self, index: usize, metric: fn(&T) -> f64) -> Summary {
+        let pairs = self.0[0].iter().zip(&self.0[index]);
+        Summary::of(pairs.map(|(first, own)| metric(first) / metric(own)))
     }
 }
 
-/// The median of some values, and from where to where they reach.
+/// The median, minimum and maximum of some values.
 #[derive(Clone, Copy)]
-pub struct Spread {
+pub struct Summary {
     pub median: f64,
-    pub least: f64,
-    pub greatest: f64,
+    pub min: f64,
+    pub max: f64,
 }
 
-impl Spread {
+impl Summary {
     fn of(values: impl Iterator<Item = f64>) -> Self {
         let mut values: Vec<f64> = values.collect();
         values.sort_by(f64::total_cmp);
         let last = values.len() - 1;
         Self {
             median: values[last / 2].midpoint(values[last.div_ceil(2)]),
-            least: values[0],
-            greatest: values[last],
+            min: values[0],
+            max: values[last],
         }
     }
 }
 
-impl fmt::Display for Spread {
+impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = f.precision().unwrap_or(0);
         write!(
             f,
             "{:.digits$} ({:.digits$} to {:.digits$})",
-            self.median, self.least, self.greatest
+            self.median, self.min, self.max
         )
     }
 }

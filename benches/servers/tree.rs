@@ -1,28 +1,30 @@
-//! A large tree, and clients that create it.
+//! Describes and creates a large tree of znodes.
 
-use super::client::{Client, create};
+use super::zookeeper::{connect, create, send_all};
 use std::net::SocketAddr;
 use std::{fmt, io};
 
-/// Requests that a client has on the way while it fills the tree.
+/// The number of requests that a client keeps in flight while it creates znodes.
 pub const PIPELINE: usize = 200;
+/// The number of clients that create znodes.
 pub const FILLERS: usize = 4;
-/// The parent of most znodes holds so many.
+/// The number of children of each parent.
 const SIBLINGS: usize = 1000;
 
-/// How many znodes there are, and what they are like.
+/// The number and the shape of the znodes.
 #[derive(clap::Args)]
 pub struct Tree {
-    /// Znodes, 1,000 of which have one parent
+    /// The number of znodes. Each parent has 1,000 children
     #[arg(long, default_value_t = 1_000_000)]
     pub znodes: usize,
-    /// The data of each, in bytes
+    /// The size of each znode's data
     #[arg(long, default_value_t = 100)]
     pub bytes: usize,
-    /// The length of its name; a large ClickHouse has 24 on average, with a parent of 90 and 47 bytes of data
+    /// The length of each znode's name. A large ClickHouse installation averages 24, with a parent
+    /// path of 90 and 47 bytes of data
     #[arg(long, default_value_t = 16)]
     name: u8,
-    /// The length of its parent's path
+    /// The length of each parent's path
     #[arg(long, default_value_t = 13)]
     parent: u8,
 }
@@ -43,11 +45,11 @@ impl Tree {
         )
     }
 
-    /// Creates the znodes. The clients share out the parents.
+    /// Creates the znodes. Each client creates a share of the parents and their children.
     pub fn fill(&self, address: SocketAddr) -> io::Result<()> {
         let parents = self.znodes.div_ceil(SIBLINGS);
         let work = |filler: usize| -> io::Result<()> {
-            let mut client = Client::connect(address)?;
+            let mut client = connect(address)?;
             let own = (filler..parents).step_by(FILLERS);
             let requests = own.flat_map(|parent| {
                 let first = parent * SIBLINGS;
@@ -56,7 +58,7 @@ impl Tree {
                 std::iter::once(parent)
                     .chain(znodes.map(|number| create(self.path(number), self.bytes)))
             });
-            client.call_all(requests, PIPELINE)?;
+            send_all(&mut client, requests, PIPELINE)?;
             Ok(())
         };
         std::thread::scope(|scope| {

@@ -9,7 +9,7 @@ use super::rates::{Rates, SAMPLE_INTERVAL};
 use super::{Response, page, template};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use client::survey::{self, Ensemble, Known, Server};
+use client::status::{EnsembleStatus, Member, ServerStatus};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue};
 use port::ClientPort;
@@ -34,7 +34,7 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct StatusPage {
     rates: RefCell<Rates>,
-    others: Mutex<Option<(Instant, Vec<Server>)>>,
+    others: Mutex<Option<(Instant, Vec<ServerStatus>)>>,
 }
 
 impl StatusPage {
@@ -69,9 +69,9 @@ impl StatusPage {
         // Read the local state after the others, so that writes in between do not appear as lag.
         let overview = port.overview().await?;
         let mut own = overview.own.clone();
-        let goal = survey::leader(&servers).and_then(|leader| leader.zxid);
+        let goal = client::status::leader(&servers).and_then(|leader| leader.zxid);
         if let (None, Some(goal), Some(applied)) = (own.lag, goal, own.zxid) {
-            own.lag = Some(survey::lag(goal, applied));
+            own.lag = Some(client::status::lag(goal, applied));
         }
         servers.push(own);
         servers.sort_by_key(|server| server.id);
@@ -79,7 +79,7 @@ impl StatusPage {
             overview.complete(server);
         }
         let server_id = overview.own.id;
-        let mut values = json!(Ensemble::new(servers));
+        let mut values = json!(EnsembleStatus::new(servers));
         values["server_id"] = json!(server_id);
         values["metrics"] = overview.metrics;
         let (metrics, rates) = (&mut values["metrics"], self.rates.borrow());
@@ -93,7 +93,7 @@ impl StatusPage {
     }
 
     /// Queries the other members. Concurrent page loads share one round of queries.
-    async fn others(&self, members: Vec<Known>) -> Vec<Server> {
+    async fn others(&self, members: Vec<Member>) -> Vec<ServerStatus> {
         let mut last = self.others.lock().await;
         if let Some((at, servers)) = &*last
             && at.elapsed() < CACHE_TTL
@@ -101,8 +101,8 @@ impl StatusPage {
             return servers.clone();
         }
         let options = QUERY_TIMEOUT.into();
-        let mut servers = survey::ask_all(members, &options).await;
-        survey::measure_lag(&mut servers, &options).await;
+        let mut servers = client::status::query_all(members, &options).await;
+        client::status::measure_lag(&mut servers, &options).await;
         *last = Some((Instant::now(), servers.clone()));
         servers
     }

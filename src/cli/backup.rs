@@ -1,7 +1,8 @@
 //! `keepright backup` and `keepright restore`.
 
-use super::files::{Directory, zxid};
-use console::{errln, outln};
+use crate::data_dir::{Directory, parse_zxid};
+use crate::fail;
+use console::outln;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use storage::Layout;
@@ -9,61 +10,63 @@ use storage::backup::{self, BackupError, Start};
 use types::{Epoch, Zxid};
 
 pub const BACKUP_HELP: &str = "\
-A server may run on the directory, and is not held up. The file is a tar archive in ZooKeeper's formats;
-it holds everything that clients have written, and the secret that session passwords are made with.
+A backup does not block a running server. The file is a tar archive of files in ZooKeeper's formats.
+Protect it: it contains all client data and the secret from which session passwords are derived.
 
 Exit codes:
-  0  the file is written, and durable
-  1  there is no backup: the reason is printed
+  0  the backup is complete and durable
+  1  the backup failed
 
 Examples:
   keepright backup /var/lib/keepright /backup/$(date +%F).tar.gz
   keepright backup /var/lib/zookeeper --log-dir /var/log/zookeeper copy.tar.gz";
 
 pub const RESTORE_HELP: &str = "\
-Stop all servers of the ensemble, move their data away, and restore the same file on each of them, with
-the same options. Write myid as before. A server that still has the old data is kept out.
+Stop all servers of the ensemble and move their data away. Then restore the same file with the same
+options on each server, and write its myid file as before. The restored servers reject a server that
+still has the old data.
 
 Exit codes:
-  0  done
-  1  nothing was restored: the reason is printed
+  0  the data was restored
+  1  nothing was restored
 
 Examples:
   keepright restore /backup/monday.tar.gz /var/lib/keepright
-  keepright restore monday.tar.gz data --to 0x500000012      before somebody deleted everything";
+  keepright restore monday.tar.gz data --to 0x500000012      omit all later transactions";
 
 #[derive(clap::Args)]
 pub struct BackupOptions {
     #[command(flatten)]
     directory: Directory,
-    /// The new file.
+    /// The backup file to create.
     file: PathBuf,
 }
 
 #[derive(clap::Args)]
 pub struct RestoreOptions {
-    /// A file that `keepright backup` has written.
+    /// A file that `keepright backup` created.
     file: PathBuf,
-    /// The dataDir of a server: it is made if it is not there.
+    /// The server's dataDir. It is created if it does not exist.
     dir: PathBuf,
-    /// The dataLogDir, if the transaction log is to be elsewhere.
+    /// The server's dataLogDir, if the transaction log belongs in a separate directory.
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
-    /// The last transaction that counts: `keepright dump` shows them. All of them if it is not given.
-    #[arg(long, value_name = "ZXID", value_parser = zxid)]
+    /// The last transaction to restore, as `keepright dump` shows it [default: all].
+    #[arg(long, value_name = "ZXID", value_parser = parse_zxid)]
     to: Option<Zxid>,
-    /// The epoch from which the ensemble goes on, the same on all servers. It must be later than all that an ensemble has been in which was
-    /// restored from this backup before. By default 1000 after that of the backup.
+    /// The epoch from which the restored ensemble continues. Use the same value on all servers. It
+    /// must be higher than every epoch of any ensemble that was restored from this backup before
+    /// [default: the backup's epoch plus 1000].
     #[arg(long, value_name = "EPOCH")]
     epoch: Option<u32>,
 }
 
 pub fn backup(options: &BackupOptions) -> ExitCode {
     let layout = options.directory.layout().map_err(BackupError::from);
-    end(layout.and_then(|layout| {
+    finish(layout.and_then(|layout| {
         let extent = backup::backup(&layout, &options.file)?;
         outln!(
-            "{} holds every state from zxid 0x{:x} to 0x{:x}",
+            "{} covers every state from zxid {:#x} to {:#x}",
             options.file.display(),
             extent.first.0,
             extent.last.0
@@ -79,23 +82,19 @@ pub fn restore(options: &RestoreOptions) -> ExitCode {
         to: options.to,
         epoch: options.epoch.map(Epoch),
     };
-    end(backup::restore(&options.file, &layout, start).map(|restored| {
-        outln!(
-            "{} holds {} znodes, as they were after zxid 0x{:x}; an ensemble goes on from there in epoch {}",
-            options.dir.display(),
-            restored.znodes,
-            restored.last.0,
-            restored.epoch
-        );
-    }))
+    finish(
+        backup::restore(&options.file, &layout, start).map(|restored| {
+            outln!(
+                "{} now holds {} znodes as of zxid {:#x}; the ensemble continues in epoch {}",
+                options.dir.display(),
+                restored.znodes,
+                restored.last.0,
+                restored.epoch
+            );
+        }),
+    )
 }
 
-fn end(outcome: Result<(), BackupError>) -> ExitCode {
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            errln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
+fn finish(outcome: Result<(), BackupError>) -> ExitCode {
+    outcome.map_or_else(|error| fail(1, error), |()| ExitCode::SUCCESS)
 }

@@ -1,6 +1,8 @@
-//! An ensemble on one machine: server processes of this same binary, on loopback.
+//! `keepright cluster`: runs an ensemble on the loopback interface. Each server is a child process
+//! that runs this same binary.
 
-use client::survey::{self, Role};
+use crate::{block_on, os_error};
+use client::status::{self, Role};
 use members::Endpoint;
 use nix::sys::signal::{Signal, kill, raise};
 use nix::unistd::Pid;
@@ -15,48 +17,45 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-/// Where the status page is, if nobody says anything and nobody else is there.
+/// The default port of the first server's status page. It is used only if the ports are free.
 const ADMIN_PORT: u16 = 8080;
-/// How often the servers are asked how they are.
-const POLL: Duration = Duration::from_millis(300);
-/// How long a server may take to answer.
-const ANSWER: Duration = Duration::from_secs(1);
-/// How long a server may take to stop cleanly.
-const STOP: Duration = Duration::from_secs(10);
+/// The interval between queries for the servers' roles.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a server may take to respond to a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a server may take to stop before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many servers.
+    /// The number of servers, from 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     servers: u8,
-    /// Where their data and logs go; what is there is taken up again. A new temporary directory if
-    /// none is given.
+    /// The directory for data, configurations and logs. Existing data is reused [default: a new
+    /// temporary directory].
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// The client port of the first server; the others have the ports after it.
+    /// The client port of the first server. The other servers use the following ports.
     #[arg(long, default_value_t = 2181)]
     client_port: u16,
-    /// The UDP port of the first server; the others have the ports after it.
+    /// The UDP peer port of the first server. The other servers use the following ports.
     #[arg(long, default_value_t = 2888)]
     peer_port: u16,
-    /// The port of the first server's status page (HTTP); the others have the ports after it [default: 8080, if these are free].
+    /// The HTTP port of the first server's status page. The other servers use the following ports
+    /// [default: 8080, if the ports are free].
     #[arg(long)]
     admin_port: Option<u16>,
-    /// The unit of time of the ensemble, in milliseconds.
+    /// The tickTime of the servers, in milliseconds.
     #[arg(long, default_value_t = 2000)]
     tick_time: u32,
-    /// Let each server keep a journal for `check replay`, in `journal` beside its data.
+    /// Record a journal for `check replay` in DIR/server-N/journal.
     #[arg(long)]
     journal: bool,
 }
 
-/// Runs the ensemble until Control-C or SIGTERM, or until every server has ended.
+/// Runs the ensemble until SIGINT or SIGTERM arrives, or until all servers have exited.
 pub fn run(options: &Options) -> Result<(), String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| format!("the operating system refuses: {error}"))?;
-    runtime.block_on(run_servers(options))
+    block_on(run_servers(options)).map_err(os_error)?
 }
 
 /// A server process.
@@ -65,37 +64,35 @@ struct Server {
     port: u16,
     log: PathBuf,
     process: Child,
-    ended: bool,
+    exited: bool,
 }
 
 async fn run_servers(options: &Options) -> Result<(), String> {
-    let interrupt = signal(SignalKind::interrupt());
-    let terminate = signal(SignalKind::terminate());
-    let (Ok(mut interrupt), Ok(mut terminate)) = (interrupt, terminate) else {
-        return Err("the operating system refuses to report signals, so that the servers could not be stopped".to_owned());
-    };
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(os_error)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(os_error)?;
     let last = u16::from(options.servers) - 1;
-    let firsts = [
+    let first_ports = [
         Some(options.client_port),
         Some(options.peer_port),
         options.admin_port,
     ];
-    let mut firsts = firsts.into_iter().flatten();
-    if firsts.any(|first| first.checked_add(last).is_none()) {
-        return Err("the ports go beyond 65535: give lower ones".to_owned());
+    let mut first_ports = first_ports.into_iter().flatten();
+    if first_ports.any(|first| first.checked_add(last).is_none()) {
+        return Err("the port range exceeds 65535; choose lower ports".to_owned());
     }
     for server in 0..=last {
-        is_free(
+        check_port_free(
             options.client_port + server,
             "--client-port",
             TcpListener::bind,
         )?;
-        is_free(options.peer_port + server, "--peer-port", UdpSocket::bind)?;
+        check_port_free(options.peer_port + server, "--peer-port", UdpSocket::bind)?;
         if let Some(first) = options.admin_port {
-            is_free(first + server, "--admin-port", TcpListener::bind)?;
+            check_port_free(first + server, "--admin-port", TcpListener::bind)?;
         }
     }
-    let is_admin_port_free = |server| is_free(ADMIN_PORT + server, "", TcpListener::bind).is_ok();
+    let is_admin_port_free =
+        |server| check_port_free(ADMIN_PORT + server, "", TcpListener::bind).is_ok();
     let options = &Options {
         admin_port: options.admin_port.or_else(|| {
             let mut servers = 0..=last;
@@ -120,10 +117,10 @@ async fn run_servers(options: &Options) -> Result<(), String> {
         1 => "1 server".to_owned(),
         count => format!("{count} servers"),
     };
-    tell(format_args!("{count}, data in {}", dir.display()));
+    print_line(format_args!("{count}, data in {}", dir.display()));
     for server in &servers {
         let pid = server.process.id().unwrap_or_default();
-        tell(format_args!(
+        print_line(format_args!(
             "  server {}: process {pid}, log {}",
             server.id,
             server.log.display()
@@ -133,82 +130,83 @@ async fn run_servers(options: &Options) -> Result<(), String> {
         .iter()
         .map(|server| format!("127.0.0.1:{}", server.port))
         .collect();
-    tell(format_args!("connect string: {}", hosts.join(",")));
+    print_line(format_args!("connect string: {}", hosts.join(",")));
     if let Some(port) = options.admin_port {
-        tell(format_args!("status page: http://127.0.0.1:{port}/"));
+        print_line(format_args!("status page: http://127.0.0.1:{port}/"));
     }
-    tell(format_args!("Control-C stops them."));
+    print_line(format_args!("Press Ctrl-C to stop the cluster."));
     tokio::select! {
         () = watch(&mut servers) => {
-            return Err("every server has ended; their logs say why".to_owned());
+            return Err("all servers have exited; see their logs".to_owned());
         }
-        _ = interrupt.recv() => tell(format_args!("stopping")),
-        _ = terminate.recv() => tell(format_args!("stopping")),
+        _ = interrupt.recv() => print_line(format_args!("stopping")),
+        _ = terminate.recv() => print_line(format_args!("stopping")),
     }
     stop(&mut servers).await;
-    tell(format_args!(
+    print_line(format_args!(
         "stopped; the data is still in {}",
         dir.display()
     ));
     Ok(())
 }
 
-/// Says something. If nobody can read it the servers are stopped, as by whoever sends SIGTERM: they would run on unseen.
-fn tell(words: fmt::Arguments<'_>) {
-    if console::try_write_stdout(format_args!("{words}\n")).is_err() {
-        // The handler is there before anything is said.
+/// Prints a line. If the output is closed, stops the cluster, because the servers would otherwise
+/// keep running unnoticed.
+fn print_line(line: fmt::Arguments<'_>) {
+    if console::try_write_stdout(format_args!("{line}\n")).is_err() {
+        // The signal handler is installed before the first line is printed.
         let _ = raise(Signal::SIGTERM);
     }
 }
 
-/// An error if a port is in use. The servers would say so in their logs only, and whoever has the port would be asked how they are.
-fn is_free<S>(
+/// Returns an error if a port is in use. Without this check, the error would appear only in a
+/// server's log, and the status queries would reach the other program.
+fn check_port_free<S>(
     port: u16,
     option: &str,
     bind: fn((Ipv4Addr, u16)) -> io::Result<S>,
 ) -> Result<(), String> {
     bind((Ipv4Addr::LOCALHOST, port)).map(drop).map_err(|error| {
         format!(
-            "port {port} cannot be used: {error}; is another cluster running? Stop what uses it, or choose other ports \
-             with {option}"
+            "cannot use port {port}: {error}; is another cluster running? Stop it, or choose other ports with {option}"
         )
     })
 }
 
-/// Writes the files of a server and starts it.
+/// Writes the `myid` and `zoo.cfg` of a server and starts its process.
 fn start(options: &Options, dir: &Path, id: u8) -> Result<Server, String> {
-    let home = dir.join(format!("server-{id}"));
+    let server_dir = dir.join(format!("server-{id}"));
     let fail = |error: io::Error| {
         format!(
             "cannot prepare {}: {error}; choose another --dir",
-            home.display()
+            server_dir.display()
         )
     };
-    fs::create_dir_all(&home).map_err(fail)?;
-    fs::write(home.join("myid"), format!("{id}\n")).map_err(fail)?;
-    let config = home.join("zoo.cfg");
-    fs::write(&config, configuration(options, &home, id)).map_err(fail)?;
-    let log = home.join("keepright.log");
+    fs::create_dir_all(&server_dir).map_err(fail)?;
+    fs::write(server_dir.join("myid"), format!("{id}\n")).map_err(fail)?;
+    let config = server_dir.join("zoo.cfg");
+    fs::write(&config, configuration(options, &server_dir, id)).map_err(fail)?;
+    let log = server_dir.join("keepright.log");
     let output = File::options()
         .create(true)
         .append(true)
         .open(&log)
         .map_err(fail)?;
     let program = std::env::current_exe()
-        .map_err(|error| format!("cannot find this program to start it again: {error}"))?;
+        .map_err(|error| format!("cannot find the path of this program: {error}"))?;
     let mut command = Command::new(&program);
     command.arg("server").arg("--config").arg(&config);
-    // Its standard input ends with this process, even if that is killed.
+    // The pipe closes when this process exits, even after SIGKILL. The server then stops.
     command.arg("--until-input-ends").stdin(Stdio::piped());
     if options.journal {
-        command.arg("--journal").arg(home.join("journal"));
+        command.arg("--journal").arg(server_dir.join("journal"));
     }
     let process = command
-        // Whoever supervises this process wants to hear of it alone.
+        // Only the parent process may send notifications to systemd.
         .env_remove("NOTIFY_SOCKET")
         .stdout(Stdio::null())
         .stderr(output)
-        // A Control-C on the terminal is for this process, which then stops the servers.
+        // Ctrl-C must reach only the parent process, which then stops the servers.
         .process_group(0)
         .spawn()
         .map_err(|error| format!("cannot start {}: {error}", program.display()))?;
@@ -217,19 +215,19 @@ fn start(options: &Options, dir: &Path, id: u8) -> Result<Server, String> {
         port: options.client_port + u16::from(id) - 1,
         log,
         process,
-        ended: false,
+        exited: false,
     })
 }
 
-fn configuration(options: &Options, home: &Path, id: u8) -> String {
+fn configuration(options: &Options, server_dir: &Path, id: u8) -> String {
     let mut text = format!(
         "tickTime={}\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={}\nclientPortAddress={}\n",
         options.tick_time,
-        home.display(),
+        server_dir.display(),
         options.client_port + u16::from(id) - 1,
         Ipv4Addr::LOCALHOST,
     );
-    // All of them would want ZooKeeper's usual port.
+    // Without this, all servers would try to bind the default AdminServer port.
     text += &match options.admin_port {
         None => "admin.enableServer=false\n".to_owned(),
         Some(first) => format!(
@@ -242,7 +240,8 @@ fn configuration(options: &Options, home: &Path, id: u8) -> String {
         let port = options.peer_port + u16::from(peer) - 1;
         let client = options.client_port + u16::from(peer) - 1;
         let host = Ipv4Addr::LOCALHOST;
-        // Nobody listens at the second port. Clients that read this line, such as Curator, want it to be another one.
+        // keepright does not use the election port. Clients that parse this line, such as Curator,
+        // require it to differ from the peer port.
         let second = port.checked_add(1000).unwrap_or_else(|| port - 1000);
         // Writing to a string cannot fail.
         let _ = writeln!(text, "server.{peer}={host}:{port}:{second};{host}:{client}");
@@ -250,67 +249,65 @@ fn configuration(options: &Options, home: &Path, id: u8) -> String {
     text
 }
 
-/// Prints who leads whenever that changes, until every server has ended.
+/// Prints the servers' roles whenever they change, until all servers have exited.
 async fn watch(servers: &mut [Server]) {
     let mut shown = String::new();
-    while servers.iter().any(|server| !server.ended) {
-        for server in servers.iter_mut().filter(|server| !server.ended) {
+    while servers.iter().any(|server| !server.exited) {
+        for server in servers.iter_mut().filter(|server| !server.exited) {
             if let Ok(Some(status)) = server.process.try_wait() {
-                server.ended = true;
-                tell(format_args!("server {} has ended ({status})", server.id));
-                show_end_of_log(server, status);
+                server.exited = true;
+                print_line(format_args!("server {} exited ({status})", server.id));
+                print_log_tail(server, status);
             }
         }
         let mut roles = Vec::new();
         for server in servers.iter() {
-            let role = match server.ended {
-                true => "down".to_owned(),
-                false => {
-                    let place = Endpoint {
-                        host: Ipv4Addr::LOCALHOST.to_string(),
-                        port: server.port,
-                    };
-                    let role = survey::ask(&place, &ANSWER.into()).await.role;
-                    match role {
-                        Role::NoAnswer => Role::NotServing.name(),
-                        role => role.name(),
-                    }
-                    .to_owned()
+            let role = if server.exited {
+                "down"
+            } else {
+                let address = Endpoint {
+                    host: Ipv4Addr::LOCALHOST.to_string(),
+                    port: server.port,
+                };
+                match status::query(&address, &QUERY_TIMEOUT.into()).await.role {
+                    Role::NoResponse => Role::NotServing.name(),
+                    role => role.name(),
                 }
             };
             roles.push(format!("{} {role}", server.id));
         }
         let now = roles.join(", ");
         if now != shown {
-            tell(format_args!("servers: {now}"));
+            print_line(format_args!("servers: {now}"));
             shown = now;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A server that was killed has nothing to say for itself.
-fn show_end_of_log(server: &Server, status: ExitStatus) {
+/// Prints the last log lines of a server that exited with an error. The log of a killed server does
+/// not contain the cause.
+fn print_log_tail(server: &Server, status: ExitStatus) {
     if status.code().is_none_or(|code| code == 0) {
         return;
     }
     if let Ok(text) = fs::read_to_string(&server.log) {
         let lines: Vec<&str> = text.lines().collect();
         for line in &lines[lines.len().saturating_sub(3)..] {
-            tell(format_args!("    {line}"));
+            print_line(format_args!("    {line}"));
         }
     }
 }
 
-/// Stops the servers that run: asks first, then kills.
+/// Sends SIGTERM to all running servers, and kills those that do not stop in time.
 async fn stop(servers: &mut [Server]) {
-    for server in servers.iter().filter(|server| !server.ended) {
+    for server in servers.iter().filter(|server| !server.exited) {
         send(server, Signal::SIGTERM);
     }
-    for server in servers.iter_mut().filter(|server| !server.ended) {
-        if timeout(STOP, server.process.wait()).await.is_err() {
-            tell(format_args!(
-                "server {} does not stop: it is killed",
+    for server in servers.iter_mut().filter(|server| !server.exited) {
+        if timeout(STOP_TIMEOUT, server.process.wait()).await.is_err() {
+            print_line(format_args!(
+                "server {} did not stop in time; killing it",
                 server.id
             ));
             send(server, Signal::SIGKILL);
@@ -319,13 +316,13 @@ async fn stop(servers: &mut [Server]) {
     }
 }
 
-/// Sends a signal to a server's process, if that has not been waited for.
+/// Sends a signal to a server's process, unless the process has already been reaped.
 fn send(server: &Server, signal: Signal) {
     if let Some(pid) = server.process.id().and_then(|pid| i32::try_from(pid).ok())
         && let Err(error) = kill(Pid::from_raw(pid), signal)
     {
-        tell(format_args!(
-            "server {} cannot be sent {signal}: {error}",
+        print_line(format_args!(
+            "cannot send {signal} to server {}: {error}",
             server.id
         ));
     }
@@ -336,7 +333,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_two_ports_of_a_server_differ_as_curator_wants_it() {
+    fn peer_and_election_ports_differ_as_curator_requires() {
         let mut options = Options {
             servers: 2,
             dir: None,
@@ -357,13 +354,17 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_somebody_uses_is_refused_with_the_option_that_chooses_another() {
+    fn port_in_use_is_rejected_with_the_option_that_changes_it() {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let port = taken.local_addr().expect("its address").port();
-        let error = is_free(port, "--client-port", TcpListener::bind).expect_err("it is used");
+        let error =
+            check_port_free(port, "--client-port", TcpListener::bind).expect_err("it is in use");
         assert!(error.contains("is another cluster running?"), "{error}");
         assert!(error.ends_with("with --client-port"), "{error}");
         drop(taken);
-        assert_eq!(is_free(port, "--client-port", TcpListener::bind), Ok(()));
+        assert_eq!(
+            check_port_free(port, "--client-port", TcpListener::bind),
+            Ok(())
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! `keepright keygen`: a secret key for an ensemble.
+//! `keepright keygen`: generates the secret key of an ensemble.
 
 use console::outln;
 use std::fs::OpenOptions;
@@ -7,36 +7,39 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 pub const HELP: &str = "\
-Every server gets a copy of the file, and a line in its configuration:
+Copy the file to every server, and add this line to each configuration:
   ensembleKeyFile=/etc/keepright/ensemble.key
 
-To replace the key while the servers run, change the file on all of them in three steps, and wait for two \
-seconds after each (they read it again by themselves): add the new key as the last line, move it to the \
-top, remove the old one.
+To rotate the key without downtime, apply each of these steps to all servers. Wait two seconds after
+each step, so that the servers reload the file.
+  1. Append the new key as the last line.
+  2. Move the new key to the top.
+  3. Remove the old key.
 
 Examples:
-  keepright keygen ensemble.key      a new file that only its owner may read
-  keepright keygen >> ensemble.key   one more key in a file that is there";
+  keepright keygen ensemble.key      create a file that only its owner can read
+  keepright keygen >> ensemble.key   append a key to an existing file";
+
+const FILE_HEADER: &str = "\
+# Keep this file secret: any of its keys grants membership in the ensemble.
+# A server uses the first key and also accepts the others.";
 
 /// Prints a new key, or writes it to a new file.
 pub fn run(file: Option<&Path>) -> Result<(), String> {
     let key = peer::channel::generate();
-    let key = key.map_err(|error| format!("the operating system has no random bytes: {error}"))?;
-    let Some(file) = file else {
+    let key = key.map_err(|error| format!("cannot generate random bytes: {error}"))?;
+    let Some(path) = file else {
         outln!("{key}");
         return Ok(());
     };
     let mut options = OpenOptions::new();
-    let made = options.write(true).create_new(true).mode(0o600).open(file);
-    let written = made.and_then(|mut made| {
-        let about = "# Who has this key belongs to the ensemble. The first one is used, the others are believed.";
-        writeln!(made, "{about}\n{key}")?;
-        made.sync_all()
+    let created = options.write(true).create_new(true).mode(0o600).open(path);
+    let written = created.and_then(|mut file| {
+        writeln!(file, "{FILE_HEADER}\n{key}")?;
+        file.sync_all()
     });
     written.map_err(|error| {
-        format!(
-            "{}: {error}; name a new file in a directory that is there",
-            file.display()
-        )
+        let path = path.display();
+        format!("cannot create {path}: {error}; specify a new file in an existing directory")
     })
 }

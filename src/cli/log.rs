@@ -1,39 +1,44 @@
-//! The log of the program: to the standard error, as lines for people or as JSON, with a level that can change while it runs.
+//! Logging to standard error, as text or JSON, with a level that can change at run time.
 
 use std::io::IsTerminal;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::reload;
 
-/// The form of the log.
+/// The default log level of a server.
+pub const SERVER_LEVEL: &str = "info";
+
+/// The format of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Form {
+pub enum Format {
+    /// One line of text per event
     #[default]
     Text,
-    /// One object a line
+    /// One JSON object per line
     Json,
 }
 
-/// Changes what is logged from now on.
+/// Replaces the log filter.
 pub type SetLevel = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error>>;
 
-/// Begins the log. `usual` is its level if `RUST_LOG` says nothing.
-pub fn begin(form: Form, usual: &str) -> SetLevel {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(usual));
+/// Installs the global logger. It uses `default_level` unless `RUST_LOG` is set.
+pub fn init(format: Format, default_level: &str) -> SetLevel {
+    let filter =
+        EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default_level));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false)
-        // Or a server would panic when nobody reads its log any more.
+        // Otherwise the server would panic when the reader of its log closes the pipe.
         .log_internal_errors(false);
-    match form {
-        Form::Text => {
+    match format {
+        Format::Text => {
             let log = log.with_filter_reloading();
             let handle = log.reload_handle();
             log.init();
             Box::new(move |filter| handle.reload(filter))
         }
-        Form::Json => {
+        Format::Json => {
             let log = log.json().flatten_event(true).with_filter_reloading();
             let handle = log.reload_handle();
             log.init();

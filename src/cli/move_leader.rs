@@ -1,146 +1,134 @@
-//! `keepright move-leader`: another server is to lead, because somebody is about to work on the one that does.
+//! `keepright move-leader`: transfers leadership to another server.
 
-use super::hosts::Hosts;
-use super::session::{Failure, Session};
-use super::status;
-use super::tls::TlsOptions;
-use client::survey::{self, Ensemble, Manner, Role, Server};
-use console::{errln, outln};
+use crate::tls_options::TlsOptions;
+use crate::{fail, os_error};
+use client::status::{self, EnsembleStatus, QueryOptions, Role, ServerStatus};
+use client::{ConnectString, RequestError, Session};
+use console::outln;
 use jute::Request;
 use members::Endpoint;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 use types::ServerId;
 use znode::ErrorCode;
 
 pub const HELP: &str = "\
-One address is enough, as for `keepright status`. The leader gives up, and the others elect the
-server that is named, or any that is up to date. That is an election like any other: for a moment
-nothing can be written, and clients connect anew. How long that took is said at the end.
+One address is enough, as for `keepright status`. The leader steps down, and the ensemble elects the
+server with the given ID, or any server that is caught up. As in every election, writes pause and
+clients reconnect. The command reports how long the pause lasted.
 
-Who may replace the members of the ensemble may do this: the superuser, or whoever has WRITE
-permission for /zookeeper/config. The file for --auth holds what `addauth` is told, as in
-`digest super:secret`; - is the standard input.
+The command requires the same permission as reconfig: you must be the superuser or have WRITE
+permission on /zookeeper/config.
 
-It is refused if there is no quorum, or if no other server that votes is up to date.
+The leader rejects the request if there is no quorum, or if no other voter is caught up.
 
 Exit codes:
-  0  the other server leads
-  1  it does not
-  3  the output cannot be written
-  64 the command is wrong
+  0  the leadership was transferred
+  1  the leadership was not transferred
 
 Examples:
-  keepright move-leader one.example.org --auth super.txt       whichever can
-  keepright move-leader one,two,three 2 --auth super.txt       server 2";
+  keepright move-leader one.example.org --auth super.txt       to any server that is caught up
+  keepright move-leader one,two,three 2 --auth super.txt       to server 2";
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// One server or more: HOST or HOST:PORT,...
-    hosts: Hosts,
-    /// The server that is to lead, by its number in the configuration.
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// The id of the server that should become the leader.
     id: Option<u8>,
-    /// Who asks: a file with a scheme and what it wants to know.
+    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
+    /// input.
     #[arg(long, value_name = "FILE")]
     auth: Option<PathBuf>,
-    /// How many seconds it may take until another server leads.
+    /// How long to wait for the new leader.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
 }
 
-/// Asks for another leader, waits until there is one, and says which.
+/// Requests the transfer, waits for the new leader, and prints the outcome.
 pub fn run(options: &Options) -> ExitCode {
     match move_leader(options) {
         Ok(outcome) => {
             outln!("{outcome}");
             ExitCode::SUCCESS
         }
-        Err(problem) => {
-            errln!("{problem}");
-            ExitCode::FAILURE
-        }
+        Err(error) => fail(1, error),
     }
 }
 
 fn move_leader(options: &Options) -> Result<String, String> {
-    let proof = options.auth.as_deref().map(proof).transpose()?;
-    let manner = Manner {
-        patience: Duration::from_secs(3),
-        dialer: options.tls.dialer()?,
+    let auth = options.auth.as_deref().map(read_auth).transpose()?;
+    let connector = options.tls.connector().map_err(|error| error.to_string())?;
+    let query = QueryOptions {
+        timeout: Duration::from_secs(3),
+        connector: connector.clone(),
     };
-    let look = || {
-        let ensemble = status::ensemble_of(&options.hosts.places, &manner);
-        ensemble.map_err(|error| format!("the operating system refuses: {error}"))
-    };
-    let before = look()?;
-    let old = leader_to_replace(&before)?;
+    let discover = || status::discover(&options.hosts.servers, &query).map_err(os_error);
+    let before = discover()?;
+    let old = current_leader(&before)?;
     if old.id.is_some() && old.id == options.id {
-        return Ok(format!("{} leads already", old.name()));
+        return Ok(format!("{} is already the leader", old.name()));
     }
-    let patience = Duration::from_secs(options.timeout.into());
-    let places = serving(&before);
-    let session = Session::open(&places, manner.dialer.clone(), patience, Box::new(|_| ()))
-        .map_err(|error| format!("the operating system refuses: {error}"))?;
-    if let Some(proof) = proof {
-        let proved = session.ask(proof);
-        proved.map_err(|failure| why_not(&failure, options.id))?;
+    let timeout = Duration::from_secs(options.timeout.into());
+    let session = Session::open(&serving(&before), connector, timeout, Box::new(drop));
+    let session = session.map_err(os_error)?;
+    if let Some(auth) = auth {
+        session
+            .call(auth)
+            .map_err(|error| explain(&error, options.id))?;
     }
-    // If the answer is lost, the leader may have given up all the same.
     let to = options.id.map(ServerId);
-    match session.ask(Request::MoveLeader { to }) {
-        Ok(_) | Err(Failure::Lost) => {}
-        Err(failure) => return Err(why_not(&failure, options.id)),
+    match session.call(Request::MoveLeader { to }) {
+        // The leader may have stepped down even if its reply was lost.
+        Ok(_) | Err(RequestError::ConnectionLoss) => {}
+        Err(error) => return Err(explain(&error, options.id)),
     }
-    let asked = Instant::now();
-    let late = || {
+    let start = Instant::now();
+    let timed_out = || {
         let seconds = options.timeout;
-        format!("after {seconds} s no other server leads: see `keepright status`")
+        format!("no new leader was elected within {seconds} s; run `keepright status`")
     };
-    // What takes a place among the writes, and changes nothing.
-    while session.ask(Request::Sync { path: None }).is_err() {
-        if asked.elapsed() > patience {
-            return Err(late());
+    // A sync is ordered with the writes but changes nothing, so it shows when writes resume.
+    while session.call(Request::Sync { path: None }).is_err() {
+        if start.elapsed() > timeout {
+            return Err(timed_out());
         }
     }
-    let pause = asked.elapsed().as_secs_f64();
+    let pause = start.elapsed().as_secs_f64();
     session.close();
     let new = loop {
-        let now = look()?;
-        match survey::leader(&now.servers) {
+        match status::leader(&discover()?.servers) {
             Some(leader) if leader.epoch > old.epoch => break leader.clone(),
-            _ if asked.elapsed() > patience => return Err(late()),
+            _ if start.elapsed() > timeout => return Err(timed_out()),
             _ => {}
         }
     };
-    let (old, new_name) = (old.name(), new.name());
+    let (old_name, new_name) = (old.name(), new.name());
     match options.id {
-        Some(id) if new.id != Some(id) => {
-            Err(format!("{new_name} leads, not server {id}: try again"))
-        }
-        None if new_name == old => Err(format!("{old} leads again: nobody has taken over")),
+        Some(id) if new.id != Some(id) => Err(format!(
+            "{new_name} was elected instead of server {id}; try again"
+        )),
+        None if new_name == old_name => Err(format!("{old_name} was elected again; try again")),
         _ => Ok(format!(
-            "{new_name} leads, in place of {old}. Nothing could be written for {pause:.2} s."
+            "leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s"
         )),
     }
 }
 
-/// What a new connection says of the one who asks.
-fn proof(file: &Path) -> Result<Request, String> {
-    let mut text = String::new();
-    let read = match file.to_str() {
-        Some("-") => io::stdin().read_to_string(&mut text),
-        _ => std::fs::File::open(file).and_then(|mut file| file.read_to_string(&mut text)),
+/// Reads the file of `--auth` and returns the authentication request.
+fn read_auth(file: &Path) -> Result<Request, String> {
+    let text = match file.to_str() {
+        Some("-") => io::read_to_string(io::stdin()),
+        _ => fs::read_to_string(file),
     };
     let name = file.display();
-    read.map_err(|error| format!("{name} cannot be read: {error}"))?;
+    let text = text.map_err(|error| format!("cannot read {name}: {error}"))?;
     let (scheme, auth) = text.trim().split_once(' ').ok_or_else(|| {
-        format!(
-            "{name} does not say who asks: write a scheme and a name, as in `digest super:secret`"
-        )
+        format!("{name} must contain a scheme and credentials, such as `digest super:secret`")
     })?;
     Ok(Request::Auth {
         scheme: scheme.to_owned(),
@@ -148,55 +136,51 @@ fn proof(file: &Path) -> Result<Request, String> {
     })
 }
 
-/// The server that leads, if it can be asked to stop that.
-fn leader_to_replace(ensemble: &Ensemble) -> Result<&Server, String> {
-    let leader = survey::leader(&ensemble.servers).ok_or_else(|| ensemble.summary.clone())?;
-    let is_known = |version: &String| !version.starts_with("keepright");
-    match leader.version.as_ref().filter(|version| is_known(version)) {
-        Some(version) => Err(format!(
-            "{} is {version}, which cannot be asked for that: stop it, and another one leads",
+/// Returns the leader, or an error if there is none or it does not support the transfer.
+fn current_leader(ensemble: &EnsembleStatus) -> Result<&ServerStatus, String> {
+    let leader = status::leader(&ensemble.servers).ok_or_else(|| ensemble.summary.clone())?;
+    match &leader.version {
+        Some(version) if !version.starts_with("keepright") => Err(format!(
+            "{} runs {version}, which cannot transfer leadership; stop it to force an election",
             leader.name()
         )),
-        None => Ok(leader),
+        _ => Ok(leader),
     }
 }
 
-/// Where clients are served.
-fn serving(ensemble: &Ensemble) -> Vec<Endpoint> {
-    let serves =
-        |server: &&Server| matches!(server.role, Role::Leader | Role::Follower | Role::Observer);
-    let servers = ensemble.servers.iter().filter(serves);
+/// Returns the addresses of the members that serve clients.
+fn serving(ensemble: &EnsembleStatus) -> Vec<Endpoint> {
+    let servers = ensemble.servers.iter();
     servers
+        .filter(|server| matches!(server.role, Role::Leader | Role::Follower | Role::Observer))
         .filter_map(|server| server.address.clone())
         .collect()
 }
 
-/// Why the leader stays.
-fn why_not(failure: &Failure, asked: Option<u8>) -> String {
-    let named = match asked {
-        Some(id) => format!("server {id}"),
-        None => "no other server that votes".to_owned(),
+/// Explains why the transfer to the server `target` failed.
+fn explain(error: &RequestError, target: Option<u8>) -> String {
+    let RequestError::Rejected(code) = error else {
+        return error.to_string();
     };
-    match failure {
-        Failure::Refused(ErrorCode::NoAuth) => {
-            "this is for those who may replace the members, such as the superuser: say who you are by --auth or --tls-own"
-                .to_owned()
+    match (code, target) {
+        (ErrorCode::NoAuth, _) => "permission denied; authenticate with --auth or --tls-cert as \
+                                   the superuser, or as a user who may reconfigure the ensemble"
+            .to_owned(),
+        (ErrorCode::NewConfigNoQuorum, Some(id)) => {
+            format!("server {id} is not caught up with the leader; run `keepright status`")
         }
-        Failure::Refused(ErrorCode::NewConfigNoQuorum) => match asked {
-            Some(_) => format!("{named} is not up to date with the leader: see `keepright status`"),
-            None => format!("{named} is up to date with the leader: see `keepright status`"),
-        },
-        Failure::Refused(ErrorCode::BadArguments) => {
-            format!("{named} is no other server that votes")
+        (ErrorCode::NewConfigNoQuorum, None) => {
+            "no other voter is caught up with the leader; run `keepright status`".to_owned()
         }
-        Failure::Refused(ErrorCode::ReconfigInProgress) => {
-            "the members are being replaced at this moment: try again".to_owned()
+        (ErrorCode::BadArguments, Some(id)) => {
+            format!("server {id} is not one of the other voters")
         }
-        Failure::Refused(ErrorCode::Unimplemented) => {
-            "this server has nobody who could lead in its place".to_owned()
+        (ErrorCode::ReconfigInProgress, _) => {
+            "a reconfiguration is in progress; try again".to_owned()
         }
-        Failure::Refused(code) => format!("the leader refuses: {code:?}"),
-        Failure::Lost => "the connection has broken".to_owned(),
-        Failure::NotConnected(problem) => format!("no server takes the request: {problem}"),
+        (ErrorCode::BadArguments | ErrorCode::Unimplemented, _) => {
+            "there is no other server that could become the leader".to_owned()
+        }
+        _ => error.to_string(),
     }
 }

@@ -7,7 +7,6 @@
 use super::status::Status;
 use super::{ClientPort, VERSION};
 use Value::{Counter, Decimal, Gauge, Percentiles, Summary, Text};
-use client::survey;
 use metrics::{Distribution, Metric, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
@@ -291,7 +290,7 @@ fn max_lag(quorum: &QuorumStatus) -> u64 {
     };
     // Skip learners that have acknowledged nothing: they are still synchronizing.
     let acknowledged = active.values().copied().flatten();
-    let lags = acknowledged.map(|zxid| survey::lag(quorum.last, zxid));
+    let lags = acknowledged.map(|zxid| client::status::lag(quorum.last, zxid));
     lags.max().unwrap_or(0)
 }
 

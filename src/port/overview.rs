@@ -4,7 +4,7 @@
 
 use super::collector::uptime;
 use super::{ClientPort, Status, VERSION};
-use client::survey::{self, Known, Role, Server};
+use client::status::{Member, Role, ServerStatus};
 use members::Endpoint;
 use metrics::Distribution;
 use serde_json::{Value, json};
@@ -27,9 +27,9 @@ pub struct RequestCounts {
 /// A server's view of its ensemble.
 pub struct Overview {
     /// The status of this server.
-    pub own: Server,
+    pub own: ServerStatus,
     /// The other members, with the addresses at which to query them.
-    pub others: Vec<Known>,
+    pub others: Vec<Member>,
     /// The metrics that the status page shows.
     pub metrics: Value,
     /// This server's own knowledge of the other members.
@@ -50,15 +50,15 @@ struct PeerKnowledge {
 
 impl Overview {
     /// Adds this server's own knowledge to the result of querying another member.
-    pub fn complete(&self, server: &mut Server) {
+    pub fn complete(&self, server: &mut ServerStatus) {
         let knowledge = &self.knowledge;
         let Some(id) = server.id.map(ServerId).filter(|id| *id != knowledge.me) else {
             return;
         };
         let is_in_contact = knowledge.in_contact.contains(id);
         match server.role {
-            Role::NotKnown => (server.role, server.note) = knowledge.infer_role(id),
-            Role::NoAnswer => {
+            Role::Unknown => (server.role, server.note) = knowledge.infer_role(id),
+            Role::NoResponse => {
                 let note = server.note.take().unwrap_or_default();
                 let me = knowledge.me;
                 server.note = Some(if is_in_contact {
@@ -72,7 +72,7 @@ impl Overview {
         if let Some((learners, last)) = &knowledge.learners
             && let Some(Some(acknowledged)) = learners.get(&id)
         {
-            server.lag = Some(survey::lag(*last, *acknowledged));
+            server.lag = Some(client::status::lag(*last, *acknowledged));
         }
         if knowledge.diverged.contains(id) {
             server.note = Some(format!(
@@ -95,7 +95,7 @@ impl PeerKnowledge {
             _ if self.in_contact.contains(id) => Role::Running,
             _ => {
                 let note = format!("server {} has no contact with it", self.me);
-                return (Role::NoAnswer, Some(note));
+                return (Role::NoResponse, Some(note));
             }
         };
         (role, None)
@@ -130,7 +130,7 @@ impl ClientPort {
         };
         Some(Overview {
             own: self.own(&status),
-            others: survey::known(others, usual_port),
+            others: client::status::locate_members(others, usual_port),
             metrics: self.page_metrics(&status),
             knowledge: PeerKnowledge {
                 me: quorum.sid,
@@ -143,7 +143,7 @@ impl ClientPort {
         })
     }
 
-    fn own(&self, status: &Status) -> Server {
+    fn own(&self, status: &Status) -> ServerStatus {
         let (quorum, stats) = (&status.quorum, self.stats.lock());
         let note = match (quorum.mismatch, quorum.disk_state) {
             (Some(_), _) => Some("its data tree differs from the other servers'; see its log"),
@@ -152,7 +152,7 @@ impl ClientPort {
             }
             (None, DiskState::Intact | DiskState::New) => None,
         };
-        let mut own = Server {
+        let mut own = ServerStatus {
             id: Some(quorum.sid.0),
             address: self.client_address(status),
             role: match status.stats.mode {
@@ -163,14 +163,14 @@ impl ClientPort {
                 Mode::Standalone => Role::Standalone,
                 Mode::ReadOnly => Role::ReadOnly,
             },
-            version: Some(survey::version(VERSION)),
+            version: Some(client::status::short_version(VERSION)),
             connections: Some(self.connection_count()),
             outstanding: Some(stats.outstanding),
-            average_latency: Some(survey::tenths(stats.latency.average())),
-            greatest_latency: Some(stats.latency.max),
+            avg_latency_ms: Some(client::status::round_to_tenths(stats.latency.average())),
+            max_latency_ms: Some(stats.latency.max),
             note: note.map(str::to_owned),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),
-            ..Server::default()
+            ..ServerStatus::default()
         };
         own.set_applied(status.stats.applied);
         own
@@ -200,7 +200,7 @@ impl ClientPort {
             "connections": self.connection_count(),
             "outstanding": clients.outstanding,
             "znodes": stats.znodes,
-            "data_mebibytes": survey::tenths(stats.data_size as f64 / MEBIBYTE),
+            "data_mebibytes": client::status::round_to_tenths(stats.data_size as f64 / MEBIBYTE),
             "read_p99": worst(&clients.reads),
             "write_p99": worst(&clients.updates),
             "flush_p99": worst(&status.flushes),

@@ -25,7 +25,7 @@ impl Clock {
     }
 
     /// What to tell when the machine's clock says that so much time has passed since the Unix epoch.
-    pub fn look(&mut self, now: Instant, machine: Duration) -> Time {
+    pub fn read(&mut self, now: Instant, machine: Duration) -> Time {
         self.told = time_of_day(self.told, now - self.looked, machine);
         self.looked = now;
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);

@@ -1,11 +1,11 @@
 //! The event loop without the machine around it: what a server does with each event, and at the end of each turn.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". Sockets, disks, clocks and clients are [`Surroundings`]: those of a real machine are in
+//! Spec: `spec/6-server.md`, "Event loop". Sockets, disks, clocks and clients are [`Io`]: those of a real machine are in
 //! `runtime.rs`, those of a simulated one in `simulation/`. What this must never do: wait, look at a clock of its own, or let anything leave
 //! before the journal has what brought it about.
 
-use crate::announce::Announcer;
 use crate::journal::Journal;
+use crate::state_log::Announcer;
 use crate::timers::Timers;
 use members::PeerAddress;
 use peer::edge::{Arrival, Edge};
@@ -32,11 +32,11 @@ use zab::{Snapshot, StepOutcome, Storage};
 use znode::Tree;
 
 /// What a server has around it.
-pub trait Surroundings {
+pub trait Io {
     /// The present moment, by which timers fire and datagrams are paced.
     fn now(&self) -> Instant;
     /// What the clocks say to the actor.
-    fn clocks(&mut self) -> Time;
+    fn read_clocks(&mut self) -> Time;
     /// The time since the Unix epoch, for the journal.
     fn time_of_day(&self) -> Duration;
     /// Sends a datagram to another server.
@@ -44,21 +44,21 @@ pub trait Surroundings {
     /// Sends those that were held back to leave together.
     fn flush(&mut self) {}
     /// From now on says this to the others with each beat, also while a turn takes long.
-    fn keep_saying(&mut self, hello: Greeting);
+    fn set_keepalive(&mut self, hello: Greeting);
     /// These servers hear this one, and it hears them.
-    fn set_reached(&mut self, peers: ServerSet);
+    fn set_reachable_peers(&mut self, peers: ServerSet);
     /// Tells a client something.
-    fn tell(&mut self, client: ConnectionId, output: ClientOutput);
+    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput);
     /// Has the saves of a turn written after those before them. When they are durable, the actor is to be told by [`Input::Saved`].
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
     /// From now on these are the servers to speak with.
-    fn speak_with(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
+    fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
     /// The actor says how it has reacted to an input. The log is told of that anyway.
     fn on_reaction(&mut self, _: StepOutcome) {}
     /// The actor says something to another server. Nothing has to be done for that.
-    fn on_said(&mut self, _: ServerId, _: &PeerMsg) {}
+    fn on_peer_message_sent(&mut self, _: ServerId, _: &PeerMsg) {}
     /// A turn ends in this state.
-    fn on_turn(&mut self, _: &Replica, _: &State) {}
+    fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 }
 
 /// The timer by which the actor repeats itself.
@@ -78,7 +78,7 @@ fn is_work(message: &PeerMsg) -> bool {
 
 /// The event loop of one server.
 pub struct EventLoop<S> {
-    pub around: S,
+    pub io: S,
     pub edge: Edge,
     me: ServerId,
     replica: Replica,
@@ -104,7 +104,7 @@ pub struct EventLoop<S> {
     found_in: Option<(Zxid, Zxid)>,
 }
 
-impl<S: Surroundings> EventLoop<S> {
+impl<S: Io> EventLoop<S> {
     /// Starts a server with what was recovered. The moments of its timers follow from `seed`.
     pub fn start(
         replica: Replica,
@@ -112,13 +112,13 @@ impl<S: Surroundings> EventLoop<S> {
         storage: Storage<ZooKeeper>,
         transport: Transport,
         seed: u64,
-        around: S,
+        io: S,
     ) -> Self {
         let me = replica.config().sid;
         let mut server = Self {
-            heartbeat: around.now(),
+            heartbeat: io.now(),
             has_spoken: false,
-            around,
+            io,
             edge: Edge::new(transport),
             me,
             replica,
@@ -136,7 +136,7 @@ impl<S: Surroundings> EventLoop<S> {
             found_in: None,
         };
         server.step(Input::Start(Box::new(storage)));
-        server.tell_time();
+        server.update_clock();
         server
     }
 
@@ -166,8 +166,8 @@ impl<S: Surroundings> EventLoop<S> {
 
     /// Gives the actor an input, and carries out what it wants.
     pub fn step(&mut self, input: Input) {
-        let (journal, around) = (self.journal.as_mut(), &self.around);
-        let record = journal.map(|journal| journal.begin(around.time_of_day(), &input));
+        let (journal, io) = (self.journal.as_mut(), &self.io);
+        let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
         let mut out = Out::new();
         let repeats = matches!(
             input,
@@ -185,8 +185,8 @@ impl<S: Surroundings> EventLoop<S> {
     }
 
     /// Tells the actor what the clocks say, if they say something new.
-    pub fn tell_time(&mut self) {
-        let time = self.around.clocks();
+    pub fn update_clock(&mut self) {
+        let time = self.io.read_clocks();
         if self.time != time {
             self.time = time;
             self.step(Input::Clock(time));
@@ -195,7 +195,7 @@ impl<S: Surroundings> EventLoop<S> {
 
     /// So many saves are durable. What that commits is committed now, not when this server was last told the time.
     pub fn on_saved(&mut self, count: usize) {
-        self.tell_time();
+        self.update_clock();
         self.step(Input::Saved(count));
     }
 
@@ -203,27 +203,27 @@ impl<S: Surroundings> EventLoop<S> {
     fn carry_out(&mut self, out: Out<Replica>, repeats: bool, input: &str) {
         // A read needs no look at the clock.
         let mut looked = None;
-        let mut now = |around: &S| *looked.get_or_insert_with(|| around.now());
+        let mut now = |io: &S| *looked.get_or_insert_with(|| io.now());
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
-                    self.send_to_peer(now(&self.around), to, &message, repeats);
+                    self.send_to_peer(now(&self.io), to, &message, repeats);
                 }
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
-                        self.around.tell(connection, output);
+                        self.io.send_to_client(connection, output);
                     }
                 }
                 Command::Send(_, Msg::Warning(words)) => tracing::warn!("{words}"),
                 Command::Send(_, Msg::Reaction(reaction)) => {
-                    self.around.on_reaction(reaction);
+                    self.io.on_reaction(reaction);
                     self.announcer.on_reaction(reaction, input);
                 }
                 Command::Send(
                     _,
                     Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_),
                 ) => {} // Inputs: the actor says none.
-                Command::SetTimer(timer, range) => self.set_timer(now(&self.around), timer, range),
+                Command::SetTimer(timer, range) => self.set_timer(now(&self.io), timer, range),
                 Command::CancelTimer(timer) => self.timers.cancel(&timer),
                 Command::Save(storage) => self.held.push(self.saves.next(storage)),
                 Command::ChooseRandom(..) => {} // The actor makes no choices.
@@ -250,7 +250,7 @@ impl<S: Surroundings> EventLoop<S> {
     /// server has fallen silent.
     fn hasten_heartbeat(&mut self) {
         if std::mem::take(&mut self.has_spoken) {
-            let now = self.around.now();
+            let now = self.io.now();
             let wait = self.heartbeat.saturating_duration_since(now).min(SILENCE);
             self.timers.set(now, HEARTBEAT, wait..wait);
         }
@@ -259,7 +259,7 @@ impl<S: Surroundings> EventLoop<S> {
     fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg, repeats: bool) {
         if let (Some(peer), Some(state)) = (ServerId::from_actor(to), &self.state) {
             self.has_spoken |= !repeats && is_work(message);
-            self.around.on_said(peer, message);
+            self.io.on_peer_message_sent(peer, message);
             self.edge.send(now, state.zab(), peer, message, repeats);
         }
     }
@@ -267,20 +267,20 @@ impl<S: Surroundings> EventLoop<S> {
     /// Another thread has encoded a message.
     pub fn on_encoded(&mut self, encoded: Encoded) {
         if let Some(state) = &self.state {
-            let now = self.around.now();
+            let now = self.io.now();
             self.edge.on_encoded(now, state.zab(), encoded);
         }
     }
 
     /// Takes what has come of the other servers: call it when datagrams were given to the edge.
-    pub fn take_messages(&mut self) {
-        let now = self.around.now();
+    pub fn process_peer_messages(&mut self) {
+        let now = self.io.now();
         let mut told = false;
         while let Some(state) = &self.state
             && let Some(arrival) = self.edge.next_arrival(now, self.replica.zab(), state.zab())
         {
             if !std::mem::replace(&mut told, true) {
-                self.tell_time();
+                self.update_clock();
             }
             match arrival {
                 Arrival::Message(peer, message) => {
@@ -325,10 +325,10 @@ impl<S: Surroundings> EventLoop<S> {
 
     /// The moment has come that [`Self::deadline`] has told.
     pub fn on_timers(&mut self) {
-        let now = self.around.now();
+        let now = self.io.now();
         while let Some(timer) = self.timers.take_due(now) {
             if timer == Timer::Session {
-                self.tell_time();
+                self.update_clock();
             }
             if timer == Timer::Zab(zab::Timer::Establish)
                 && let Some(until) = self.is_waited_for(now)
@@ -343,7 +343,7 @@ impl<S: Surroundings> EventLoop<S> {
             }
             self.step(Input::Timeout(timer));
         }
-        self.take_messages();
+        self.process_peer_messages();
     }
 
     /// Until when initLimit is put off, because somebody gets on.
@@ -357,34 +357,34 @@ impl<S: Surroundings> EventLoop<S> {
     }
 
     /// Ends a turn: what it has brought about is written and sent.
-    pub fn end_turn(&mut self) {
+    pub fn end_iteration(&mut self) {
         self.hasten_heartbeat();
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
         self.follow_members();
         if let Some(state) = &self.state {
-            let (around, zab) = (&mut self.around, self.replica.zab());
-            let now = around.now();
+            let (io, zab) = (&mut self.io, self.replica.zab());
+            let now = io.now();
             self.edge.transmit(now, zab, state.zab(), |to, datagram| {
-                around.send(to, datagram);
+                io.send(to, datagram);
             });
         }
-        self.around.flush();
+        self.io.flush();
         // After the datagrams: the log writer may take this processor, and the others have the longer way.
         if !self.held.is_empty() {
-            self.around.save(self.held.split_off(0));
+            self.io.save(self.held.split_off(0));
         }
         self.on_beat();
         if let Some(state) = &self.state {
             self.announcer.announce(state);
-            self.around.on_turn(&self.replica, state);
+            self.io.on_iteration_end(&self.replica, state);
         }
     }
 
     /// When [`Self::on_timers`] is to be called, if nothing happens before.
     pub fn deadline(&self) -> Instant {
-        let now = self.around.now();
+        let now = self.io.now();
         let edge = self.edge.deadline(now, self.state().zab());
         let deadlines = [self.timers.next(), edge];
         let idle = now + Duration::from_secs(60);
@@ -397,27 +397,27 @@ impl<S: Surroundings> EventLoop<S> {
         if std::mem::replace(&mut self.beat, transport.next_beat()) == transport.next_beat() {
             return;
         }
-        self.around.set_reached(transport.links.up());
+        self.io.set_reachable_peers(transport.links.up());
         let heard = transport.links.audible();
         let others = self.servers.keys().copied().filter(|peer| *peer != self.me);
-        for peer in self.silence.look(self.around.now(), others, heard) {
+        for peer in self.silence.look(self.io.now(), others, heard) {
             tracing::warn!("{}", silence::describe(peer, &self.servers));
         }
         let hello = transport.greeting(transport.links.hello());
-        self.around.keep_saying(hello);
+        self.io.set_keepalive(hello);
     }
 
     /// Says that this server stops: the others need not wait until they miss it.
-    pub fn say_goodbye(&mut self) {
-        self.around.keep_saying(Greeting::default());
+    pub fn send_shutdown_notice(&mut self) {
+        self.io.set_keepalive(Greeting::default());
         let goodbye = Hello {
             hears: ServerSet::EMPTY,
             stops: true,
             ..self.edge.transport.links.hello()
         };
         let goodbye = self.edge.transport.greeting(goodbye);
-        goodbye.say(|to, datagram| self.around.send(to, datagram));
-        self.around.flush();
+        goodbye.say(|to, datagram| self.io.send(to, datagram));
+        self.io.flush();
     }
 
     /// Speaks with those who are members by now, or are proposed to be.
@@ -446,7 +446,7 @@ impl<S: Surroundings> EventLoop<S> {
             let listed = listed.join(", ");
             tracing::info!("speaking with these servers from now on: {listed}");
         }
-        self.around.speak_with(self.me, &servers);
+        self.io.set_peers(self.me, &servers);
         let transport = &mut self.edge.transport;
         transport.set_members(servers.keys().copied().collect());
         let hosts = servers.iter();

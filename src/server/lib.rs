@@ -2,17 +2,17 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-mod announce;
-pub mod chance;
+pub mod bootstrap;
 pub mod clock;
+pub mod config_check;
 pub mod event_loop;
-mod flushes;
+mod fsync;
 pub mod journal;
-pub mod memory;
-pub mod rehearsal;
+pub mod rng;
 pub mod runtime;
 mod signals;
-mod supervisor;
+mod state_log;
+mod systemd;
 mod timers;
 
 pub use runtime::{RunError, run};

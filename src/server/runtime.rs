@@ -4,13 +4,13 @@
 //! Spec: `spec/6-server.md`, "Event loop". What it must never do: wait for a disk, say Saved before
 //! the log writer has, or go on after the disk has failed.
 
+use crate::bootstrap;
 use crate::clock::Clock;
-use crate::event_loop::{EventLoop, Surroundings};
-use crate::flushes::Flushes;
+use crate::event_loop::{EventLoop, Io};
+use crate::fsync::Flushes;
 use crate::journal::Journal;
-use crate::memory;
 use crate::signals::{Asked, Signals};
-use crate::supervisor;
+use crate::systemd;
 use config::Config;
 use members::PeerAddress;
 use metrics::ProtocolTracker;
@@ -92,7 +92,7 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
     for note in dir.notes() {
         tracing::warn!("{note}");
     }
-    memory::settle(&config, &mut dir)?;
+    bootstrap::resolve_disk_state(&config, &mut dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -142,7 +142,7 @@ async fn serve(
         .await
         .map_err(|error| RunError::Socket(error.to_string()))?;
     log_start(&config, &dir, &doors);
-    let (zab, service) = tell(&config, random()?, u64::from_ne_bytes(random()?));
+    let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let replica = Replica::new(Zab::new(zab), service);
     let journal = match journal {
         None => None,
@@ -199,7 +199,7 @@ async fn serve(
     }
     // Beside the loop: a name may take long to be found.
     spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
-    spawn_local(supervisor::tell(Arc::clone(&port)));
+    spawn_local(systemd::tell(Arc::clone(&port)));
     // As a task like the connections: else the runtime would ask the system for news whenever one of them hands over to it.
     let mut working = spawn_local(work(config, server, log_events, events));
     loop {
@@ -245,12 +245,12 @@ async fn work(
     if config.audit {
         audit::on_server("serverStart");
     }
-    let port = Arc::clone(&server.around.port);
+    let port = Arc::clone(&server.io.port);
     let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
     // A request may take long. So between two turns of clients everybody else may have as much time, and what was answered goes out.
     let mut others_until = Instant::now();
     loop {
-        end_turn(&mut server);
+        end_iteration(&mut server);
         let rests = port.has_requests() && Instant::now() < others_until;
         if rests {
             yield_now().await;
@@ -261,7 +261,7 @@ async fn work(
             alarm.as_mut().reset(deadline);
         }
         tokio::select! {
-            () = server.around.sockets.readable() => on_datagrams(&mut server),
+            () = server.io.sockets.readable() => on_datagrams(&mut server),
             () = port.requests(), if !rests => {
                 let start = Instant::now();
                 on_requests(&mut server);
@@ -271,7 +271,7 @@ async fn work(
             () = yield_now(), if rests => others_until = Instant::now(),
             event = log_events.recv() => match event {
                 Some((at, LogEvent::Saved(count))) => {
-                    if let Some(took) = server.around.flushes.on_saved(at, count) {
+                    if let Some(took) = server.io.flushes.on_saved(at, count) {
                         tell_slow_flush(&config, took);
                     }
                     server.on_saved(count);
@@ -294,25 +294,25 @@ async fn work(
         }
     }
     tracing::info!("stopping: what is queued is made durable");
-    supervisor::tell_end();
+    systemd::tell_end();
     if config.audit {
         audit::on_server("serverStop");
     }
-    server.end_turn();
-    server.say_goodbye();
+    server.end_iteration();
+    server.send_shutdown_notice();
     drop(server);
     Ok(())
 }
 
-fn end_turn(server: &mut Server) {
-    server.end_turn();
-    if let Some(audited) = server.around.audited {
+fn end_iteration(server: &mut Server) {
+    server.end_iteration();
+    if let Some(audited) = server.io.audited {
         let applied = server.state().service().applied();
         audit::on_applied(&server.state().zab().storage().history, audited, applied);
-        server.around.audited = Some(applied.max(audited));
+        server.io.audited = Some(applied.max(audited));
     }
     for encoding in server.edge.take_encodings() {
-        let sender = server.around.events.clone();
+        let sender = server.io.events.clone();
         // The loop is gone only when the server stops.
         spawn_blocking(move || drop(sender.send(Event::Encoded(encoding.run()))));
     }
@@ -352,7 +352,7 @@ fn random<const N: usize>() -> std::io::Result<[u8; N]> {
 }
 
 /// What the configuration tells the actor: the protocol, and the service.
-pub fn tell(
+pub fn actor_configs(
     config: &Config,
     entropy: [u8; SECRET_BYTES],
     incarnation: u64,
@@ -417,13 +417,13 @@ struct Machine {
 
 type Server = EventLoop<Machine>;
 
-impl Surroundings for Machine {
+impl Io for Machine {
     fn now(&self) -> Instant {
         Instant::now()
     }
 
-    fn clocks(&mut self) -> Time {
-        self.clock.look(Instant::now(), self.time_of_day())
+    fn read_clocks(&mut self) -> Time {
+        self.clock.read(Instant::now(), self.time_of_day())
     }
 
     fn time_of_day(&self) -> Duration {
@@ -439,15 +439,15 @@ impl Surroundings for Machine {
         self.sockets.flush();
     }
 
-    fn keep_saying(&mut self, hello: Greeting) {
+    fn set_keepalive(&mut self, hello: Greeting) {
         self.sockets.keep_saying(hello);
     }
 
-    fn set_reached(&mut self, peers: ServerSet) {
+    fn set_reachable_peers(&mut self, peers: ServerSet) {
         self.sockets.set_reached(peers);
     }
 
-    fn tell(&mut self, client: ConnectionId, output: ClientOutput) {
+    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
         self.port.hold(&mut self.held, client, output);
     }
 
@@ -461,11 +461,11 @@ impl Surroundings for Machine {
         self.progress.on_step_outcome(reaction);
     }
 
-    fn on_said(&mut self, to: ServerId, message: &PeerMsg) {
+    fn on_peer_message_sent(&mut self, to: ServerId, message: &PeerMsg) {
         self.progress.on_send(to, message);
     }
 
-    fn on_turn(&mut self, replica: &Replica, state: &State) {
+    fn on_iteration_end(&mut self, replica: &Replica, state: &State) {
         let has_views = self.has_views;
         let view = || has_views.then(|| state.service().view(replica.config()))?;
         self.port.end_iteration(&mut self.held, view);
@@ -478,7 +478,7 @@ impl Surroundings for Machine {
         }
     }
 
-    fn speak_with(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
+    fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         self.sockets.watch(servers);
         let own = servers.get(&me);
         if let Some(place) = own.and_then(|own| own.client.clone()) {
@@ -489,7 +489,7 @@ impl Surroundings for Machine {
 
 fn on_datagrams(server: &mut Server) {
     let (edge, now) = (&mut server.edge, Instant::now());
-    server.around.sockets.receive(BATCH, |from, datagram| {
+    server.io.sockets.receive(BATCH, |from, datagram| {
         edge.on_datagram(now, from, datagram);
     });
     let garbled = edge.take_garbled();
@@ -498,13 +498,13 @@ fn on_datagrams(server: &mut Server) {
             "{garbled} messages of peers cannot be read: do all servers run one version?"
         );
     }
-    server.take_messages();
+    server.process_peer_messages();
 }
 
 /// Takes requests of clients for a while.
 fn on_requests(server: &mut Server) {
-    server.tell_time();
-    let port = Arc::clone(&server.around.port);
+    server.update_clock();
+    let port = Arc::clone(&server.io.port);
     let start = Instant::now();
     let (mut before, mut last) = (start, None);
     while before - start < SLICE
@@ -540,13 +540,13 @@ fn status(server: &Server) -> Status {
     let (replica, state) = (server.replica(), server.state());
     let transport = &server.edge.transport;
     Status {
-        flushes: server.around.flushes.times().clone(),
-        slow_flushes: server.around.flushes.slow(),
-        start: server.around.start,
+        flushes: server.io.flushes.times().clone(),
+        slow_flushes: server.io.flushes.slow(),
+        start: server.io.start,
         valid_until: transport.proof_ends(),
-        snapshots: server.around.log.snapshot_times(),
-        protocol: server.around.progress.metrics().clone(),
-        unsaved: server.around.flushes.pending(),
+        snapshots: server.io.log.snapshot_times(),
+        protocol: server.io.progress.metrics().clone(),
+        unsaved: server.io.flushes.pending(),
         stats: replica.stats(state),
         quorum: replica.quorum(state),
         epoch: state.zab().epoch().unwrap_or(Epoch(0)),
@@ -566,8 +566,8 @@ fn on_peer_event(server: &mut Server, event: PeerEvent) {
         }
         PeerEvent::Listens(places, sockets) => {
             let servers = server.servers().clone();
-            server.around.sockets.listen(places, sockets);
-            server.around.sockets.watch(&servers);
+            server.io.sockets.listen(places, sockets);
+            server.io.sockets.watch(&servers);
         }
         PeerEvent::Proof(identity) => {
             tracing::info!("this server proves itself to the others by its new files");
@@ -596,7 +596,7 @@ mod tests {
         );
         std::fs::write(&file, format!("{text}{dirs}")).unwrap();
         let config = Config::load(&file).unwrap();
-        let (zab, service) = tell(&config, [0; SECRET_BYTES], 1);
+        let (zab, service) = actor_configs(&config, [0; SECRET_BYTES], 1);
         let timeouts = [zab.peer_timeout, zab.establish_timeout, zab.heartbeat];
         assert_eq!(timeouts.map(|time| time.as_millis()), [3000, 7000, 100]);
         let sessions = (

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/6-server.md`, "Event loop". What it must never do: fire a timer that was cancelled.
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// Deadlines by timer. There are only a few: the least is found by looking at each.
 pub struct Timers<T> {
     deadlines: BTreeMap<T, Instant>,
-    chance: Chance,
+    rng: Rng,
 }
 
 impl<T: Ord + Clone> Timers<T> {
@@ -18,14 +18,14 @@ impl<T: Ord + Clone> Timers<T> {
     pub fn new(seed: u64) -> Self {
         Self {
             deadlines: BTreeMap::new(),
-            chance: Chance::new(seed),
+            rng: Rng::new(seed),
         }
     }
 
     /// Sets or resets a timer to a moment drawn from the range.
     pub fn set(&mut self, now: Instant, timer: T, range: Range<Duration>) {
         let width = range.end.saturating_sub(range.start).as_nanos() as u64;
-        let extra = self.chance.below(width.max(1));
+        let extra = self.rng.below(width.max(1));
         let deadline = now + range.start + Duration::from_nanos(extra);
         self.deadlines.insert(timer, deadline);
     }

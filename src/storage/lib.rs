@@ -134,7 +134,7 @@ pub enum StorageError {
     },
     #[error(
         "transactions are missing at the end: zxid 0x{reached:x} was durable, in {file}, and what is left ends at zxid \
-         0x{end:x}. Put that file back as it was; or, if the other servers of the ensemble are well, run `keepright adopt \
+         0x{end:x}. Put that file back as it was; or, if the other servers of the ensemble are well, run `keepright reset-data \
          {}`, and this server learns anew from them. As the last resort remove {}: then what is missing is given up, \
          acknowledged or not",
         data_dir.display(), mark.display()

@@ -167,7 +167,7 @@ mod tests {
             }
             for _ in 0..2 {
                 let words = refusal(&layout);
-                for word in ["log.200000001", "keepright adopt", "keepright.reached"] {
+                for word in ["log.200000001", "keepright reset-data", "keepright.reached"] {
                     assert!(words.contains(word), "{words}");
                 }
             }

@@ -35,7 +35,7 @@ look() {
     }
 }
 
-wait_for '"health": "well"'
+wait_for '"health": "healthy"'
 wait_for '"read_rate": 0'
 look well
 expect '<span id="live" class="">, live</span>' "that its script runs and is answered"

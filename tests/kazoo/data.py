@@ -118,7 +118,7 @@ def who_was_used_alone_is_kept_out_until_somebody_decides(binary):
         assert servers.names(2) == expected and servers.names(1) is None
         # Somebody decides.
         servers.stop(1)
-        said = subprocess.run([servers.binary, "adopt", servers.home(1)], check=True, capture_output=True, text=True)
+        said = subprocess.run([servers.binary, "reset-data", servers.home(1)], check=True, capture_output=True, text=True)
         assert "version-2.aside-1" in said.stdout, said.stdout
         servers.start(1)
         servers.wait_serving()

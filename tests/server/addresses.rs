@@ -131,7 +131,7 @@ fn assert_done(server: &mut Server, requests: &[&Request]) {
         let Ok(mut client) = server.try_to_be_client() else {
             return false;
         };
-        let mut replies = requests.iter().map(|request| client.try_to_ask(request));
+        let mut replies = requests.iter().map(|request| client.call(request));
         replies.all(|reply| reply.is_ok_and(|reply| reply.result.is_ok()))
     };
     assert!((0..20).any(|_| is_done()), "{}", server.log());

@@ -1,109 +1,66 @@
-//! A client of one server, that says what it is told to.
+//! Test helpers around [`Connection`] that panic instead of returning I/O errors.
 
-use bytes::Bytes;
-use jute::{
-    ConnectRequest, CreateMode, Reply, Request, decode_connect_response, decode_reply,
-    encode_connect, encode_request,
-};
-use std::io::{self, Read, Write};
+use ::client::wire::{Credentials, read_frame};
+use ::client::{Connection, requests};
+use jute::{ConnectRequest, Reply, Request};
+use std::io;
 use std::net::TcpStream;
+use std::ops::{Deref, DerefMut};
 use types::Zxid;
-use znode::{Acl, AuthId, Data, Perms, SessionId};
 
-/// A client with an open session.
-pub struct Client {
-    pub stream: TcpStream,
-    pub session: SessionId,
-    pub password: Bytes,
-    pub xid: i32,
-}
+pub use requests::{create as create_with, get_data as get};
+
+/// A connection with an open session.
+pub struct Client(Connection);
 
 impl Client {
     pub fn connect(stream: TcpStream) -> Self {
         Self::try_to_connect(stream).unwrap()
     }
 
-    /// The same to a server that may close the connection meanwhile.
-    pub fn try_to_connect(mut stream: TcpStream) -> io::Result<Self> {
-        stream.write_all(&encode_connect(&new_session()))?;
-        let response = decode_connect_response(&read_message(&mut stream)?).unwrap();
-        assert_ne!(response.session, SessionId(0));
-        Ok(Self {
-            stream,
-            session: response.session,
-            password: response.password,
-            xid: 0,
-        })
+    /// Opens a session on a server that may close the connection during the handshake.
+    pub fn try_to_connect(stream: TcpStream) -> io::Result<Self> {
+        Connection::open(stream).map(Self)
     }
 
     pub fn send(&mut self, request: &Request) {
-        self.xid += 1;
-        self.stream
-            .write_all(&encode_request(self.xid, request))
-            .unwrap();
-    }
-
-    pub fn ask(&mut self, request: &Request) -> Reply {
-        self.send(request);
-        self.receive(request)
+        self.0.send(request).unwrap();
     }
 
     pub fn receive(&mut self, request: &Request) -> Reply {
-        decode_reply(&read_message(&mut self.stream).unwrap(), request).unwrap()
+        self.0.receive(request).unwrap()
     }
 
-    /// The same of a server that may close the connection meanwhile.
-    pub fn try_to_ask(&mut self, request: &Request) -> io::Result<Reply> {
-        self.xid += 1;
-        self.stream.write_all(&encode_request(self.xid, request))?;
-        let reply = read_message(&mut self.stream)?;
-        Ok(decode_reply(&reply, request).unwrap())
+    /// Sends a request and returns its reply.
+    pub fn ask(&mut self, request: &Request) -> Reply {
+        self.0.call(request).unwrap()
     }
 }
 
-pub fn new_session() -> ConnectRequest {
-    ConnectRequest {
-        protocol_version: 0,
-        last_zxid_seen: Zxid::ZERO,
-        timeout_ms: 40_000, // With the short ticks of most tests it becomes 4 s.
-        session: SessionId(0),
-        password: vec![0; 16].into(),
-        read_only: Some(false),
+impl Deref for Client {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.0
     }
+}
+
+impl DerefMut for Client {
+    fn deref_mut(&mut self) -> &mut Connection {
+        &mut self.0
+    }
+}
+
+/// Returns the handshake request for a new session. With the short ticks of most tests, the server
+/// grants a timeout of 4 s.
+pub fn new_session() -> ConnectRequest {
+    Credentials::default().connect_request(Zxid::ZERO, Connection::SESSION_TIMEOUT_MS)
 }
 
 pub fn read_message(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
-    let mut message = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut message)?;
-    Ok(message)
+    read_frame(stream, &mut Vec::new()).map(<[u8]>::to_vec)
 }
 
 pub fn create(path: &str, data: &[u8]) -> Request {
-    create_with(path, data.to_vec().into())
-}
-
-pub fn create_with(path: &str, data: Data) -> Request {
-    let anyone = AuthId {
-        scheme: "world".to_owned(),
-        id: "anyone".to_owned(),
-    };
-    Request::Create {
-        path: path.to_owned(),
-        data,
-        acl: vec![Acl {
-            perms: Perms::ALL,
-            who: anyone,
-        }],
-        mode: CreateMode::Persistent,
-        with_stat: false,
-    }
-}
-
-pub fn get(path: &str) -> Request {
-    Request::GetData {
-        path: path.to_owned(),
-        watch: false,
-    }
+    requests::create(path, data.to_vec())
 }

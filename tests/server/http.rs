@@ -157,10 +157,10 @@ fn prometheus_and_admin_commands_report_client_activity() {
     assert_eq!(monitor["server_state"], "standalone");
     let connections = command(admin, "connections");
     let connection = &connections["connections"][0];
-    assert_eq!(connection["session_id"], client.session.0);
+    assert_eq!(connection["session_id"], client.session.id.0);
     assert_eq!(connection["last_operation"], "GETD");
     let watches = command(admin, "watches_by_path");
-    assert_eq!(watches["path_to_session_ids"]["/a"][0], client.session.0);
+    assert_eq!(watches["path_to_session_ids"]["/a"][0], client.session.id.0);
     let stats = command(admin, "stats");
     assert_eq!(stats["connections"][0]["packets_received"], 5);
     assert_eq!(
@@ -257,7 +257,7 @@ fn the_status_page_of_each_server_shows_the_whole_ensemble_and_who_is_missing() 
         roles.map(str::to_owned).collect()
     };
     for (server, port) in ensemble.servers.iter_mut().zip(&ports) {
-        server.wait_until(|_| status(*port)["health"] == "well");
+        server.wait_until(|_| status(*port)["health"] == "healthy");
         // The `server.N` lines have no client ports, so a follower knows only that the other
         // follower is running.
         let all = roles(*port);

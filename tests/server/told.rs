@@ -128,7 +128,7 @@ fn the_audit_log_records_writes() {
     assert!(client.ask(&create("/a", b"")).result.is_err());
     let who = format!(
         "session=0x{:x}\tuser=127.0.0.1,ann\tip=127.0.0.1\toperation=create\tznode=/a\tznode_type=persistent",
-        client.session.0
+        client.session.id.0
     );
     let (done, refused) = (
         format!("{who}\tresult=success"),
@@ -226,7 +226,7 @@ fn listing_commands_work_only_if_whitelisted() {
         watch: true,
     };
     assert_eq!(client.ask(&watch).result, Err(ErrorCode::NoNode));
-    let session = format!("0x{:x}", client.session.0);
+    let session = format!("0x{:x}", client.session.id.0);
     assert_eq!(server.word("wchc"), format!("{session}\n\t/w\n\n"));
     let dump = server.word("dump");
     assert!(dump.ends_with(&format!("{session}:\n\t/e\n")), "{dump}");

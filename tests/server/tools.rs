@@ -55,7 +55,7 @@ fn the_tools_use_tls_and_verify_the_server() {
     drop(server.client());
     let host = format!("localhost:{port}");
     let (trust, own, other) = (pem("ca.pem"), pem("client.pem"), pem("other-ca.pem"));
-    let tls = ["--tls-trust", &trust, "--tls-own", &own];
+    let tls = ["--tls-ca", &trust, "--tls-cert", &own];
     let with =
         |command: &str, more: &[&str]| run(&[&[command], &tls[..], &[&host], more].concat(), "");
     assert_eq!(with("shell", &["create", "/a", "text"]).0, "Created /a");
@@ -63,15 +63,7 @@ fn the_tools_use_tls_and_verify_the_server() {
     assert_eq!(code, 0, "{table}{error}");
     assert_eq!(with("bench", &["--seconds", "1"]).2, 0);
     let (_, error, code) = run(
-        &[
-            "shell",
-            "--timeout",
-            "2",
-            "--tls-trust",
-            &other,
-            &host,
-            "ls",
-        ],
+        &["shell", "--timeout", "2", "--tls-ca", &other, &host, "ls"],
         "",
     );
     assert!(

@@ -7,7 +7,7 @@
 use super::chronicle::Chronicle;
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
-use server::chance::Chance;
+use server::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use types::Zxid;
@@ -181,7 +181,7 @@ impl Client {
     }
 
     /// What it does next. `floor` is what anybody has seen.
-    pub fn act(&mut self, now: Instant, chance: &mut Chance, floor: Zxid) -> Step {
+    pub fn act(&mut self, now: Instant, rng: &mut Rng, floor: Zxid) -> Step {
         if self.is_absent || now < self.stands_still_until {
             return Step::Rest;
         }
@@ -203,16 +203,16 @@ impl Client {
             true => vec![Request::Ping],
             false if is_greedy => (0..GULP)
                 .map(|_| Request::GetData {
-                    path: format!("/k{}", chance.below(SHARED)),
+                    path: format!("/k{}", rng.below(SHARED)),
                     watch: false,
                 })
                 .collect(),
-            false => (0..=chance.below(WINDOW - 1))
+            false => (0..=rng.below(WINDOW - 1))
                 .map(|_| match self.wanted.take() {
                     Some(members) => Request::Reconfig(members),
                     None => match self.plan.pop_front() {
                         Some(request) => request,
-                        None => self.by_habit(chance),
+                        None => self.by_habit(rng),
                     },
                 })
                 .collect(),
@@ -251,9 +251,9 @@ impl Client {
         bytes
     }
 
-    fn by_habit(&self, chance: &mut Chance) -> Request {
+    fn by_habit(&self, rng: &mut Rng) -> Request {
         match self.habit {
-            Habit::Anything => self.invent(chance),
+            Habit::Anything => self.invent(rng),
             Habit::Writes => Request::SetData {
                 path: "/".to_owned(),
                 data: vec![0; 1000].into(),
@@ -263,21 +263,21 @@ impl Client {
         }
     }
 
-    fn invent(&self, chance: &mut Chance) -> Request {
-        let path = match chance.below(40) {
+    fn invent(&self, rng: &mut Rng) -> Request {
+        let path = match rng.below(40) {
             0 => {
                 return Request::GetData {
                     path: CONFIG.to_owned(),
                     watch: true,
                 };
             }
-            _ => format!("/k{}", chance.below(SHARED)),
+            _ => format!("/k{}", rng.below(SHARED)),
         };
-        let length = match chance.below(60) {
-            0 => chance.below(100_000),
-            _ => chance.below(200),
+        let length = match rng.below(60) {
+            0 => rng.below(100_000),
+            _ => rng.below(200),
         };
-        let data = vec![chance.draw() as u8; length as usize];
+        let data = vec![rng.next_u64() as u8; length as usize];
         let create = |path: String, data: Vec<u8>, mode| Request::Create {
             path,
             data: data.into(),
@@ -285,25 +285,25 @@ impl Client {
             mode,
             with_stat: matches!(mode, CreateMode::Ttl(_) | CreateMode::Container),
         };
-        match chance.below(100) {
+        match rng.below(100) {
             0..25 => Request::SetData {
                 path,
                 data: data.into(),
-                version: chance.below(4) as i32 - 1,
+                version: rng.below(4) as i32 - 1,
             },
             25..40 => create(path, data, CreateMode::Persistent),
             40..48 => Request::Delete { path, version: -1 },
             48..64 => Request::GetData {
                 path,
-                watch: chance.below(2) == 0,
+                watch: rng.below(2) == 0,
             },
             64..70 => Request::Exists {
                 path,
-                watch: chance.below(2) == 0,
+                watch: rng.below(2) == 0,
             },
             70..74 => Request::GetChildren {
                 path: "/".to_owned(),
-                watch: chance.below(2) == 0,
+                watch: rng.below(2) == 0,
                 with_stat: false,
             },
             74..82 => create(format!("/e{}", self.number), data, CreateMode::Ephemeral),
@@ -318,10 +318,10 @@ impl Client {
             ]),
             92..95 => Request::Sync { path: Some(path) },
             95..97 => {
-                let ttl = TTLS_MS[chance.below(2) as usize];
+                let ttl = TTLS_MS[rng.below(2) as usize];
                 create(format!("/t{ttl}"), data, CreateMode::Ttl(ttl))
             }
-            97..99 => match chance.below(3) {
+            97..99 => match rng.below(3) {
                 0 => create("/c".to_owned(), data, CreateMode::Container),
                 1 => create("/c/x".to_owned(), data, CreateMode::Persistent),
                 _ => Request::Delete {
@@ -543,10 +543,10 @@ mod tests {
     #[test]
     fn what_a_client_invents_can_be_encoded_and_read() {
         let client = Client::new(1, Duration::from_secs(1), Instant::now());
-        let mut chance = Chance::new(1);
+        let mut rng = Rng::new(1);
         let (mut writes, mut reads) = (0, 0);
         for _ in 0..500 {
-            let request = client.invent(&mut chance);
+            let request = client.invent(&mut rng);
             // The number that every ping has will do for the others.
             let xid = PING;
             let bytes = jute::encode_request(xid, &request);

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use peer::channel::{Identity, Random};
 use rustls::crypto::{GetRandomFailed, SecureRandom};
-use server::chance::Chance;
+use server::rng::Rng;
 use std::cell::RefCell;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 pub const RANDOM: Random = &Draws;
 
 thread_local! {
-    static CHANCE: RefCell<Chance> = RefCell::new(Chance::new(0));
+    static CHANCE: RefCell<Rng> = RefCell::new(Rng::new(0));
 }
 
 #[derive(Debug)]
@@ -32,14 +32,14 @@ struct Draws;
 
 impl SecureRandom for Draws {
     fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
-        CHANCE.with_borrow_mut(|chance| bytes.fill_with(|| chance.draw() as u8));
+        CHANCE.with_borrow_mut(|rng| bytes.fill_with(|| rng.next_u64() as u8));
         Ok(())
     }
 }
 
 /// From now on they follow from this seed.
 pub fn follow(seed: u64) {
-    CHANCE.set(Chance::new(seed));
+    CHANCE.set(Rng::new(seed));
 }
 
 /// The file with the keys of an ensemble that has its directories here.
@@ -60,7 +60,7 @@ impl World {
     pub(super) fn change_keys(&mut self, keys: Vec<u8>) {
         self.write_keys(keys);
         for sid in self.sids() {
-            let after = Duration::from_millis(self.chance.below(NOTICED_MS));
+            let after = Duration::from_millis(self.rng.below(NOTICED_MS));
             self.later(after, Event::Keys(sid));
         }
     }
@@ -74,7 +74,7 @@ impl World {
         };
         match Identity::load(&proof, RANDOM) {
             Ok(identity) => self.turn(sid, |server| {
-                let now = server.around.now;
+                let now = server.io.now;
                 server.edge.transport.set_identity(now, identity);
             }),
             Err(error) => self.fail(error),

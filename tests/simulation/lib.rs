@@ -34,8 +34,8 @@ use members::Members;
 use network::Network;
 use operator::Operator;
 use peer::encoding::Encoding;
-use server::chance::Chance;
 use server::event_loop::EventLoop;
+use server::rng::Rng;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -237,9 +237,9 @@ struct Stream {
 struct World {
     began: Instant,
     now: Instant,
-    chance: Chance,
+    rng: Rng,
     /// What goes wrong when: that does not depend on what has happened.
-    plan: Chance,
+    plan: Rng,
     machines: BTreeMap<u8, Machine>,
     network: Network,
     /// How long it takes to encode a long message.
@@ -290,15 +290,15 @@ fn scratch() -> tempfile::TempDir {
 
 impl World {
     fn new(seed: u64, options: &Options) -> Self {
-        let mut chance = Chance::new(seed);
+        let mut rng = Rng::new(seed);
         let root = scratch();
         let settings = match &options.settings {
             Some(settings) => settings.clone(),
-            None => Settings::draw(&mut chance, options),
+            None => Settings::draw(&mut rng, options),
         };
         let servers = settings.servers;
-        keys::follow(chance.draw());
-        let plan = Chance::new(chance.draw());
+        keys::follow(rng.next_u64());
+        let plan = Rng::new(rng.next_u64());
         let founders = settings.founders();
         let now = Instant::now();
         let session_timeout = Duration::from_millis(settings.tick_ms * 4);
@@ -342,12 +342,12 @@ impl World {
             leaderless: Duration::ZERO,
             kept: 0,
             fingerprint: seed,
-            chance,
+            rng,
             journals: options.journals.clone(),
             root,
         };
         world.note(|| format!("{:?}", world.settings));
-        let key = world.chance.draw() as u8;
+        let key = world.rng.next_u64() as u8;
         world.write_keys(vec![key]);
         for sid in world.sids() {
             world.start(sid);
@@ -488,9 +488,9 @@ impl World {
         self.fingerprint =
             self.fingerprint.rotate_left(5) ^ bytes.len() as u64 ^ u64::from(from) << 32;
         self.turn(to, |server| {
-            let now = server.around.now;
+            let now = server.io.now;
             server.edge.on_datagram(now, address(from), &bytes);
-            server.take_messages();
+            server.process_peer_messages();
         });
     }
 
@@ -506,21 +506,17 @@ impl World {
             return;
         };
         let server = &mut process.event_loop;
-        (server.around.now, server.around.wall, server.around.truth) =
-            (now, wall, BEGINNING + elapsed);
+        (server.io.now, server.io.wall, server.io.truth) = (now, wall, BEGINNING + elapsed);
         act(server);
-        server.end_turn();
+        server.end_iteration();
         let encodings = server.edge.take_encodings();
-        for peer in server.around.peers.take().into_iter().flatten() {
+        for peer in server.io.peers.take().into_iter().flatten() {
             server.edge.transport.set_address(peer, address(peer.0));
         }
         process.wake = server.deadline();
-        let around = &mut server.around;
-        let (sent, told) = (
-            std::mem::take(&mut around.sent),
-            std::mem::take(&mut around.told),
-        );
-        let saves = std::mem::take(&mut around.saves);
+        let io = &mut server.io;
+        let (sent, told) = (std::mem::take(&mut io.sent), std::mem::take(&mut io.told));
+        let saves = std::mem::take(&mut io.saves);
         let (life, flush) = (process.life, machine.flush);
         let writes = process.queue(saves);
         let state = process.event_loop.state();
@@ -556,7 +552,7 @@ impl World {
             let ServerId(to) = sid_at(to);
             self.remember(sid, to, &datagram);
             let link = (sid, to);
-            let arrivals = self.network.carry(now, &mut self.chance, link, datagram);
+            let arrivals = self.network.carry(now, &mut self.rng, link, datagram);
             for (after, bytes) in arrivals.into_iter().flatten() {
                 let event = Event::Datagram {
                     from: sid,
@@ -583,35 +579,35 @@ impl World {
         }
         self.chronicle.forget(sid);
         let times = (wall(elapsed, machine.skew_ms), BEGINNING + elapsed);
-        match machine.start(now, times, &mut self.chance) {
+        match machine.start(now, times, &mut self.rng) {
             Ok(()) => self.turn(sid, |_| ()),
             Err(error) => self.fail(format!("server {sid} does not start: {error}")),
         }
     }
 
     fn restart_later(&mut self, sid: u8) {
-        let after = Duration::from_millis(self.chance.below(4000));
+        let after = Duration::from_millis(self.rng.below(4000));
         self.later(after, Event::Start(sid));
     }
 
     fn kill(&mut self, sid: u8) {
-        let chance = &mut self.chance;
+        let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
-            machine.kill(chance);
+            machine.kill(rng);
         }
         self.break_connections(sid);
     }
 
     fn cut_power(&mut self, sid: u8) {
-        let chance = &mut self.chance;
+        let rng = &mut self.rng;
         if let Some(machine) = self.machines.get_mut(&sid) {
-            machine.cut_power(chance);
+            machine.cut_power(rng);
         }
         self.break_connections(sid);
     }
 
     fn write_snapshot_later(&mut self, sid: u8) {
-        let after = Duration::from_millis(self.chance.below(500));
+        let after = Duration::from_millis(self.rng.below(500));
         if let Some(process) = &self.machines[&sid].process {
             let life = process.life;
             self.later(after, Event::Snapshot { sid, life });

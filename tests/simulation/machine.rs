@@ -11,11 +11,11 @@ use ::port::scheduler::Scheduler;
 use config::Config;
 use members::PeerAddress;
 use peer::transport::Greeting;
-use server::chance::Chance;
+use server::bootstrap;
 use server::clock::Clock;
-use server::event_loop::{EventLoop, Surroundings};
+use server::event_loop::{EventLoop, Io};
 use server::journal::Journal;
-use server::memory;
+use server::rng::Rng;
 use service::clock::Time;
 use service::sessions::secret::SECRET_BYTES;
 use service::{ClientOutput, Replica, ZooKeeper};
@@ -87,17 +87,17 @@ impl Settings {
     };
 
     /// Those of a run.
-    pub fn draw(chance: &mut Chance, options: &Options) -> Self {
-        let servers = [3, 3, 3, 5][chance.below(4) as usize];
+    pub fn draw(rng: &mut Rng, options: &Options) -> Self {
+        let servers = [3, 3, 3, 5][rng.below(4) as usize];
         let drawn = Self {
             servers,
-            observers: u8::from(servers > 3 && chance.below(2) == 0),
-            tick_ms: [200, 500, 2000][chance.below(3) as usize],
-            snap_count: [50, 500, 100_000][chance.below(3) as usize],
-            reconfigures: chance.below(3) == 0,
-            encrypts: chance.below(3) == 0,
-            max_counter: [u32::MAX, u32::MAX, 1000, 50][chance.below(4) as usize],
-            logs_apart: chance.below(3) == 0,
+            observers: u8::from(servers > 3 && rng.below(2) == 0),
+            tick_ms: [200, 500, 2000][rng.below(3) as usize],
+            snap_count: [50, 500, 100_000][rng.below(3) as usize],
+            reconfigures: rng.below(3) == 0,
+            encrypts: rng.below(3) == 0,
+            max_counter: [u32::MAX, u32::MAX, 1000, 50][rng.below(4) as usize],
+            logs_apart: rng.below(3) == 0,
             compresses: false,
             variant: options.variant,
         };
@@ -130,13 +130,13 @@ pub struct Around {
     pub peers: Option<Vec<ServerId>>,
 }
 
-impl Surroundings for Around {
+impl Io for Around {
     fn now(&self) -> Instant {
         self.now
     }
 
-    fn clocks(&mut self) -> Time {
-        self.clock.look(self.now, self.wall)
+    fn read_clocks(&mut self) -> Time {
+        self.clock.read(self.now, self.wall)
     }
 
     fn time_of_day(&self) -> Duration {
@@ -148,9 +148,9 @@ impl Surroundings for Around {
     }
 
     /// No turn takes long here.
-    fn keep_saying(&mut self, _: Greeting) {}
+    fn set_keepalive(&mut self, _: Greeting) {}
 
-    fn set_reached(&mut self, _: ServerSet) {}
+    fn set_reachable_peers(&mut self, _: ServerSet) {}
 
     fn on_reaction(&mut self, reaction: StepOutcome) {
         if let StepOutcome::Ignored(why) = reaction {
@@ -158,7 +158,7 @@ impl Surroundings for Around {
         }
     }
 
-    fn tell(&mut self, client: ConnectionId, output: ClientOutput) {
+    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
         self.told.push((client, output));
     }
 
@@ -166,7 +166,7 @@ impl Surroundings for Around {
         self.saves.extend(saves);
     }
 
-    fn speak_with(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
+    fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         let others = servers.keys().copied().filter(|id| *id != me);
         self.peers = Some(others.collect());
     }
@@ -287,7 +287,7 @@ impl Machine {
         &mut self,
         now: Instant,
         times: (Duration, Duration),
-        chance: &mut Chance,
+        rng: &mut Rng,
     ) -> Result<(), String> {
         self.disk.arm(Plan::None);
         self.lacks_descriptors = false;
@@ -298,14 +298,14 @@ impl Machine {
         for note in dir.notes() {
             tracing::warn!("{note}");
         }
-        memory::settle(&config, &mut dir).map_err(refused)?;
-        let entropy = [chance.draw() as u8; SECRET_BYTES];
-        let (mut zab, service) = server::runtime::tell(&config, entropy, chance.draw());
+        bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
+        let entropy = [rng.next_u64() as u8; SECRET_BYTES];
+        let (mut zab, service) = server::runtime::actor_configs(&config, entropy, rng.next_u64());
         zab.variant = self.settings.variant;
         zab.max_counter = self.settings.max_counter;
         let replica = Replica::new(Zab::new(zab), service);
         let storage = Storage {
-            incarnation: chance.draw().max(1),
+            incarnation: rng.next_u64().max(1),
             ..dir.storage().clone()
         };
         let journal = self
@@ -313,9 +313,9 @@ impl Machine {
             .as_ref()
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
-        let transport = server::runtime::transport(&config, chance.draw(), keys::RANDOM)?;
+        let transport = server::runtime::transport(&config, rng.next_u64(), keys::RANDOM)?;
         let (wall, truth) = times;
-        let around = Around {
+        let io = Around {
             now,
             wall,
             truth,
@@ -327,12 +327,12 @@ impl Machine {
         };
         let throttling = &config.throttling;
         let scheduler = Scheduler::new(throttling.outstanding, throttling.at_a_time);
-        let seed = chance.draw();
+        let seed = rng.next_u64();
         let end = dir.take_end();
-        let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, around);
+        let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, io);
         event_loop.set_recovered_state(end);
         self.process = Some(Process {
-            life: chance.draw(),
+            life: rng.next_u64(),
             event_loop,
             port: Port::new(scheduler, now),
             log: Log::new(dir),
@@ -344,21 +344,21 @@ impl Machine {
     }
 
     /// Ends the process, as kill -9 does. The log writer may be in the middle of its work.
-    pub fn kill(&mut self, chance: &mut Chance) {
+    pub fn kill(&mut self, rng: &mut Rng) {
         let Some(mut process) = self.process.take() else {
             return;
         };
-        if chance.below(2) == 0 {
+        if rng.below(2) == 0 {
             // As many calls to the operating system happen as the chance says.
-            let last = chance.below(12) as usize;
+            let last = rng.below(12) as usize;
             self.disk.arm(Plan::Last(last, Fault::Fails));
-            if chance.below(4) == 0 {
+            if rng.below(4) == 0 {
                 process.log.write_snapshot();
             }
             // Nobody hears whether it has succeeded.
             let _ = process.log.save(process.queue.drain(..));
         }
-        self.stands_still_until = process.event_loop.around.now;
+        self.stands_still_until = process.event_loop.io.now;
         self.buffered = 0;
     }
 
@@ -374,10 +374,10 @@ impl Machine {
     }
 
     /// Cuts the power: what was not flushed may be lost in part, also in the middle, as where sectors are written in another order.
-    pub fn cut_power(&mut self, chance: &mut Chance) {
-        self.kill(chance);
+    pub fn cut_power(&mut self, rng: &mut Rng) {
+        self.kill(rng);
         let left = self.root.join((self.generation + 1).to_string());
-        let mut choose = |below: usize| chance.below(below as u64) as usize;
+        let mut choose = |below: usize| rng.below(below as u64) as usize;
         self.disk.power_cut(&mut choose, true, &left);
         fs::create_dir_all(&left).expect("the directory of a run can be written");
         self.use_next(&left);
@@ -402,7 +402,7 @@ impl Machine {
         self.use_next(&dir);
     }
 
-    /// Puts the data of the machine, which does not run, aside, as `keepright adopt` does.
+    /// Puts the data of the machine, which does not run, aside, as `keepright reset-data` does.
     pub fn adopt(&mut self) {
         let layout = storage::Layout::from(&self.configure());
         let moved = layout.put_aside();

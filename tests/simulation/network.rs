@@ -1,6 +1,6 @@
 //! The simulated network between servers: it loses, repeats, delays, reorders and damages datagrams, and links may be narrow, or cut one way.
 
-use server::chance::Chance;
+use server::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -65,27 +65,27 @@ impl Network {
     pub fn carry(
         &mut self,
         now: Instant,
-        chance: &mut Chance,
+        rng: &mut Rng,
         link: (u8, u8),
         datagram: Vec<u8>,
     ) -> [Option<(Duration, Vec<u8>)>; 2] {
         *self.sent_to.entry(link.1).or_default() += datagram.len();
         let swallows = |(sid, longest)| sid == link.1 && datagram.len() > longest;
         let is_cut = self.cut.contains(&link) || self.black_hole.is_some_and(swallows);
-        if is_cut || chance.below(1000) < self.loss {
+        if is_cut || rng.below(1000) < self.loss {
             return [None, None];
         }
         let Some(wait) = self.wait(now, link, datagram.len()) else {
             return [None, None];
         };
-        let again = (chance.below(1000) < self.repetition).then(|| datagram.clone());
+        let again = (rng.below(1000) < self.repetition).then(|| datagram.clone());
         [Some(datagram), again].map(|copy| {
             let mut copy = copy?;
-            if !copy.is_empty() && chance.below(1000) < self.damage {
-                let bit = chance.below(8 * copy.len() as u64) as usize;
+            if !copy.is_empty() && rng.below(1000) < self.damage {
+                let bit = rng.below(8 * copy.len() as u64) as usize;
                 copy[bit / 8] ^= 1 << (bit % 8);
             }
-            let extra = chance.below(self.jitter.as_nanos().max(1) as u64);
+            let extra = rng.below(self.jitter.as_nanos().max(1) as u64);
             Some((wait + self.delay + Duration::from_nanos(extra), copy))
         })
     }

@@ -188,8 +188,8 @@ impl World {
     pub(super) fn stop(&mut self, sid: u8) {
         self.note(|| format!("server {sid} is stopped"));
         self.turn(sid, |server| {
-            server.end_turn();
-            server.say_goodbye();
+            server.end_iteration();
+            server.send_shutdown_notice();
         });
         self.machine(sid).stop();
         self.break_connections(sid);
@@ -242,9 +242,9 @@ impl World {
             return;
         }
         let present: Vec<u8> = members.servers().keys().map(|id| id.0).collect();
-        let any = present[self.chance.below(present.len() as u64) as usize];
+        let any = present[self.rng.below(present.len() as u64) as usize];
         let (joins, leaves) = [(true, false), (false, true), (true, true), (false, false)]
-            [self.chance.below(4) as usize];
+            [self.rng.below(4) as usize];
         let newcomer = match joins {
             true => match self.outsider() {
                 Some(sid) => Some(sid),
@@ -252,7 +252,7 @@ impl World {
             },
             false => None,
         };
-        let observes = self.chance.below(4) == 0;
+        let observes = self.rng.below(4) == 0;
         let joining = match newcomer {
             Some(sid) => line(sid, observes),
             None if leaves => String::new(),
@@ -285,7 +285,7 @@ impl World {
             version: -1,
         };
         let replaces = Step::Replace(Box::new((wanted, asked)));
-        let goes = leaves && self.chance.below(2) == 0;
+        let goes = leaves && self.rng.below(2) == 0;
         self.instruct(
             [replaces]
                 .into_iter()
@@ -302,7 +302,7 @@ impl World {
         });
         let mut free: Vec<u8> = free.map(|machine| machine.sid).collect();
         free.extend((self.machines.len() < MACHINES).then(|| self.machines.len() as u8 + 1));
-        let choice = self.chance.below(free.len().max(1) as u64);
+        let choice = self.rng.below(free.len().max(1) as u64);
         free.get(choice as usize).copied()
     }
 

@@ -23,7 +23,7 @@ impl World {
     pub(super) fn run(&mut self, turmoil: Duration) {
         // A session wants to hear of its client.
         let longest = self.session_timeout.as_millis() as u64 / 4;
-        self.thinks_ms = PACES_MS[self.chance.below(3) as usize].min(longest);
+        self.thinks_ms = PACES_MS[self.rng.below(3) as usize].min(longest);
         self.go(Duration::from_secs(2));
         let kinds = self.draw_kinds();
         self.note(|| format!("what may go wrong: {kinds:?}"));

@@ -88,7 +88,7 @@ impl World {
         port.free = now + took;
         let stream = usize::from(Id::from(id)) as u64;
         self.turn(sid, |server| {
-            server.tell_time();
+            server.update_clock();
             server.step(Input::Client(stream, input));
         });
         self.go_on(sid);

@@ -56,7 +56,7 @@ impl World {
 
     /// Somebody without the key sends what another ensemble says to itself, as if it came from this one.
     pub(super) fn forge_datagrams(&mut self) {
-        let seed = self.chance.draw();
+        let seed = self.rng.next_u64();
         let echo = story::aside(|| {
             let mut other = World::new(seed, &Options::default());
             other.go(ELSEWHERE);
@@ -68,7 +68,7 @@ impl World {
 
     fn throw_in(&mut self, Echo(datagrams): Echo) {
         for (from, to, bytes) in datagrams {
-            let after = Duration::from_micros(self.chance.below(500_000));
+            let after = Duration::from_micros(self.rng.below(500_000));
             if self.machines.contains_key(&to) {
                 let buffered = false;
                 let event = Event::Datagram {
@@ -84,7 +84,7 @@ impl World {
 
     /// A member comes back with the data of another ensemble; or one of another ensemble, at an address of its own, takes this one for its own.
     pub(super) fn bring_stranger(&mut self, member: u8) {
-        let (seed, takes_place) = (self.chance.draw(), self.chance.below(2) == 0);
+        let (seed, takes_place) = (self.rng.next_u64(), self.rng.below(2) == 0);
         let copy = self.root.path().join(format!("stranger-{seed}"));
         // Its data lie where a server of this ensemble looks for its own.
         let options = Options {

@@ -119,13 +119,13 @@ impl World {
     }
 
     pub(super) fn on_client(&mut self, number: usize) {
-        let thinks = Duration::from_millis(1 + self.chance.below(self.thinks_ms));
+        let thinks = Duration::from_millis(1 + self.rng.below(self.thinks_ms));
         self.later(thinks, Event::Client(number));
         let (now, floor) = (self.now, self.chronicle.seen);
-        match self.clients[number].act(now, &mut self.chance, floor) {
+        match self.clients[number].act(now, &mut self.rng, floor) {
             Step::Rest => {}
             Step::Connect(greeting) => {
-                let any = 1 + self.chance.below(self.machines.len() as u64) as u8;
+                let any = 1 + self.rng.below(self.machines.len() as u64) as u8;
                 let sid = self.clients[number].server.unwrap_or(any);
                 let Some(process) = &self.machines[&sid].process else {
                     return; // Nobody listens there: it tries another one soon.

@@ -9,7 +9,7 @@ use super::trials::create;
 use super::{BEGINNING, CONNECTIONS, scratch};
 use bytes::Bytes;
 use jute::{ConnectRequest, Request, Response};
-use server::chance::Chance;
+use server::rng::Rng;
 use service::{ClientInput, ClientOutput, Input};
 use stateright::actor::Id;
 use std::collections::VecDeque;
@@ -60,12 +60,12 @@ struct Ensemble {
 /// # Errors
 /// If there is no leader, or a write fails.
 pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
-    let (root, mut chance, now) = (scratch(), Chance::new(1), Instant::now());
+    let (root, mut rng, now) = (scratch(), Rng::new(1), Instant::now());
     let settings = Settings::PLAIN;
     let mut servers = Vec::new();
     for sid in 1..=settings.servers {
         let mut machine = Machine::new(sid, &settings, settings.founders(), root.path(), None, now);
-        machine.start(now, (BEGINNING, BEGINNING), &mut chance)?;
+        machine.start(now, (BEGINNING, BEGINNING), &mut rng)?;
         servers.push(Server {
             machine,
             datagrams: Vec::new(),
@@ -166,33 +166,33 @@ impl Ensemble {
         let saved = process.write_log().map_err(|error| error.to_string())?;
         let server = &mut process.event_loop;
         let (now, time) = (self.now, BEGINNING + self.elapsed);
-        (server.around.now, server.around.wall, server.around.truth) = (now, time, time);
+        (server.io.now, server.io.wall, server.io.truth) = (now, time, time);
         for (from, datagram) in datagrams.drain(..) {
             server.edge.on_datagram(now, from, &datagram);
         }
-        server.take_messages();
+        server.process_peer_messages();
         if saved > 0 {
             server.on_saved(saved);
         }
         if server.deadline() <= now {
             server.on_timers();
         }
-        server.tell_time();
+        server.update_clock();
         for (client, input) in requests.drain(..requests.len().min(AT_A_TIME)) {
             server.step(Input::Client(client, input));
         }
-        server.end_turn();
+        server.end_iteration();
         for encoding in server.edge.take_encodings() {
             server.on_encoded(encoding.run());
         }
-        for peer in server.around.peers.take().into_iter().flatten() {
+        for peer in server.io.peers.take().into_iter().flatten() {
             server.edge.transport.set_address(peer, address(peer.0));
         }
         let (sent, told) = (
-            std::mem::take(&mut server.around.sent),
-            std::mem::take(&mut server.around.told),
+            std::mem::take(&mut server.io.sent),
+            std::mem::take(&mut server.io.told),
         );
-        let saves = std::mem::take(&mut server.around.saves);
+        let saves = std::mem::take(&mut server.io.saves);
         process.queue(saves);
         for (to, datagram) in sent {
             self.toll.datagrams += 1;

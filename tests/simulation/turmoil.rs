@@ -4,7 +4,7 @@
 
 use super::network::Network;
 use super::{PACES_MS, World, story};
-use server::chance::Chance;
+use server::rng::Rng;
 use std::time::Duration;
 use storage::simulated::{Fault, Plan};
 
@@ -142,14 +142,14 @@ impl World {
     /// when some are left out.
     pub(super) fn suffer(&mut self, kinds: Vec<Kind>, duration: Duration) {
         let end = self.now + duration;
-        let mut plan = Chance::new(self.plan.draw());
+        let mut plan = Rng::new(self.plan.next_u64());
         for number in 1.. {
             if self.now >= end || self.failure.is_some() || kinds.is_empty() {
                 return;
             }
             self.go(Duration::from_millis(20 + plan.below(2980)));
             let kind = kinds[plan.below(kinds.len() as u64) as usize];
-            let own = Chance::new(plan.draw());
+            let own = Rng::new(plan.next_u64());
             if self.part.leaves_out(number) {
                 continue;
             }
@@ -161,18 +161,18 @@ impl World {
             }
             *self.faults.entry(kind).or_default() += 1;
             story::on_fault(number);
-            let chance = std::mem::replace(&mut self.chance, own);
+            let rng = std::mem::replace(&mut self.rng, own);
             self.strike(kind);
-            self.chance = chance;
+            self.rng = rng;
         }
     }
 
     fn millis(&mut self, from: u64, to: u64) -> Duration {
-        Duration::from_millis(from + self.chance.below(to - from))
+        Duration::from_millis(from + self.rng.below(to - from))
     }
 
     fn any_server(&mut self) -> u8 {
-        1 + self.chance.below(self.machines.len() as u64) as u8
+        1 + self.rng.below(self.machines.len() as u64) as u8
     }
 
     fn strike(&mut self, kind: Kind) {
@@ -184,10 +184,10 @@ impl World {
     pub(super) fn strike_at(&mut self, kind: Kind, sid: u8, lasts: Duration) {
         match kind {
             Kind::Weather => {
-                let (loss, repetition) = (self.chance.below(300), self.chance.below(200));
-                let damage = self.chance.below(20);
+                let (loss, repetition) = (self.rng.below(300), self.rng.below(200));
+                let damage = self.rng.below(20);
                 let (delay, jitter) = (self.millis(0, 40), self.millis(0, 150));
-                let bandwidth = BANDWIDTHS[self.chance.below(4) as usize];
+                let bandwidth = BANDWIDTHS[self.rng.below(4) as usize];
                 self.note(|| format!("of 1,000 datagrams {loss} are lost, {repetition} repeated, {damage} damaged; {delay:?} + {jitter:?} under way; {bandwidth:?} bytes a second"));
                 self.network = Network {
                     loss,
@@ -203,12 +203,12 @@ impl World {
             }
             Kind::Links | Kind::Isolation => {
                 let sids: Vec<u8> = self.machines.keys().copied().collect();
-                let one_way = self.chance.below(3) == 0;
+                let one_way = self.rng.below(3) == 0;
                 for from in &sids {
                     for to in &sids {
                         let cut = match kind {
                             Kind::Isolation => *from == sid || (*to == sid && !one_way),
-                            _ => self.chance.below(3) == 0,
+                            _ => self.rng.below(3) == 0,
                         };
                         if cut {
                             self.network.cut.insert((*from, *to));
@@ -246,13 +246,13 @@ impl World {
                 self.cut_all_power();
             }
             Kind::DiskError => {
-                let call = self.chance.below(8) as usize;
-                let fault = DISK_FAULTS[self.chance.below(4) as usize];
+                let call = self.rng.below(8) as usize;
+                let fault = DISK_FAULTS[self.rng.below(4) as usize];
                 self.note(|| format!("the disk of server {sid}: {fault:?} at call {call}"));
                 self.machine(sid).break_disk(Plan::Once(call, fault));
             }
             Kind::DiskFull => {
-                let room = self.chance.below(5000) as usize;
+                let room = self.rng.below(5000) as usize;
                 self.note(|| format!("the disk of server {sid} has room for {room} bytes"));
                 self.machine(sid).break_disk(Plan::Full(room));
             }
@@ -264,7 +264,7 @@ impl World {
             }
             Kind::Clock => {
                 const HOUR_MS: u64 = 3_600_000;
-                let skew = self.chance.below(4 * HOUR_MS) as i64 - 2 * HOUR_MS as i64;
+                let skew = self.rng.below(4 * HOUR_MS) as i64 - 2 * HOUR_MS as i64;
                 self.note(|| format!("the clock of server {sid} is {skew} ms wrong"));
                 self.machine(sid).skew_ms = skew;
             }
@@ -281,14 +281,14 @@ impl World {
                 self.break_connections(sid);
             }
             Kind::SilentClient => {
-                let client = self.chance.below(self.clients.len() as u64) as usize;
+                let client = self.rng.below(self.clients.len() as u64) as usize;
                 let lasts = self.session_timeout * 3;
                 self.note(|| format!("client {client} stands still for {lasts:?}"));
                 self.clients[client].stands_still_until = self.now + lasts;
             }
             Kind::DeafClient | Kind::HalfRequest | Kind::GreedyClient => {
-                let number = self.chance.below(self.clients.len() as u64) as usize;
-                let (until, reads) = (self.now + lasts, self.chance.below(2) == 0);
+                let number = self.rng.below(self.clients.len() as u64) as usize;
+                let (until, reads) = (self.now + lasts, self.rng.below(2) == 0);
                 self.note(|| format!("{kind:?}: client {number}, for {lasts:?}"));
                 let client = &mut self.clients[number];
                 match kind {

@@ -1,12 +1,12 @@
-//! The commands of `zkCli.sh` with their arguments.
+//! The commands and arguments of the shell, which follow ZooKeeper's `zkCli.sh`.
 
 use clap::{Parser, Subcommand};
 
-/// One line of the shell.
+/// The commands of the keepright shell.
 #[derive(Parser)]
 #[command(no_binary_name = true, override_usage = "COMMAND [ARGUMENTS]...")]
 pub struct Line {
-    /// Print the answer as JSON.
+    /// Print the result as JSON.
     #[arg(long, global = true)]
     pub json: bool,
     #[command(subcommand)]
@@ -18,13 +18,13 @@ pub struct Line {
 pub enum Command {
     /// List the children of a znode.
     Ls {
-        /// With its stat.
+        /// Also print the stat.
         #[arg(short)]
         stat: bool,
-        /// Tell when that changes.
+        /// Set a watch on the children.
         #[arg(short)]
         watch: bool,
-        /// All that is below it.
+        /// List all descendants.
         #[arg(short = 'R')]
         recursive: bool,
         #[arg(default_value = "/")]
@@ -32,39 +32,40 @@ pub enum Command {
     },
     /// Print the data of a znode.
     Get {
-        /// With its stat.
+        /// Also print the stat.
         #[arg(short)]
         stat: bool,
-        /// Tell when that changes.
+        /// Set a watch on the data.
         #[arg(short)]
         watch: bool,
         path: String,
     },
     /// Print the stat of a znode.
     Stat {
-        /// Tell when the znode changes, or is there.
+        /// Set a watch that fires when the znode is created, changed or deleted.
         #[arg(short)]
         watch: bool,
         path: String,
     },
-    /// Make a znode.
+    /// Create a znode.
     Create {
-        /// Give it a number at the end of its name.
+        /// Append a sequence number to the name.
         #[arg(short)]
         sequential: bool,
-        /// It goes when this session ends.
+        /// Create an ephemeral znode, which is deleted when this session ends.
         #[arg(short, conflicts_with_all = ["container", "ttl"])]
         ephemeral: bool,
-        /// It goes some time after its last child.
+        /// Create a container znode, which is deleted some time after its last child.
         #[arg(short, conflicts_with_all = ["sequential", "ttl"])]
         container: bool,
-        /// It goes when it has had no change and no child for so many milliseconds.
+        /// Create a TTL znode, which is deleted when it has no children and has not changed for
+        /// this long.
         #[arg(short, value_name = "MILLISECONDS", value_parser = clap::value_parser!(i64).range(1..))]
         ttl: Option<i64>,
         path: String,
         #[arg(allow_hyphen_values = true)]
         data: Option<String>,
-        /// Who may do what: scheme:id:cdrwa,...; everybody everything if it is not given.
+        /// The ACL, as scheme:id:cdrwa,... By default, every client has all permissions.
         acl: Option<String>,
     },
     /// Change the data of a znode.
@@ -72,7 +73,7 @@ pub enum Command {
         /// Print the stat.
         #[arg(short)]
         stat: bool,
-        /// Only if it has this version.
+        /// Fail unless the znode has this version. -1 matches any version.
         #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
         version: i32,
         path: String,
@@ -81,219 +82,218 @@ pub enum Command {
     },
     /// Delete a znode that has no children.
     Delete {
-        /// Only if it has this version.
+        /// Fail unless the znode has this version. -1 matches any version.
         #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
         version: i32,
         path: String,
     },
-    /// Delete a znode with all that is below it.
+    /// Delete a znode and all its descendants.
     Deleteall { path: String },
-    /// Print who may do what with a znode.
+    /// Print the ACL of a znode.
     GetAcl {
-        /// With its stat.
+        /// Also print the stat.
         #[arg(short)]
         stat: bool,
         path: String,
     },
-    /// Say who may do what with a znode.
+    /// Replace the ACL of a znode.
     SetAcl {
         /// Print the stat.
         #[arg(short)]
         stat: bool,
-        /// Only if its ACL has this version.
+        /// Fail unless the ACL has this version. -1 matches any version.
         #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
         version: i32,
-        /// The same for all that is below it.
+        /// Also replace the ACLs of all descendants.
         #[arg(short = 'R')]
         recursive: bool,
         path: String,
-        /// scheme:id:cdrwa,...
+        /// The ACL, as scheme:id:cdrwa,...
         acl: String,
     },
-    /// Wait until this server has what was committed before.
+    /// Wait until the connected server has applied all earlier commits.
     Sync {
         #[arg(default_value = "/")]
         path: String,
     },
-    /// Prove who you are, as in: addauth digest user:password
+    /// Authenticate, for example: addauth digest user:password
     Addauth {
         scheme: String,
         auth: Option<String>,
     },
-    /// Print who you have proved to be.
+    /// Print the authenticated identities of this connection.
     Whoami,
     /// Print the members of the ensemble.
     Config {
-        /// Only where clients are served.
+        /// Print only the version and the client addresses.
         #[arg(short)]
         clients: bool,
-        /// With the stat.
+        /// Also print the stat.
         #[arg(short)]
         stat: bool,
-        /// Tell when they change.
+        /// Set a watch on the configuration.
         #[arg(short)]
         watch: bool,
     },
-    /// Replace members of the ensemble.
+    /// Change the members of the ensemble.
     #[command(group(clap::ArgGroup::new("change").args(["members", "file", "add", "remove"]).multiple(true).required(true)))]
     Reconfig {
         /// Print the stat.
         #[arg(short)]
         stat: bool,
-        /// Only if the list has this version (hexadecimal, as config prints it).
+        /// Fail unless the configuration has this version (hexadecimal, as `config` prints it).
         #[arg(short, value_name = "VERSION")]
         version: Option<String>,
-        /// All members from now on: N=host:port:port;clientPort,...
+        /// The complete new list of members: N=host:port:port;clientPort,...
         #[arg(long, conflicts_with_all = ["file", "add", "remove"])]
         members: Option<String>,
-        /// A file with lines server.N=...: all members from now on.
+        /// A file with the complete new list of members, as server.N=... lines.
         #[arg(long, conflicts_with_all = ["add", "remove"])]
         file: Option<std::path::PathBuf>,
-        /// Those who join: N=host:port:port;clientPort,...
+        /// The members to add: N=host:port:port;clientPort,...
         #[arg(long)]
         add: Option<String>,
-        /// Those who leave: N,...
+        /// The ids of the members to remove: N,...
         #[arg(long)]
         remove: Option<String>,
     },
-    /// Limit what there may be below a path.
+    /// Set a quota on a subtree.
     Setquota {
         #[command(flatten)]
         limits: Limits,
         path: String,
     },
-    /// Print the limits of a path, and what there is.
+    /// Print the quota and the current usage of a subtree.
     Listquota { path: String },
-    /// Remove limits: all of them, or those that are named.
+    /// Remove the selected limits of a quota, or all of them if none is selected.
     Delquota {
-        /// That of znodes.
+        /// Remove the soft limit on the number of znodes.
         #[arg(short = 'n')]
         count: bool,
-        /// That of bytes.
+        /// Remove the soft limit on bytes.
         #[arg(short = 'b')]
         bytes: bool,
-        /// The hard one of znodes.
+        /// Remove the hard limit on the number of znodes.
         #[arg(short = 'N')]
         count_hard: bool,
-        /// The hard one of bytes.
+        /// Remove the hard limit on bytes.
         #[arg(short = 'B')]
         bytes_hard: bool,
         path: String,
     },
-    /// Count all that is below a znode.
+    /// Count the descendants of a znode.
     GetAllChildrenNumber { path: String },
-    /// List the ephemerals of this session.
+    /// List the ephemeral znodes of this session.
     GetEphemerals {
         #[arg(default_value = "/")]
         path: String,
     },
-    /// Tell of every change of a znode, until it is removed.
+    /// Set a persistent watch, which reports every change until it is removed.
     AddWatch {
-        /// PERSISTENT for the znode alone, PERSISTENT_RECURSIVE for all that is below it, too.
+        /// PERSISTENT watches only the znode. PERSISTENT_RECURSIVE also watches its descendants.
         #[arg(short, default_value = "PERSISTENT_RECURSIVE", value_parser = ["PERSISTENT", "PERSISTENT_RECURSIVE"])]
         mode: String,
         path: String,
     },
-    /// Remove watches of a znode: all of them, or those that are named.
+    /// Remove the watches on a znode.
     Removewatches {
-        /// Those of its children.
+        /// Remove only child watches.
         #[arg(short, group = "kind")]
         children: bool,
-        /// Those of its data.
+        /// Remove only data watches.
         #[arg(short, group = "kind")]
         data: bool,
-        /// All of them.
+        /// Remove all watches (the default).
         #[arg(short, group = "kind")]
         all: bool,
         path: String,
     },
     /// Print the version of this program.
     Version,
-    /// End the session, and with it its ephemerals.
+    /// Close the session, which deletes its ephemeral znodes, and exit.
     #[command(visible_aliases = ["exit", "close"])]
     Quit,
 }
 
-/// Limits of a quota; a hard one is enforced if the servers have `enforceQuota=true`.
+/// The limits of a quota. Servers enforce hard limits only if `enforceQuota=true`.
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
 pub struct Limits {
-    /// How many znodes, beyond which the servers' logs complain.
+    /// The soft limit on the number of znodes. Servers log a warning when it is exceeded.
     #[arg(short = 'n', value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(0..))]
     pub count: Option<i64>,
-    /// How many bytes of data.
+    /// The soft limit on bytes of data.
     #[arg(short = 'b', value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
     pub bytes: Option<i64>,
-    /// How many znodes there can be.
+    /// The hard limit on the number of znodes.
     #[arg(short = 'N', value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(0..))]
     pub count_hard: Option<i64>,
-    /// How many bytes of data there can be.
+    /// The hard limit on bytes of data.
     #[arg(short = 'B', value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
     pub bytes_hard: Option<i64>,
 }
 
-/// ZooKeeper's command line has these words with one dash.
-pub fn with_two_dashes(word: &str) -> String {
-    match word {
-        "-members" | "-file" | "-add" | "-remove" => format!("-{word}"),
-        _ => word.to_owned(),
+/// Converts the long options that `zkCli.sh` writes with one dash to the form that clap expects.
+pub fn with_two_dashes(token: &str) -> String {
+    match token {
+        "-members" | "-file" | "-add" | "-remove" => format!("-{token}"),
+        _ => token.to_owned(),
     }
 }
 
-/// A word of a line.
+/// One token of a command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Word<'a> {
-    /// Without its marks.
+pub struct Token<'a> {
+    /// The text without its quotes.
     pub text: &'a str,
-    /// Where it begins in the line, with its mark.
+    /// The byte offset of the token in the line, including its opening quote.
     pub start: usize,
-    /// The quotation mark that it begins with.
-    pub mark: Option<char>,
-    /// Whether something ends it: a blank, or the second mark.
+    /// The opening quote, if the token has one.
+    pub quote: Option<char>,
+    /// Whether whitespace or a closing quote ends the token.
     pub is_closed: bool,
 }
 
-/// The words of a line, as `zkCli.sh` parts them: what begins with a quotation mark goes to the next one, and all other marks are data. So
-/// `set /a {"b":1}` needs none.
-pub fn words(line: &str) -> Vec<Word<'_>> {
-    let (mut words, mut at) = (Vec::new(), 0);
+/// Splits a line into tokens as `zkCli.sh` does.
+///
+/// A token that starts with a quote extends to the matching quote. Quotes inside a token are data,
+/// so `set /a {"b":1}` needs no quoting.
+pub fn tokens(line: &str) -> Vec<Token<'_>> {
+    let (mut tokens, mut at) = (Vec::new(), 0);
     loop {
         let rest = line[at..].trim_start();
         let start = line.len() - rest.len();
         let Some(first) = rest.chars().next() else {
-            return words;
+            return tokens;
         };
-        let mark = Some(first).filter(|first| matches!(first, '"' | '\''));
-        let inner = &rest[mark.map_or(0, char::len_utf8)..];
-        let end = match mark {
-            Some(mark) => inner.find(mark),
+        let quote = Some(first).filter(|first| matches!(first, '"' | '\''));
+        let inner = &rest[quote.map_or(0, char::len_utf8)..];
+        let end = match quote {
+            Some(quote) => inner.find(quote),
             None => inner.find(char::is_whitespace),
         };
         let text = &inner[..end.unwrap_or(inner.len())];
-        words.push(Word {
+        tokens.push(Token {
             text,
             start,
-            mark,
+            quote,
             is_closed: end.is_some(),
         });
-        // What ends it is one byte long, or a blank that is passed over.
+        // Skip a closing quote, which is one byte. The next iteration skips whitespace.
         at = line.len() - inner.len() + text.len();
-        at += usize::from(mark.is_some() && end.is_some());
+        at += usize::from(quote.is_some() && end.is_some());
     }
 }
 
-/// The same without where they are.
-///
-/// # Errors
-/// If a quotation mark has no second one.
+/// Returns the text of each token, or an error if a quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
-    let words = words(line).into_iter();
-    let texts = words.map(|word| match word.mark {
-        Some(mark) if !word.is_closed => {
-            let text = word.text;
-            Err(format!("there is no second {mark} after {mark}{text}"))
+    let tokens = tokens(line).into_iter();
+    let texts = tokens.map(|token| match token.quote {
+        Some(quote) if !token.is_closed => {
+            let text = token.text;
+            Err(format!("missing closing {quote} after {quote}{text}"))
         }
-        _ => Ok(word.text.to_owned()),
+        _ => Ok(token.text.to_owned()),
     });
     texts.collect()
 }
@@ -304,21 +304,21 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn lines_are_parted_as_by_zookeepers_command_line() {
+    fn splits_lines_like_zkcli() {
         let expected = ["set", "/a b", "{\"c\":1}", "", "it's"];
         let line = " set '/a b'  {\"c\":1} \"\" it's ";
         assert_eq!(split(line).unwrap(), expected);
         assert_eq!(split("  ").unwrap(), [""; 0]);
         let error = split("get \"/a b").unwrap_err();
-        assert_eq!(error, "there is no second \" after \"/a b");
+        assert_eq!(error, "missing closing \" after \"/a b");
     }
 
     #[test]
-    fn the_arguments_make_sense_and_options_may_stand_anywhere() {
+    fn parses_negative_data_and_rejects_conflicting_options() {
         Line::command().debug_assert();
         let line = Line::try_parse_from(split("set -v 3 /a -5").unwrap()).unwrap();
         let Command::Set { version, data, .. } = line.command else {
-            panic!("it is a set");
+            panic!("expected a set command");
         };
         assert_eq!((version, data.as_str()), (3, "-5"));
         assert!(Line::try_parse_from(["create", "-e", "-c", "/a"]).is_err());

@@ -1,20 +1,20 @@
-//! What the commands do.
+//! The implementation of the shell's commands.
 
 use super::arguments::Command;
-use super::show::{self, Shown};
-use super::{Shell, Trouble, failed};
+use super::output::{self, Output};
+use super::{CommandError, Shell, failed};
 use jute::{CreateMode, Reconfiguration, Request, Response};
 use serde_json::{Map, Value, json};
 use storage::dump::{acl_names, insert_data};
 use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 use znode::{Acl, Data, Stat};
 
-/// How many requests are sent before their answers are waited for.
-const AT_A_TIME: usize = 256;
+/// The number of requests that recursive commands pipeline before they wait for the replies.
+const BATCH_SIZE: usize = 256;
 
 impl Shell {
-    /// Does a command.
-    pub(super) fn run(&self, command: &Command) -> Result<Shown, Trouble> {
+    /// Runs one command and returns its output.
+    pub(super) fn run(&self, command: &Command) -> Result<Output, CommandError> {
         match command {
             Command::Ls {
                 recursive: true,
@@ -26,8 +26,14 @@ impl Shell {
             } => self.list(path, *stat, *watch),
             Command::Get { stat, watch, path } => self.get(path, *stat, *watch),
             Command::Stat { watch, path } => {
-                let (own, watch) = (self.path(path)?, *watch);
-                match self.ask(path, Request::Exists { path: own, watch })? {
+                let (full_path, watch) = (self.path(path)?, *watch);
+                match self.call(
+                    path,
+                    Request::Exists {
+                        path: full_path,
+                        watch,
+                    },
+                )? {
                     Response::Stat(stat) => Ok(with_stat(path, &stat, true)),
                     other => Err(unexpected(&other)),
                 }
@@ -63,26 +69,32 @@ impl Shell {
                     data: data.clone().into_bytes().into(),
                     version: *version,
                 };
-                match self.ask(path, request)? {
+                match self.call(path, request)? {
                     Response::Stat(changed) => Ok(with_stat(path, &changed, *stat)),
                     other => Err(unexpected(&other)),
                 }
             }
             Command::Delete { version, path } => {
-                let (own, version) = (self.path(path)?, *version);
-                self.ask(path, Request::Delete { path: own, version })?;
-                Ok(Shown::new("", json!({"path": path})))
+                let (full_path, version) = (self.path(path)?, *version);
+                self.call(
+                    path,
+                    Request::Delete {
+                        path: full_path,
+                        version,
+                    },
+                )?;
+                Ok(Output::new("", json!({"path": path})))
             }
             Command::Deleteall { path } => self.delete_all(path),
             Command::GetAcl { stat, path } => {
-                let own = self.path(path)?;
-                match self.ask(path, Request::GetAcl { path: own })? {
-                    Response::Acl(acl, found) => {
-                        let mut text = show::acl(&acl);
+                let full_path = self.path(path)?;
+                match self.call(path, Request::GetAcl { path: full_path })? {
+                    Response::Acl(acl, node_stat) => {
+                        let mut text = output::acl(&acl);
                         if *stat {
-                            text = format!("{text}\n{}", show::stat(&found));
+                            text = format!("{text}\n{}", output::stat(&node_stat));
                         }
-                        Ok(Shown::new(
+                        Ok(Output::new(
                             text,
                             json!({"path": path, "acl": acl_names(&acl)}),
                         ))
@@ -98,19 +110,19 @@ impl Shell {
                 acl,
             } => self.set_acl(path, acl, *version, *recursive, *stat),
             Command::Sync { path } => {
-                let own = Some(self.path(path)?);
-                self.ask(path, Request::Sync { path: own })?;
-                Ok(Shown::new("Sync is OK", json!({"path": path})))
+                let full_path = Some(self.path(path)?);
+                self.call(path, Request::Sync { path: full_path })?;
+                Ok(Output::new("Sync is OK", json!({"path": path})))
             }
             Command::Addauth { scheme, auth } => {
                 let request = Request::Auth {
                     scheme: scheme.clone(),
                     auth: auth.clone().unwrap_or_default().into_bytes().into(),
                 };
-                self.ask(scheme, request)?;
-                Ok(Shown::new("", json!({"scheme": scheme})))
+                self.call(scheme, request)?;
+                Ok(Output::new("", json!({"scheme": scheme})))
             }
-            Command::Whoami => match self.ask("/", Request::WhoAmI)? {
+            Command::Whoami => match self.call("/", Request::WhoAmI)? {
                 Response::WhoAmI(clients) => {
                     let lines = clients.iter();
                     let lines = lines.map(|client| format!("\n{}: {}", client.scheme, client.user));
@@ -118,7 +130,7 @@ impl Shell {
                     let json =
                         json.map(|client| json!({"scheme": client.scheme, "user": client.user}));
                     let text = "Auth scheme: User".to_owned() + &lines.collect::<String>();
-                    Ok(Shown::new(text, json.collect()))
+                    Ok(Output::new(text, json.collect()))
                 }
                 other => Err(unexpected(&other)),
             },
@@ -136,30 +148,31 @@ impl Shell {
                 remove,
             } => {
                 let members = match (members, file) {
-                    (Some(members), _) => lines_of(members),
-                    (None, Some(file)) => std::fs::read_to_string(file)
-                        .map_err(|error| Trouble::Failed(format!("{}: {error}", file.display())))?,
+                    (Some(members), _) => with_server_prefix(members),
+                    (None, Some(file)) => std::fs::read_to_string(file).map_err(|error| {
+                        CommandError::Failed(format!("{}: {error}", file.display()))
+                    })?,
                     (None, None) => String::new(),
                 };
                 let version = version.as_deref().map(|text| {
                     let digits = text.trim_start_matches("0x");
                     let known = i64::from_str_radix(digits, 16);
-                    known.map_err(|_| Trouble::Misused(format!("`{text}` is no version")))
+                    known.map_err(|_| CommandError::Usage(format!("invalid version `{text}`")))
                 });
                 let change = Reconfiguration {
-                    joining: add.as_deref().map(lines_of).unwrap_or_default(),
+                    joining: add.as_deref().map(with_server_prefix).unwrap_or_default(),
                     leaving: remove.clone().unwrap_or_default(),
                     members,
                     version: version.transpose()?.unwrap_or(-1),
                 };
-                match self.ask(znode::CONFIG, Request::Reconfig(change))? {
+                match self.call(znode::CONFIG, Request::Reconfig(change))? {
                     Response::Data(config, changed) => {
                         let config = String::from_utf8_lossy(&config);
                         let mut text = format!("Committed new configuration:\n{config}");
                         if *stat {
-                            text = format!("{text}\n{}", show::stat(&changed));
+                            text = format!("{text}\n{}", output::stat(&changed));
                         }
-                        Ok(Shown::new(text, json!({"config": config})))
+                        Ok(Output::new(text, json!({"config": config})))
                     }
                     other => Err(unexpected(&other)),
                 }
@@ -179,14 +192,14 @@ impl Shell {
                     (*count_hard, COUNT_HARD),
                     (*bytes_hard, BYTES_HARD),
                 ];
-                let named = all.iter().filter(|(is_named, _)| *is_named);
-                let named: Vec<&str> = named.map(|(_, name)| *name).collect();
-                self.delete_quota(path, &named)
+                let selected = all.iter().filter(|(is_selected, _)| *is_selected);
+                let selected: Vec<&str> = selected.map(|(_, name)| *name).collect();
+                self.delete_quota(path, &selected)
             }
             Command::GetAllChildrenNumber { path } => {
-                let own = self.path(path)?;
-                match self.ask(path, Request::GetAllChildrenNumber { path: own })? {
-                    Response::Count(count) => Ok(Shown::new(
+                let full_path = self.path(path)?;
+                match self.call(path, Request::GetAllChildrenNumber { path: full_path })? {
+                    Response::Count(count) => Ok(Output::new(
                         count.to_string(),
                         json!({"path": path, "count": count}),
                     )),
@@ -195,23 +208,24 @@ impl Shell {
             }
             Command::GetEphemerals { path } => {
                 let prefix = self.path(path)?;
-                match self.ask(path, Request::GetEphemerals { prefix })? {
+                match self.call(path, Request::GetEphemerals { prefix })? {
                     Response::Ephemerals(paths) => {
-                        let paths: Vec<&str> = paths.iter().map(|path| self.seen(path)).collect();
-                        Ok(Shown::new(paths.join("\n"), json!({"ephemerals": paths})))
+                        let paths: Vec<&str> =
+                            paths.iter().map(|path| self.client_path(path)).collect();
+                        Ok(Output::new(paths.join("\n"), json!({"ephemerals": paths})))
                     }
                     other => Err(unexpected(&other)),
                 }
             }
             Command::AddWatch { mode, path } => {
-                let own = self.path(path)?;
+                let full_path = self.path(path)?;
                 let recursive = mode == "PERSISTENT_RECURSIVE";
                 let request = Request::AddWatch {
-                    path: own,
+                    path: full_path,
                     mode: recursive.into(),
                 };
-                self.ask(path, request)?;
-                Ok(Shown::new("", json!({"path": path, "mode": mode})))
+                self.call(path, request)?;
+                Ok(Output::new("", json!({"path": path, "mode": mode})))
             }
             Command::Removewatches {
                 children,
@@ -224,114 +238,109 @@ impl Shell {
                     (_, true) => 2,
                     _ => 3,
                 };
-                let own = self.path(path)?;
-                self.ask(path, Request::RemoveWatches { path: own, kind })?;
-                Ok(Shown::new("", json!({"path": path})))
+                let full_path = self.path(path)?;
+                self.call(
+                    path,
+                    Request::RemoveWatches {
+                        path: full_path,
+                        kind,
+                    },
+                )?;
+                Ok(Output::new("", json!({"path": path})))
             }
-            // Who asks for commands or takes them from a pipe ends before this.
-            Command::Quit => Ok(Shown::new("", json!({}))),
+            // The interactive and the piped mode handle `quit` before they get here.
+            Command::Quit => Ok(Output::new("", json!({}))),
             Command::Version => {
                 let version = concat!("keepright ", env!("CARGO_PKG_VERSION"));
-                Ok(Shown::new(version, json!({"version": version})))
+                Ok(Output::new(version, json!({"version": version})))
             }
         }
     }
 
-    /// Asks; `path` is what an error names.
-    pub(super) fn ask(&self, path: &str, request: Request) -> Result<Response, Trouble> {
+    /// Sends a request and returns its response. An error message refers to `path`.
+    pub(super) fn call(&self, path: &str, request: Request) -> Result<Response, CommandError> {
         self.session
-            .ask(request)
+            .call(request)
             .map_err(|failure| failed(&failure, path))
     }
 
-    /// The path that the servers know, below what counts as the root here.
-    pub(super) fn whole(&self, path: &str) -> String {
-        match (self.root.as_str(), path) {
+    /// Prepends the chroot to an absolute path.
+    pub(super) fn server_path(&self, path: &str) -> String {
+        match (self.chroot.as_str(), path) {
             ("", path) => path.to_owned(),
-            (root, "/") => root.to_owned(),
-            (root, path) => format!("{root}{path}"),
+            (chroot, "/") => chroot.to_owned(),
+            (chroot, path) => format!("{chroot}{path}"),
         }
     }
 
-    /// The same of a path that somebody has typed.
-    pub(super) fn path(&self, path: &str) -> Result<String, Trouble> {
-        match path.starts_with('/') {
-            true => Ok(self.whole(path)),
-            false => Err(Trouble::Misused(format!(
-                "Path must start with / character: {path}"
-            ))),
+    /// Checks that a path from the user is absolute, and prepends the chroot.
+    pub(super) fn path(&self, path: &str) -> Result<String, CommandError> {
+        if !path.starts_with('/') {
+            let problem = format!("Path must start with / character: {path}");
+            return Err(CommandError::Usage(problem));
         }
+        Ok(self.server_path(path))
     }
 
-    /// A path of the servers, as it is seen here.
-    fn seen<'a>(&self, path: &'a str) -> &'a str {
-        match path.strip_prefix(&self.root) {
+    /// Removes the chroot from a path that a server returned.
+    fn client_path<'a>(&self, path: &'a str) -> &'a str {
+        match path.strip_prefix(&self.chroot) {
             Some("") => "/",
             Some(path) => path,
             None => path,
         }
     }
 
-    fn list(&self, path: &str, stat: bool, watch: bool) -> Result<Shown, Trouble> {
+    fn list(&self, path: &str, stat: bool, watch: bool) -> Result<Output, CommandError> {
         let request = Request::GetChildren {
             path: self.path(path)?,
             watch,
             with_stat: true,
         };
-        let Response::ChildrenAndStat(mut children, found) = self.ask(path, request)? else {
-            return Err(Trouble::Failed(
-                "the server answers something else".to_owned(),
-            ));
+        let (mut children, node_stat) = match self.call(path, request)? {
+            Response::ChildrenAndStat(children, node_stat) => (children, node_stat),
+            other => return Err(unexpected(&other)),
         };
         children.sort();
         let mut text = format!("[{}]", children.join(", "));
         let mut json = json!({"path": path, "children": children});
         if stat {
-            text = format!("{text}\n{}", show::stat(&found));
-            json["stat"] = show::stat_fields(&found).into();
+            text = format!("{text}\n{}", output::stat(&node_stat));
+            json["stat"] = output::stat_fields(&node_stat).into();
         }
-        Ok(Shown::new(text, json))
+        Ok(Output::new(text, json))
     }
 
-    fn list_all(&self, path: &str) -> Result<Shown, Trouble> {
-        let own = self.path(path)?;
-        let below = self.below(&own)?;
-        if below.is_empty() {
-            // It may not be there.
-            self.ask(
-                path,
-                Request::Exists {
-                    path: own.clone(),
-                    watch: false,
-                },
-            )?;
+    fn list_all(&self, path: &str) -> Result<Output, CommandError> {
+        let full_path = self.path(path)?;
+        let descendants = self.descendants(&full_path)?;
+        if descendants.is_empty() {
+            // Report an error if the znode does not exist.
+            self.call(path, client::requests::exists(&full_path))?;
         }
-        let mut all: Vec<&str> = [&own]
+        let mut all: Vec<&str> = [&full_path]
             .into_iter()
-            .chain(&below)
-            .map(|path| self.seen(path))
+            .chain(&descendants)
+            .map(|path| self.client_path(path))
             .collect();
         all.sort_by(|one, other| one.split('/').cmp(other.split('/')));
-        Ok(Shown::new(
+        Ok(Output::new(
             all.join("\n"),
             json!({"path": path, "paths": all}),
         ))
     }
 
-    /// All paths below one, each after that of its parent. What goes meanwhile is left out.
-    pub(super) fn below(&self, own: &str) -> Result<Vec<String>, Trouble> {
-        let mut all = vec![own.to_owned()];
+    /// Returns all descendants of a znode, parents before children. Ignores znodes that are deleted
+    /// during the traversal.
+    pub(super) fn descendants(&self, full_path: &str) -> Result<Vec<String>, CommandError> {
+        let mut all = vec![full_path.to_owned()];
         let mut begin = 0;
         while begin < all.len() {
-            let end = all.len().min(begin + AT_A_TIME);
-            let requests = all[begin..end].iter().map(|path| Request::GetChildren {
-                path: path.clone(),
-                watch: false,
-                with_stat: false,
-            });
-            let answers = self.session.ask_all(requests);
-            for (index, answer) in (begin..end).zip(answers) {
-                match answer {
+            let end = all.len().min(begin + BATCH_SIZE);
+            let requests = all[begin..end].iter().map(client::requests::get_children);
+            let results = self.session.call_all(requests);
+            for (index, result) in (begin..end).zip(results) {
+                match result {
                     Ok(Response::Children(children)) => {
                         let parent = all[index].clone();
                         all.extend(
@@ -340,8 +349,8 @@ impl Shell {
                                 .map(|child| znode::path::join(&parent, child)),
                         );
                     }
-                    Err(failure) if failure != super::MISSING => {
-                        return Err(failed(&failure, self.seen(&all[index])));
+                    Err(failure) if failure != super::NO_NODE => {
+                        return Err(failed(&failure, self.client_path(&all[index])));
                     }
                     _ => {}
                 }
@@ -352,23 +361,30 @@ impl Shell {
         Ok(all)
     }
 
-    fn get(&self, path: &str, stat: bool, watch: bool) -> Result<Shown, Trouble> {
-        let own = self.path(path)?;
-        match self.ask(path, Request::GetData { path: own, watch })? {
-            Response::Data(data, found) => {
-                let mut text = match data.is_null() {
-                    true => b"null".to_vec(),
-                    false => data.to_vec(),
+    fn get(&self, path: &str, stat: bool, watch: bool) -> Result<Output, CommandError> {
+        let full_path = self.path(path)?;
+        match self.call(
+            path,
+            Request::GetData {
+                path: full_path,
+                watch,
+            },
+        )? {
+            Response::Data(data, node_stat) => {
+                let mut text = if data.is_null() {
+                    b"null".to_vec()
+                } else {
+                    data.to_vec()
                 };
                 if stat {
                     text.push(b'\n');
-                    text.extend(show::stat(&found).into_bytes());
+                    text.extend(output::stat(&node_stat).into_bytes());
                 }
                 let mut json = Map::new();
                 json.insert("path".to_owned(), path.into());
                 insert_data(&mut json, &data);
-                json.extend(show::stat_fields(&found));
-                Ok(Shown::new(text, json.into()))
+                json.extend(output::stat_fields(&node_stat));
+                Ok(Output::new(text, json.into()))
             }
             other => Err(unexpected(&other)),
         }
@@ -380,12 +396,12 @@ impl Shell {
         data: Option<&str>,
         acl: Option<&str>,
         mode: CreateMode,
-    ) -> Result<Shown, Trouble> {
+    ) -> Result<Output, CommandError> {
         let request = Request::Create {
             path: self.path(path)?,
             data: data.map_or(Data::NULL, |data| data.as_bytes().to_vec().into()),
             acl: match acl {
-                Some(acl) => show::parse_acl(acl).map_err(Trouble::Misused)?,
+                Some(acl) => output::parse_acl(acl).map_err(CommandError::Usage)?,
                 None => znode::acl::open_unsafe().to_vec(),
             },
             mode,
@@ -394,40 +410,40 @@ impl Shell {
                 CreateMode::Container | CreateMode::Ttl(_) | CreateMode::SequentialTtl(_)
             ),
         };
-        match self.ask(path, request)? {
-            Response::Path(made) | Response::PathAndStat(made, _) => {
-                let made = self.seen(&made);
-                Ok(Shown::new(format!("Created {made}"), json!({"path": made})))
+        match self.call(path, request)? {
+            Response::Path(created) | Response::PathAndStat(created, _) => {
+                let created = self.client_path(&created);
+                Ok(Output::new(
+                    format!("Created {created}"),
+                    json!({"path": created}),
+                ))
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    fn delete_all(&self, path: &str) -> Result<Shown, Trouble> {
-        let own = self.path(path)?;
-        if own == "/" {
-            let why = "the root cannot be deleted: name what is to go";
-            return Err(Trouble::Misused(why.to_owned()));
+    fn delete_all(&self, path: &str) -> Result<Output, CommandError> {
+        let full_path = self.path(path)?;
+        if full_path == "/" {
+            let why = "cannot delete the root; specify a path below it";
+            return Err(CommandError::Usage(why.to_owned()));
         }
-        let mut all = self.below(&own)?;
-        all.insert(0, own);
-        // What is below goes first.
+        let mut all = self.descendants(&full_path)?;
+        all.insert(0, full_path);
+        // Delete children before their parents.
         all.reverse();
-        for some in all.chunks(AT_A_TIME) {
-            let requests = some.iter().map(|path| Request::Delete {
-                path: path.clone(),
-                version: -1,
-            });
-            for (gone, answer) in some.iter().zip(self.session.ask_all(requests)) {
-                match answer {
-                    Err(failure) if failure != super::MISSING || all.len() == 1 => {
-                        return Err(failed(&failure, self.seen(gone)));
+        for batch in all.chunks(BATCH_SIZE) {
+            let requests = batch.iter().map(client::requests::delete);
+            for (target, result) in batch.iter().zip(self.session.call_all(requests)) {
+                match result {
+                    Err(failure) if failure != super::NO_NODE || all.len() == 1 => {
+                        return Err(failed(&failure, self.client_path(target)));
                     }
                     _ => {}
                 }
             }
         }
-        Ok(Shown::new("", json!({"path": path, "deleted": all.len()})))
+        Ok(Output::new("", json!({"path": path, "deleted": all.len()})))
     }
 
     fn set_acl(
@@ -437,81 +453,78 @@ impl Shell {
         version: i32,
         recursive: bool,
         stat: bool,
-    ) -> Result<Shown, Trouble> {
-        let acl: Vec<Acl> = show::parse_acl(acl).map_err(Trouble::Misused)?;
-        let own = self.path(path)?;
-        let below = match recursive {
-            true => self.below(&own)?,
-            false => Vec::new(),
+    ) -> Result<Output, CommandError> {
+        let acl: Vec<Acl> = output::parse_acl(acl).map_err(CommandError::Usage)?;
+        let full_path = self.path(path)?;
+        let descendants = if recursive {
+            self.descendants(&full_path)?
+        } else {
+            Vec::new()
         };
         let mut last = None;
-        for own in below.into_iter().chain([own]) {
+        for full_path in descendants.into_iter().chain([full_path]) {
             let request = Request::SetAcl {
-                path: own.clone(),
+                path: full_path.clone(),
                 acl: acl.clone(),
                 version,
             };
-            last = Some(self.ask(self.seen(&own), request)?);
+            last = Some(self.call(self.client_path(&full_path), request)?);
         }
         match last {
             Some(Response::Stat(changed)) => Ok(with_stat(path, &changed, stat)),
-            _ => Ok(Shown::new("", json!({"path": path}))),
+            _ => Ok(Output::new("", json!({"path": path}))),
         }
     }
 
-    fn config(&self, clients: bool, stat: bool, watch: bool) -> Result<Shown, Trouble> {
+    fn config(&self, clients: bool, stat: bool, watch: bool) -> Result<Output, CommandError> {
         let path = znode::CONFIG.to_owned();
-        let Response::Data(config, found) =
-            self.ask(znode::CONFIG, Request::GetData { path, watch })?
-        else {
-            return Err(Trouble::Failed(
-                "the server answers something else".to_owned(),
-            ));
-        };
+        let (config, node_stat) =
+            match self.call(znode::CONFIG, Request::GetData { path, watch })? {
+                Response::Data(config, node_stat) => (config, node_stat),
+                other => return Err(unexpected(&other)),
+            };
         let config = String::from_utf8_lossy(&config).into_owned();
-        let mut text = match clients {
-            false => config.clone(),
-            true => {
-                let version = config
-                    .lines()
-                    .find_map(|line| line.strip_prefix("version="));
-                let places = config.lines().filter(|line| line.starts_with("server."));
-                let places: Vec<&str> = places
-                    .filter_map(|line| Some(line.split_once(';')?.1))
-                    .collect();
-                format!("{} {}", version.unwrap_or_default(), places.join(","))
-            }
+        let mut text = if clients {
+            let version = config
+                .lines()
+                .find_map(|line| line.strip_prefix("version="));
+            let servers = config.lines().filter(|line| line.starts_with("server."));
+            let addresses: Vec<&str> = servers
+                .filter_map(|line| Some(line.split_once(';')?.1))
+                .collect();
+            format!("{} {}", version.unwrap_or_default(), addresses.join(","))
+        } else {
+            config.clone()
         };
         if stat {
-            text = format!("{text}\n{}", show::stat(&found));
+            text = format!("{text}\n{}", output::stat(&node_stat));
         }
-        Ok(Shown::new(text, json!({"config": config})))
+        Ok(Output::new(text, json!({"config": config})))
     }
 }
 
-/// A change that was made: the stat is printed if that was asked for.
-fn with_stat(path: &str, stat: &Stat, is_asked: bool) -> Shown {
+/// Returns the output of a command that yields a stat. The text contains the stat only on request.
+fn with_stat(path: &str, stat: &Stat, is_requested: bool) -> Output {
     let mut json = Map::new();
     json.insert("path".to_owned(), Value::from(path));
-    json.extend(show::stat_fields(stat));
-    let text = match is_asked {
-        true => show::stat(stat),
-        false => String::new(),
+    json.extend(output::stat_fields(stat));
+    let text = if is_requested {
+        output::stat(stat)
+    } else {
+        String::new()
     };
-    Shown::new(text, json.into())
+    Output::new(text, json.into())
 }
 
-/// `1=host:...,2=host:...` as the lines that the servers want.
-fn lines_of(members: &str) -> String {
+/// Adds the prefix `server.` to each entry of a comma-separated list of members that lacks it.
+fn with_server_prefix(members: &str) -> String {
     let lines = members
         .split(',')
-        .map(|member| match member.starts_with("server.") {
-            true => member.to_owned(),
-            false => format!("server.{member}"),
-        });
+        .map(|member| member.strip_prefix("server.").unwrap_or(member));
+    let lines = lines.map(|member| format!("server.{member}"));
     lines.collect::<Vec<_>>().join(",")
 }
 
-fn unexpected(response: &Response) -> Trouble {
-    Trouble::Failed(format!("the server answers something else: {response:?}"))
+fn unexpected(response: &Response) -> CommandError {
+    CommandError::Failed(format!("unexpected response from the server: {response:?}"))
 }

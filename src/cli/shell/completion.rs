@@ -1,9 +1,9 @@
-//! Completes commands and paths.
+//! Tab completion of commands and znode paths.
 
 use super::Shell;
-use super::arguments::{Line, Word, words};
+use super::arguments::{Line, Token, tokens};
 use clap::CommandFactory;
-use jute::{Request, Response};
+use jute::Response;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
@@ -11,7 +11,7 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 use std::rc::Rc;
 
-/// Asks the ensemble for what may follow.
+/// Completes command names, and completes paths by listing children on the server.
 pub struct Completion(pub Rc<Shell>);
 
 impl Completer for Completion {
@@ -24,40 +24,39 @@ impl Completer for Completion {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
         let before = &line[..position];
-        let words = words(before);
+        let tokens = tokens(before);
         let nothing = Ok((position, Vec::new()));
-        let (is_first, word) = match words.split_last() {
+        let (is_first, token) = match tokens.split_last() {
             None => return Ok((position, commands(""))),
             Some((last, others)) => (others.is_empty(), *last),
         };
-        if word.is_closed {
+        if token.is_closed {
             return nothing;
         }
         if is_first {
-            return Ok((word.start, commands(word.text)));
+            return Ok((token.start, commands(token.text)));
         }
-        let Some((parent, name)) = word.text.rsplit_once('/') else {
+        let Some((parent, name)) = token.text.rsplit_once('/') else {
             return nothing;
         };
-        if !word.text.starts_with('/') {
+        if !token.text.starts_with('/') {
             return nothing;
         }
-        let request = Request::GetChildren {
-            path: self.0.whole(if parent.is_empty() { "/" } else { parent }),
-            watch: false,
-            with_stat: false,
-        };
-        let Ok(Response::Children(mut children)) = self.0.session.ask(request) else {
+        let parent_path = self
+            .0
+            .server_path(if parent.is_empty() { "/" } else { parent });
+        let request = client::requests::get_children(parent_path);
+        let Ok(Response::Children(mut children)) = self.0.session.call(request) else {
             return nothing;
         };
         children.retain(|child| child.starts_with(name));
         children.sort();
-        let paths = children.iter().map(|child| quoted(word, parent, child));
-        Ok((word.start, paths.collect()))
+        let paths = children.iter().map(|child| quoted(token, parent, child));
+        Ok((token.start, paths.collect()))
     }
 }
 
-/// The commands that begin so.
+/// Returns the commands whose names begin with `start`.
 fn commands(start: &str) -> Vec<String> {
     let commands = Line::command();
     let names = commands.get_subcommands().map(|command| command.get_name());
@@ -65,14 +64,16 @@ fn commands(start: &str) -> Vec<String> {
     names.map(|name| format!("{name} ")).collect()
 }
 
-/// The path of a child in place of a word: within the mark that somebody has begun with, or within one if it has blanks. The second mark
-/// is left to who types, for the path may go on.
-fn quoted(word: Word<'_>, parent: &str, child: &str) -> String {
+/// Returns the path of a child as the replacement for `token`.
+///
+/// Keeps an opening quote that the user typed, and adds one if the path contains whitespace. Adds
+/// no closing quote, because the user may want to extend the path.
+fn quoted(token: Token<'_>, parent: &str, child: &str) -> String {
     let path = format!("{parent}/{child}");
     let needed = path.contains(char::is_whitespace);
     let other = if path.contains('\'') { '"' } else { '\'' };
-    match word.mark.or(needed.then_some(other)) {
-        Some(mark) => format!("{mark}{path}"),
+    match token.quote.or(needed.then_some(other)) {
+        Some(quote) => format!("{quote}{path}"),
         None => path,
     }
 }
@@ -90,11 +91,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_with_blanks_is_completed_within_quotation_marks() {
+    fn path_with_spaces_is_completed_with_a_quote() {
         let complete = |line: &str, child: &str| {
-            let word = *words(line).last().unwrap();
-            let (parent, _) = word.text.rsplit_once('/').unwrap();
-            format!("{}{}", &line[..word.start], quoted(word, parent, child))
+            let token = *tokens(line).last().unwrap();
+            let (parent, _) = token.text.rsplit_once('/').unwrap();
+            format!("{}{}", &line[..token.start], quoted(token, parent, child))
         };
         assert_eq!(complete("get /a/b", "bc"), "get /a/bc");
         assert_eq!(complete("get /", "my app"), "get '/my app");
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_completed_with_those_that_end_and_explain() {
+    fn command_completion_includes_quit_and_help() {
         assert_eq!(commands("qu"), ["quit "]);
         assert_eq!(commands("del"), ["delete ", "deleteall ", "delquota "]);
         assert!(commands("").contains(&"help ".to_owned()));

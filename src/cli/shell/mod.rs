@@ -1,26 +1,24 @@
-//! `keepright shell`: znodes by the commands of ZooKeeper's `zkCli.sh`, for people and for scripts.
+//! `keepright shell`: the commands of ZooKeeper's `zkCli.sh`, for interactive use and for scripts.
 
 mod arguments;
 mod commands;
 mod completion;
+mod output;
 mod quota;
-mod show;
 
-use super::USAGE as MISUSED;
-use super::hosts::Hosts;
-use super::session::{Failure, Notice, Session};
-use super::tls::TlsOptions;
-use arguments::Line;
+use crate::tls_options::TlsOptions;
+use crate::{EXIT_USAGE, fail, os_error};
+pub use arguments::Line;
 use clap::{CommandFactory, Parser};
+use client::{ConnectString, Listener, RequestError, Session, SessionEvent};
 use completion::Completion;
 use console::errln;
+use output::Output;
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Config, Editor, ExternalPrinter};
-use show::Shown;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,40 +27,41 @@ use znode::ErrorCode;
 pub const USAGE: &str = "keepright shell [OPTIONS] [HOSTS] [COMMAND]...";
 
 pub const HELP: &str = "\
-HOSTS is a connect string, as for any client: HOST[:PORT],...[/PATH]; without it localhost:2181.
-`keepright shell help` lists the commands, `keepright shell help create` explains one.
+HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The default is localhost:2181.
+`keepright shell help` lists the commands, and `keepright shell help create` explains one.
 
-Without a command it asks for them, completes commands and paths by Tab, and keeps a history in
-~/.keepright_history, but no passwords. From a pipe it takes one command a line, and stops at the
-first that fails.
+Without a command, the shell is interactive. Tab completes commands and paths. The history is saved
+in ~/.keepright_history, except for addauth commands. If standard input is a pipe, the shell runs
+one command per line and stops at the first failure.
+
+Put an argument that contains spaces in single or double quotes. Times are shown in UTC. In JSON
+output, binary data appears in the field data_base64.
 
 Exit codes:
-  0  done
-  1  refused by the ensemble, or not connected
-  3  the output cannot be written
-  64 the command makes no sense
+  0  all commands succeeded
+  1  the ensemble rejected a command, or the shell could not connect
 
 Examples:
   keepright shell
   keepright shell one:2181,two:2181 ls -R /app
   keepright shell one create -e -s /app/member- \"$HOSTNAME\"
   keepright shell --json one get /app/config | jq .version
-  printf 'addauth digest ann:secret\nget /private\n' | keepright shell one";
+  printf 'addauth digest ann:secret\\nget /private\\n' | keepright shell one";
 
-const MISSING: Failure = Failure::Refused(ErrorCode::NoNode);
-const EXISTS: Failure = Failure::Refused(ErrorCode::NodeExists);
+const NO_NODE: RequestError = RequestError::Rejected(ErrorCode::NoNode);
+const NODE_EXISTS: RequestError = RequestError::Rejected(ErrorCode::NodeExists);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Print each answer as JSON, one a line.
+    /// Print each result as one line of JSON.
     #[arg(long)]
     json: bool,
-    /// How many seconds to wait for an answer.
+    /// How long to wait for each response.
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
     #[command(flatten)]
     tls: TlsOptions,
-    /// The servers, and a command with its arguments.
+    /// The servers, followed by a command and its arguments.
     #[arg(
         value_name = "HOSTS] [COMMAND",
         trailing_var_arg = true,
@@ -71,116 +70,106 @@ pub struct Options {
     rest: Vec<String>,
 }
 
-/// A session with what its commands need.
+/// A session and the settings that the commands need.
 pub(super) struct Shell {
     session: Session,
-    /// What counts as the root, or nothing.
-    root: String,
+    /// The chroot, or an empty string.
+    chroot: String,
     json: bool,
 }
 
-/// Why a command was not done.
-pub(super) enum Trouble {
+/// The reason why a command failed.
+pub(super) enum CommandError {
+    /// The command was valid but could not be carried out.
     Failed(String),
-    Misused(String),
+    /// The command or one of its arguments was invalid.
+    Usage(String),
 }
 
-impl Trouble {
+impl CommandError {
     fn code(&self) -> u8 {
         match self {
             Self::Failed(_) => 1,
-            Self::Misused(_) => MISUSED,
+            Self::Usage(_) => EXIT_USAGE,
         }
     }
 }
 
-/// Runs one command, those of a pipe, or those that somebody types.
+/// Runs the command from the arguments, the commands from a pipe, or an interactive session.
 pub fn run(options: &Options) -> ExitCode {
     let (hosts, command) = match options.rest.split_first() {
         Some((first, more)) if !is_command(first) => (first.parse(), more),
-        _ => (Ok(Hosts::default()), &options.rest[..]),
+        _ => (Ok(ConnectString::default()), &options.rest[..]),
     };
     let hosts = match hosts {
         Ok(hosts) => hosts,
-        Err(problem) => {
-            errln!("{problem}");
-            return ExitCode::from(MISUSED);
-        }
+        Err(error) => return fail(EXIT_USAGE, error),
     };
-    // It may stand after the servers, too.
-    let told = command.iter().take_while(|word| *word == "--json").count();
-    let (json, command) = (options.json || told > 0, &command[told..]);
-    let dialer = match options.tls.dialer() {
-        Ok(dialer) => dialer,
-        Err(problem) => {
-            errln!("{problem}");
-            return ExitCode::FAILURE;
-        }
+    // `--json` may also follow the servers.
+    let json_flags = command.iter().take_while(|word| *word == "--json").count();
+    let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
+    let connector = match options.tls.connector() {
+        Ok(connector) => connector,
+        Err(error) => return fail(1, error),
     };
-    let is_asking = command.is_empty() && io::stdin().is_terminal();
+    let is_interactive = command.is_empty() && io::stdin().is_terminal();
     let mut editor = None;
-    if is_asking {
+    if is_interactive {
         match Editor::with_config(Config::builder().auto_add_history(false).build()) {
-            Ok(made) => editor = Some(made),
-            Err(error) => {
-                errln!("this terminal cannot be used: {error}");
-                return ExitCode::FAILURE;
-            }
+            Ok(created) => editor = Some(created),
+            Err(error) => return fail(1, format!("cannot use this terminal: {error}")),
         }
     }
-    // Help needs no server, nor does what makes no sense.
+    // Help and usage errors do not need a connection.
     if !command.is_empty() {
         match parse(command) {
             Ok(Some(_)) => {}
             Ok(None) => return ExitCode::SUCCESS,
-            Err(trouble) => return end(Err(trouble)),
+            Err(error) => return finish(Err(error)),
         }
     }
     let listener = listener(editor.as_mut());
-    let patience = Duration::from_secs(options.timeout.into());
-    let session = match Session::open(&hosts.places, dialer, patience, listener) {
+    let timeout = Duration::from_secs(options.timeout.into());
+    let session = match Session::open(&hosts.servers, connector, timeout, listener) {
         Ok(session) => session,
-        Err(error) => {
-            errln!("the operating system refuses: {error}");
-            return ExitCode::FAILURE;
-        }
+        Err(error) => return fail(1, os_error(error)),
     };
     let shell = Rc::new(Shell {
         session,
-        root: hosts.root.clone(),
+        chroot: hosts.chroot.clone(),
         json,
     });
     let outcome = match (editor, command) {
         (Some(mut editor), _) => {
-            converse(&mut editor, &hosts, &shell);
+            run_interactive(&mut editor, &hosts, &shell);
             Ok(())
         }
-        (None, []) => obey(&shell),
+        (None, []) => run_script(&shell),
         (None, words) => shell.execute(words),
     };
     if let Ok(Shell { session, .. }) = Rc::try_unwrap(shell).map_err(drop) {
         session.close();
     }
-    end(outcome)
+    finish(outcome)
 }
 
-fn end(outcome: Result<(), Trouble>) -> ExitCode {
+fn finish(outcome: Result<(), CommandError>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(trouble) => {
-            tell(&trouble);
-            ExitCode::from(trouble.code())
+        Err(error) => {
+            print_error(&error);
+            ExitCode::from(error.code())
         }
     }
 }
 
-fn tell(trouble: &Trouble) {
-    let (Trouble::Failed(problem) | Trouble::Misused(problem)) = trouble;
+fn print_error(error: &CommandError) {
+    let (CommandError::Failed(problem) | CommandError::Usage(problem)) = error;
     errln!("{}", problem.trim_end());
 }
 
-fn failed(failure: &Failure, path: &str) -> Trouble {
-    Trouble::Failed(show::failure(failure, path))
+fn failed(failure: &RequestError, path: &str) -> CommandError {
+    CommandError::Failed(output::failure(failure, path))
 }
 
 fn is_command(word: &str) -> bool {
@@ -191,8 +180,8 @@ fn is_help(word: &str) -> bool {
     ["help", "--help", "-h"].contains(&word)
 }
 
-/// Understands a command. Help is an answer, too.
-fn parse(words: &[String]) -> Result<Option<Line>, Trouble> {
+/// Parses a command. If the command asks for help, prints the help and returns `None`.
+fn parse(words: &[String]) -> Result<Option<Line>, CommandError> {
     let words = words.iter().map(|word| arguments::with_two_dashes(word));
     match Line::try_parse_from(words) {
         Ok(line) => Ok(Some(line)),
@@ -200,36 +189,39 @@ fn parse(words: &[String]) -> Result<Option<Line>, Trouble> {
             console::exit_on_write_error(error.print());
             Ok(None)
         }
-        Err(error) => Err(Trouble::Misused(error.to_string())),
+        Err(error) => Err(CommandError::Usage(error.to_string())),
     }
 }
 
 impl Shell {
-    /// Does one command, and prints its answer.
-    fn execute(&self, words: &[String]) -> Result<(), Trouble> {
+    /// Parses and runs one command, and prints its output.
+    fn execute(&self, words: &[String]) -> Result<(), CommandError> {
         let Some(line) = parse(words)? else {
             return Ok(());
         };
-        let Shown { text, json } = self.run(&line.command)?;
+        let Output { text, json } = self.run(&line.command)?;
         let mut out = io::stdout().lock();
-        let written = match self.json || line.json {
-            true => writeln!(out, "{json}"),
-            false if text.is_empty() => Ok(()),
-            false => out.write_all(&text).and_then(|()| out.write_all(b"\n")),
+        let written = if self.json || line.json {
+            writeln!(out, "{json}")
+        } else if text.is_empty() {
+            Ok(())
+        } else {
+            out.write_all(&text).and_then(|()| out.write_all(b"\n"))
         };
         console::exit_on_write_error(written.and_then(|()| out.flush()));
         Ok(())
     }
 }
 
-/// Does the commands of the standard input, up to the first that fails.
-fn obey(shell: &Shell) -> Result<(), Trouble> {
+/// Runs the commands from standard input, and stops at the first failure.
+fn run_script(shell: &Shell) -> Result<(), CommandError> {
     for line in io::stdin().lock().lines() {
-        let line = line.map_err(|error| Trouble::Failed(format!("the input: {error}")))?;
+        let line =
+            line.map_err(|error| CommandError::Failed(format!("cannot read input: {error}")))?;
         if line.trim_start().starts_with('#') {
             continue;
         }
-        let words = arguments::split(&line).map_err(Trouble::Misused)?;
+        let words = arguments::split(&line).map_err(CommandError::Usage)?;
         match words.first().map(String::as_str) {
             None => {}
             Some("quit" | "exit" | "close") => break,
@@ -241,11 +233,11 @@ fn obey(shell: &Shell) -> Result<(), Trouble> {
 
 type Prompt = Editor<Completion, DefaultHistory>;
 
-/// Does what somebody types, until they have had enough.
-fn converse(editor: &mut Prompt, hosts: &Hosts, shell: &Rc<Shell>) {
+/// Prompts for commands and runs them until the user quits.
+fn run_interactive(editor: &mut Prompt, hosts: &ConnectString, shell: &Rc<Shell>) {
     editor.set_helper(Some(Completion(Rc::clone(shell))));
     let history = std::env::home_dir().map(|home| home.join(".keepright_history"));
-    // There is none the first time.
+    // The history file does not exist on first use.
     let _ = history.as_ref().map(|file| editor.load_history(file));
     let prompt = format!("{hosts}> ");
     loop {
@@ -258,22 +250,22 @@ fn converse(editor: &mut Prompt, hosts: &Hosts, shell: &Rc<Shell>) {
                 break;
             }
         };
-        // What was pasted may be several commands.
+        // Pasted text may contain several commands.
         let mut lines = text.lines();
-        if lines.any(|line| follow(editor, shell, line).is_break()) {
+        if lines.any(|line| run_line(editor, shell, line).is_break()) {
             break;
         }
     }
     if let Some(file) = history
-        && let Err(error) = save_history(editor, &file)
+        && let Err(error) = editor.save_history(&file)
     {
-        errln!("{}: {error}; the history is lost", file.display());
+        errln!("cannot save the history to {}: {error}", file.display());
     }
     editor.set_helper(None);
 }
 
-/// Does one command that somebody has typed, and keeps it in the history.
-fn follow(editor: &mut Prompt, shell: &Shell, line: &str) -> ControlFlow<()> {
+/// Runs one interactive command and adds it to the history.
+fn run_line(editor: &mut Prompt, shell: &Shell, line: &str) -> ControlFlow<()> {
     let words = match arguments::split(line) {
         Ok(words) => words,
         Err(problem) => {
@@ -285,34 +277,33 @@ fn follow(editor: &mut Prompt, shell: &Shell, line: &str) -> ControlFlow<()> {
     match words.first().map(String::as_str) {
         None => return ControlFlow::Continue(()),
         Some("quit" | "exit" | "close") => return ControlFlow::Break(()),
-        // It has a password.
+        // Keep passwords out of the history.
         Some("addauth") => {}
         Some(_) => drop(editor.add_history_entry(line)),
     }
-    if let Err(trouble) = shell.execute(&words) {
-        tell(&trouble);
+    if let Err(error) = shell.execute(&words) {
+        print_error(&error);
     }
     ControlFlow::Continue(())
 }
 
-fn save_history(editor: &mut Prompt, file: &PathBuf) -> rustyline::Result<()> {
-    editor.save_history(file)
-}
-
-/// Tells what happens: above the line that somebody types, or on the standard error.
-fn listener(editor: Option<&mut Prompt>) -> Box<dyn FnMut(Notice) + Send> {
-    let is_asking = editor.is_some();
+/// Returns a listener that prints session events above the prompt, or to standard error if the
+/// shell is not interactive.
+fn listener(editor: Option<&mut Prompt>) -> Listener {
+    let is_interactive = editor.is_some();
     let mut printer = editor.and_then(|editor| editor.create_external_printer().ok());
-    Box::new(move |notice| {
-        let text = match &notice {
-            Notice::Event(event) => show::event(event),
-            Notice::Expired => "the session has expired, and its ephemerals are gone".to_owned(),
-            Notice::Connected(place) if is_asking => format!("connected to {place}"),
-            Notice::Lost if is_asking => "the connection was lost".to_owned(),
-            Notice::Connected(_) | Notice::Lost => return,
+    Box::new(move |event| {
+        let text = match &event {
+            SessionEvent::Watch(event) => output::event(event),
+            SessionEvent::Expired => {
+                "the session expired; its ephemeral znodes are deleted".to_owned()
+            }
+            SessionEvent::Connected(server) if is_interactive => format!("connected to {server}"),
+            SessionEvent::Disconnected if is_interactive => "the connection was lost".to_owned(),
+            SessionEvent::Connected(_) | SessionEvent::Disconnected => return,
         };
         match &mut printer {
-            // If that fails, there is no other place to say it.
+            // If printing fails, there is no way to report the failure.
             Some(printer) => drop(printer.print(text + "\n")),
             None => errln!("{text}"),
         }

@@ -4,7 +4,7 @@
 
 use super::super::{BEGINNING, World};
 use super::SECOND;
-use server::chance::Chance;
+use server::rng::Rng;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -43,11 +43,11 @@ fn start_without(world: &mut World, what: &str, damage: impl FnOnce(&Path) -> io
     if let Err(error) = damage(&damaged) {
         return world.fail(format!("{what} cannot be removed: {error}"));
     }
-    let (now, mut chance) = (world.now, Chance::new(world.chance.draw()));
+    let (now, mut rng) = (world.now, Rng::new(world.rng.next_u64()));
     let wall = BEGINNING + (now - world.began);
     let machine = world.machine(1);
     machine.restore(&damaged);
-    match machine.start(now, (wall, wall), &mut chance) {
+    match machine.start(now, (wall, wall), &mut rng) {
         Ok(()) => world.fail(format!("server 1 starts without {what}")),
         Err(error) => {
             machine.restore(&whole);

@@ -44,7 +44,7 @@ fn work_alone(world: &mut World, sid: u8) {
     let [before, after] = ["before", "after"].map(|name| world.root.path().join(name));
     world.machine(sid).copy_to(&before);
     let (seed, settings) = (
-        world.chance.draw(),
+        world.rng.next_u64(),
         Settings {
             servers: 1,
             ..world.settings.clone()
@@ -98,7 +98,7 @@ pub fn foreign_joiner_at_restart(world: &mut World) {
 }
 
 fn bring_joiner(world: &mut World) {
-    let (seed, copy) = (world.chance.draw(), world.root.path().join("joiner"));
+    let (seed, copy) = (world.rng.next_u64(), world.root.path().join("joiner"));
     let options = of(Settings {
         max_counter: 50,
         ..Settings::PLAIN

@@ -1,25 +1,25 @@
-//! What the shell prints, and in which words it says what went wrong: those of `zkCli.sh`.
+//! Formats results and errors. The wording follows `zkCli.sh`, because scripts depend on it.
 
-use super::super::session::Failure;
+use client::RequestError;
 use jute::{EventType, WatchEvent};
 use serde_json::{Map, Value};
 use storage::dump::{date, insert_stat};
 use znode::{Acl, AuthId, ErrorCode, Perms, Stat};
 
-/// An answer, for people and for programs.
-pub struct Shown {
+/// The output of a command, as text and as JSON.
+pub struct Output {
     pub text: Vec<u8>,
     pub json: Value,
 }
 
-impl Shown {
+impl Output {
     pub fn new(text: impl Into<Vec<u8>>, json: Value) -> Self {
         let text = text.into();
         Self { text, json }
     }
 }
 
-/// The stat in lines, as ZooKeeper's command line has them.
+/// Formats a stat as `zkCli.sh` does.
 pub fn stat(stat: &Stat) -> String {
     let [ctime, mtime] = [stat.ctime, stat.mtime].map(date);
     format!(
@@ -37,14 +37,14 @@ pub fn stat(stat: &Stat) -> String {
     )
 }
 
-/// The same as fields, by the names that `keepright dump` has.
+/// Returns a stat as JSON fields, with the names that `keepright dump` uses.
 pub fn stat_fields(stat: &Stat) -> Map<String, Value> {
     let mut fields = Map::new();
     insert_stat(&mut fields, stat);
     fields
 }
 
-/// An event in ZooKeeper's words.
+/// Formats a watch event as `zkCli.sh` does.
 pub fn event(event: &WatchEvent) -> String {
     let kind = match event.kind {
         EventType::Created => "NodeCreated",
@@ -58,16 +58,14 @@ pub fn event(event: &WatchEvent) -> String {
     )
 }
 
-/// Why a request was not done.
-pub fn failure(failure: &Failure, path: &str) -> String {
+/// Describes why a request for `path` failed.
+pub fn failure(failure: &RequestError, path: &str) -> String {
     let code = match failure {
-        Failure::Refused(code) => *code,
-        Failure::Lost => {
-            return format!(
-                "KeeperErrorCode = ConnectionLoss for {path}: it may have been done, or not"
-            );
+        RequestError::Rejected(code) => *code,
+        RequestError::ConnectionLoss => {
+            return format!("KeeperErrorCode = ConnectionLoss for {path}: the outcome is unknown");
         }
-        Failure::NotConnected(problem) => {
+        RequestError::NotConnected(problem) => {
             return format!("not connected: {problem}");
         }
     };
@@ -89,7 +87,7 @@ pub fn failure(failure: &Failure, path: &str) -> String {
              reconfiguration after new servers are connected and synced"
                 .to_owned()
         }
-        ErrorCode::Unimplemented => format!("the server does not serve this, or its configuration forbids it: {path}"),
+        ErrorCode::Unimplemented => format!("operation unsupported or disabled: {path}"),
         ErrorCode::ReconfigDisabled => "KeeperErrorCode = Reconfig is disabled".to_owned(),
         ErrorCode::QuotaExceeded => format!("KeeperErrorCode = Quota has exceeded for {path}"),
         code => format!("KeeperErrorCode = {code:?} for {path}"),
@@ -104,7 +102,7 @@ const LETTERS: [(char, Perms); 5] = [
     ('a', Perms::ADMIN),
 ];
 
-/// An ACL in lines, as ZooKeeper's command line has them.
+/// Formats an ACL as `zkCli.sh` does.
 pub fn acl(acl: &[Acl]) -> String {
     let entries = acl.iter().map(|Acl { perms, who }| {
         let letters = LETTERS.iter().filter(|(_, one)| perms.intersects(*one));
@@ -114,7 +112,7 @@ pub fn acl(acl: &[Acl]) -> String {
     entries.collect::<Vec<_>>().join("\n")
 }
 
-/// Reads `scheme:id:cdrwa,...`.
+/// Parses an ACL of the form `scheme:id:cdrwa,...`.
 pub fn parse_acl(text: &str) -> Result<Vec<Acl>, String> {
     let entries = text.split(',').map(|entry| {
         let parts = entry.split_once(':');
@@ -124,8 +122,8 @@ pub fn parse_acl(text: &str) -> Result<Vec<Acl>, String> {
         let mut perms = Perms::default();
         for letter in letters.chars() {
             let known = LETTERS.iter().find(|(known, _)| *known == letter);
-            let (_, one) =
-                known.ok_or_else(|| format!("Unknown perm type: {letter}; there are c d r w a"))?;
+            let (_, one) = known
+                .ok_or_else(|| format!("Unknown perm type: {letter}; expected one of cdrwa"))?;
             perms = Perms(perms.0 | one.0);
         }
         let who = AuthId::new(scheme, id);
@@ -139,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acl_is_read_and_shown() {
+    fn parses_and_formats_an_acl() {
         let read = parse_acl("world:anyone:r,digest:ann:c2VjcmV0=:cdrwa").unwrap();
         assert_eq!(
             acl(&read),

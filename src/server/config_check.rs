@@ -1,17 +1,20 @@
-//! What a start would say of a configuration, and where it would listen, without one.
+//! Checks a configuration without starting a server, for `keepright config check`.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". What it must never do: open a port or the data, or write anything.
+//! The checks open no ports, read no data files and write nothing.
+//!
+//! Spec: `spec/6-server.md`.
 
 use config::{Config, HttpPlace};
 use members::Endpoint;
 use peer::channel::system_random;
 use tls::FreshAcceptor;
 
-/// What would stop the start although the configuration makes sense: files that cannot be used.
-pub fn problems(config: &Config) -> Vec<String> {
-    let directories = match config.make_directories {
-        true => Ok(()),
-        false => storage::Layout::from(config).must_exist(),
+/// Returns a message for each directory, key or certificate that would prevent a start.
+pub fn errors(config: &Config) -> Vec<String> {
+    let directories = if config.make_directories {
+        Ok(())
+    } else {
+        storage::Layout::from(config).must_exist()
     };
     let admin = config.monitoring.admin.as_ref();
     let ports = config.security.tls.iter();
@@ -27,8 +30,11 @@ pub fn problems(config: &Config) -> Vec<String> {
     .collect()
 }
 
-/// What does no harm here, and elsewhere: ZooKeeper needs two ports for each server, and Curator's clients do not follow members with one.
-pub fn oddities(config: &Config) -> Vec<String> {
+/// Returns a warning for each server whose peer port and election port are equal.
+///
+/// keepright accepts such a line, but ZooKeeper needs two ports, and Curator clients cannot track a
+/// member that has only one.
+pub fn warnings(config: &Config) -> Vec<String> {
     let servers = config.members.iter().flat_map(|members| members.servers());
     let one_port = servers.filter(|(_, address)| {
         let mut places = address.addresses.iter();
@@ -37,21 +43,21 @@ pub fn oddities(config: &Config) -> Vec<String> {
     one_port
         .map(|(id, address)| {
             let port = address.peer().port;
-            format!("server.{id} has port {port} twice, and clients with Curator cannot follow that; write another one as the second")
+            format!("server.{id} has port {port} twice, which Curator clients cannot handle; choose a different election port")
         })
         .collect()
 }
 
-/// Where the server would listen, and for whom.
-pub fn places(config: &Config) -> Vec<String> {
-    let mut places = Vec::new();
-    let mut put = |whom: &str, protocol: &str, host: Option<&str>, port: u16| {
+/// Describes each address on which the server would listen, with its purpose and protocol.
+pub fn listeners(config: &Config) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut put = |purpose: &str, protocol: &str, host: Option<&str>, port: u16| {
         let host = host.filter(|host| !host.is_empty());
         let at = host.map_or(format!("port {port}, all addresses"), |host| {
             let host = host.to_owned();
             Endpoint { host, port }.to_string()
         });
-        places.push(format!("{whom}: {protocol}, {at}"));
+        lines.push(format!("{purpose}: {protocol}, {at}"));
     };
     if let Some(port) = config.client_port {
         put("clients", "TCP", config.client_address.as_deref(), port);
@@ -66,8 +72,8 @@ pub fn places(config: &Config) -> Vec<String> {
         let host = Some(host).filter(|_| !config.peers.everywhere);
         put("other servers", "UDP", host, place.peer.port);
     }
-    let mut http = |whom, protocol, HttpPlace { host, port, .. }: &HttpPlace| {
-        put(whom, protocol, host.as_deref(), *port);
+    let mut http = |purpose, protocol, HttpPlace { host, port, .. }: &HttpPlace| {
+        put(purpose, protocol, host.as_deref(), *port);
     };
     if let Some(admin) = &config.monitoring.admin {
         http("the AdminServer", admin.protocol(), &admin.place);
@@ -75,5 +81,5 @@ pub fn places(config: &Config) -> Vec<String> {
     if let Some(metrics) = &config.monitoring.metrics {
         http("Prometheus", "HTTP", &metrics.place);
     }
-    places
+    lines
 }

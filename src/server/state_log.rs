@@ -147,7 +147,7 @@ impl Announcer {
             tracing::error!(
                 "server {peer} was found to have another history than this server, and neither may be cut to go on with the other: \
                  {divergence}. The two do not work together. Decide whose data is to stay; then stop each server whose \
-                 data is to go, and run `keepright adopt` on its dataDir: that puts its data aside, and it learns those of \
+                 data is to go, and run `keepright reset-data` on its dataDir: that puts its data aside, and it learns those of \
                  the others"
             );
         }

@@ -16,7 +16,7 @@ const INITIALIZE: &str = "initialize";
 ///
 /// # Errors
 /// If the disk fails.
-pub fn settle(
+pub fn resolve_disk_state(
     config: &Config,
     dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
 ) -> Result<(), StorageError> {

@@ -1,0 +1,79 @@
+//! `keepright server`: loads the configuration and runs one server.
+
+use crate::log::{self, SetLevel};
+use config::Config;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::io;
+use std::path::PathBuf;
+use tracing_subscriber::EnvFilter;
+
+pub const HELP: &str = "\
+Signals:
+  SIGTERM, SIGINT  stop the server cleanly
+  SIGHUP           reload logLevel from the configuration file
+  SIGQUIT          log the state of the quorum, the queues, the threads and the metrics
+
+Keys and certificates are reloaded automatically when their files change.
+
+Environment:
+  RUST_LOG       the log level, unless the configuration sets logLevel
+  NOTIFY_SOCKET  where to send readiness and watchdog notifications; systemd sets it
+  OTEL_*         export traces with OpenTelemetry";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The configuration file (zoo.cfg).
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// Record every input of the replication protocol in a new file in this directory, for
+    /// `check replay`. Use a separate directory for each server.
+    #[arg(long, value_name = "DIR")]
+    journal: Option<PathBuf>,
+    /// Override a configuration key, as a Java system property does in ZooKeeper. For example,
+    /// -Dmyid=2 replaces the myid file.
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    define: Vec<String>,
+    /// The format of the log on standard error.
+    #[arg(long, value_name = "FORMAT", default_value = "text")]
+    pub log: log::Format,
+    /// Stop when standard input closes, which means that the parent process has exited.
+    #[arg(long, hide = true)]
+    until_input_ends: bool,
+}
+
+/// Runs the server until it is stopped or fails.
+pub fn run(options: &Options, set_level: &SetLevel) -> Result<(), String> {
+    if options.until_input_ends {
+        std::thread::spawn(|| {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            let _ = kill(Pid::this(), Signal::SIGTERM);
+        });
+    }
+    let load = || Config::load_with(&options.config, &options.define);
+    let config = load().map_err(|error| error.to_string())?;
+    if config.monitoring.log_level.is_some() {
+        apply_log_level(&config, set_level);
+    }
+    let on_hangup = || match load() {
+        Ok(config) => {
+            let log_level = apply_log_level(&config, set_level);
+            tracing::info!(%log_level, "reloaded log level; other keys require a restart");
+        }
+        Err(error) => tracing::error!(%error, "cannot reload configuration; nothing changed"),
+    };
+    server::run(config, options.journal.as_deref(), on_hangup).map_err(|error| error.to_string())
+}
+
+/// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.
+fn apply_log_level(config: &Config, set_level: &SetLevel) -> String {
+    let configured = config.monitoring.log_level.clone();
+    let log_level = configured
+        .or_else(|| std::env::var(EnvFilter::DEFAULT_ENV).ok())
+        .filter(|level| !level.is_empty())
+        .unwrap_or_else(|| log::SERVER_LEVEL.to_owned());
+    if !matches!(EnvFilter::try_new(&log_level).map(set_level), Ok(Ok(()))) {
+        tracing::warn!(%log_level, "cannot set log level");
+    }
+    log_level
+}

@@ -1,0 +1,279 @@
+//! One client of a load test: a session that sends requests for one znode.
+//!
+//! The client encodes its requests once and decodes only reply headers, so that the test measures
+//! the server. It never sends a request twice.
+
+use super::results::Recorder;
+use super::{Phase, Workload};
+use crate::connector::Stream;
+use crate::requests::{create_with_mode, get_data, set_data};
+use crate::wire::{self, CONNECT_TIMEOUT, Credentials, take_frame, with_timeout};
+use crate::{ConnectString, Connector};
+use bytes::BytesMut;
+use jute::{CreateMode, Request, decode_reply_header, encode_request};
+use members::Endpoint;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::sync::watch;
+use tokio::time::{sleep, sleep_until, timeout};
+use types::Zxid;
+use znode::ErrorCode;
+
+/// How long a client tries to open its first connection.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a client with requests in flight waits for any reply before it reconnects.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause before a client tries the next server.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The free space in the receive buffer. With less, each reply would need its own system call, and
+/// the client would become the bottleneck.
+const RECEIVE_BUFFER_BYTES: usize = 32 << 10;
+/// Replies arrive in the order of the requests, so all requests can use the same xid.
+const XID: i32 = 1;
+
+pub(super) struct Worker {
+    workload: Workload,
+    servers: Vec<Endpoint>,
+    connector: Connector,
+    next_server: usize,
+    credentials: Credentials,
+    stream: Option<Stream>,
+    create_frame: Vec<u8>,
+    read_frame: Vec<u8>,
+    write_frame: Vec<u8>,
+    /// Grows by the read percentage with each request. A request is a read when this reaches 100.
+    read_credit: u8,
+    /// With a fixed rate: the delay before the first request, and the interval between requests.
+    schedule: Option<(Duration, Duration)>,
+    /// With a fixed rate: the time at which the next request is due.
+    next_due: Option<Instant>,
+    /// For each request without a reply: when it was due, and whether it is a read.
+    in_flight: VecDeque<(Instant, bool)>,
+    /// The start of the current wait for a reply.
+    waiting_since: Option<Instant>,
+}
+
+impl Worker {
+    /// Creates client number `index` of `count`. It uses the znode at `path`.
+    pub(super) fn new(
+        workload: &Workload,
+        target: &ConnectString,
+        connector: &Connector,
+        path: &str,
+        index: u32,
+        count: u32,
+    ) -> Self {
+        let data = || vec![b'x'; workload.data_bytes];
+        let write = if workload.creates {
+            create_with_mode(format!("{path}-"), data(), CreateMode::PersistentSequential)
+        } else {
+            set_data(path, data())
+        };
+        // The clients share the rate and send in rotation.
+        let interval = workload
+            .rate
+            .map(|rate| Duration::from_secs(1) / rate.max(1));
+        Self {
+            workload: workload.clone(),
+            servers: target.servers.clone(),
+            connector: connector.clone(),
+            next_server: index as usize,
+            credentials: Credentials::default(),
+            stream: None,
+            create_frame: encode_request(
+                XID,
+                &create_with_mode(path, data(), CreateMode::Ephemeral),
+            ),
+            read_frame: encode_request(XID, &get_data(path)),
+            write_frame: encode_request(XID, &write),
+            read_credit: 0,
+            schedule: interval.map(|interval| (interval * index, interval * count)),
+            next_due: None,
+            in_flight: VecDeque::new(),
+            waiting_since: None,
+        }
+    }
+
+    /// Opens the session and creates the znode on the first server that accepts the client.
+    pub(super) async fn start(mut self) -> io::Result<Self> {
+        let start = Instant::now();
+        loop {
+            match self.connect().await {
+                Ok(()) => return Ok(self),
+                Err(error) if start.elapsed() > STARTUP_TIMEOUT => return Err(error),
+                // A retry would be rejected too.
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+        }
+    }
+
+    /// Connects to the next server.
+    async fn connect(&mut self) -> io::Result<()> {
+        let server = self.servers[self.next_server % self.servers.len()].clone();
+        self.next_server += 1;
+        let open = async {
+            let mut stream = self.connector.connect(&server).await?;
+            self.credentials.handshake(&mut stream, Zxid::ZERO).await?;
+            wire::send(&mut stream, &self.create_frame).await?;
+            // The znode already exists if the client resumed its session.
+            let reply = wire::read_short_frame(&mut stream).await?;
+            wire::check_reply(&reply, &[ErrorCode::NodeExists])?;
+            Ok(stream)
+        };
+        let stream = with_timeout(CONNECT_TIMEOUT, open).await;
+        let add_address =
+            |error: io::Error| io::Error::new(error.kind(), format!("{server}: {error}"));
+        self.stream = Some(stream.map_err(add_address)?);
+        Ok(())
+    }
+
+    /// Sends requests until the test stops, and reconnects whenever the connection breaks.
+    pub(super) async fn run(
+        mut self,
+        mut phase: watch::Receiver<Phase>,
+        recorder: Rc<RefCell<Recorder>>,
+    ) {
+        let started = phase.wait_for(|phase| *phase != Phase::Connecting).await;
+        if started.map(drop).is_err() {
+            return; // Another client failed to connect.
+        }
+        self.next_due = self.schedule.map(|(delay, _)| Instant::now() + delay);
+        loop {
+            let error = match self.stream.take() {
+                Some(stream) => match self.serve(stream, &mut phase, &recorder).await {
+                    Ok(()) => return,
+                    Err(error) => error,
+                },
+                None => match self.connect().await {
+                    Ok(()) => continue,
+                    Err(error) => {
+                        sleep(RETRY_DELAY).await;
+                        error
+                    }
+                },
+            };
+            let results = &mut recorder.borrow_mut().results;
+            results.lost += self.in_flight.len() as u64;
+            results.last_error = Some(error.to_string());
+            self.in_flight.clear();
+            if *phase.borrow() == Phase::Stopping {
+                return;
+            }
+        }
+    }
+
+    /// Uses one connection until it breaks, or until the test stops and all replies have arrived.
+    async fn serve(
+        &mut self,
+        stream: Stream,
+        phase: &mut watch::Receiver<Phase>,
+        recorder: &RefCell<Recorder>,
+    ) -> io::Result<()> {
+        let (mut reader, mut writer) = split(stream);
+        let (mut received, mut unsent) = (BytesMut::new(), BytesMut::new());
+        let (mut is_sending, mut last_received) = (false, Instant::now());
+        loop {
+            let stopping = *phase.borrow_and_update() == Phase::Stopping;
+            if stopping && self.in_flight.is_empty() {
+                // Closing the session deletes the ephemeral znode.
+                unsent.extend_from_slice(&encode_request(XID, &Request::CloseSession));
+                drain(&mut writer, &mut unsent).await?;
+                let _ = timeout(CONNECT_TIMEOUT, reader.read_buf(&mut received)).await;
+                return Ok(());
+            }
+            if !stopping {
+                is_sending |= self.queue_due_requests(&mut unsent);
+            }
+            received.reserve(RECEIVE_BUFFER_BYTES);
+            let deadline = last_received + REPLY_TIMEOUT;
+            let next_due = self.next_due.filter(|_| !stopping);
+            let wake = next_due.map_or(deadline, |due| due.min(deadline));
+            tokio::select! {
+                biased;
+                sent = drain(&mut writer, &mut unsent), if is_sending => {
+                    sent?;
+                    is_sending = false;
+                }
+                read = reader.read_buf(&mut received) => {
+                    if read? == 0 {
+                        return Err(ErrorKind::UnexpectedEof.into());
+                    }
+                    last_received = Instant::now();
+                    self.on_replies(last_received, &mut received, &mut recorder.borrow_mut())?;
+                }
+                _ = phase.changed(), if !stopping => {}
+                () = sleep_until(wake.into()) => {
+                    if self.in_flight.is_empty() {
+                        last_received = Instant::now();
+                    } else if last_received.elapsed() >= REPLY_TIMEOUT {
+                        return Err(ErrorKind::TimedOut.into());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Appends the requests that are due to `unsent`. Returns whether there were any.
+    fn queue_due_requests(&mut self, unsent: &mut BytesMut) -> bool {
+        let now = Instant::now();
+        let before = self.in_flight.len();
+        loop {
+            let due = match (&mut self.next_due, self.schedule) {
+                (Some(due), Some((_, interval))) if *due <= now => {
+                    std::mem::replace(due, *due + interval)
+                }
+                (None, _) if self.in_flight.len() < self.workload.outstanding.max(1).into() => now,
+                _ => break,
+            };
+            self.read_credit += self.workload.read_percent.min(100);
+            let is_read = self.read_credit >= 100;
+            if is_read {
+                self.read_credit -= 100;
+                unsent.extend_from_slice(&self.read_frame);
+            } else {
+                unsent.extend_from_slice(&self.write_frame);
+            }
+            self.in_flight.push_back((due, is_read));
+        }
+        if !self.in_flight.is_empty() {
+            self.waiting_since.get_or_insert(now);
+        }
+        self.in_flight.len() > before
+    }
+
+    /// Records all complete replies in `received`.
+    fn on_replies(
+        &mut self,
+        now: Instant,
+        received: &mut BytesMut,
+        recorder: &mut Recorder,
+    ) -> io::Result<()> {
+        while let Some(message) = take_frame(received)? {
+            let (_, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
+            let (due, is_read) = self.in_flight.pop_front().ok_or(ErrorKind::InvalidData)?;
+            match error {
+                0 => recorder.on_success(now, due, is_read),
+                _ => recorder.results.rejected += 1,
+            }
+            if let Some(since) = self.waiting_since.replace(now) {
+                let pause = &mut recorder.results.longest_pause;
+                *pause = now.duration_since(since).max(*pause);
+            }
+        }
+        if self.in_flight.is_empty() {
+            self.waiting_since = None;
+        }
+        Ok(())
+    }
+}
+
+/// Sends all of `unsent`. If the future is cancelled, the next call continues where it stopped.
+async fn drain(writer: &mut (impl AsyncWrite + Unpin), unsent: &mut BytesMut) -> io::Result<()> {
+    writer.write_all_buf(unsent).await?;
+    writer.flush().await
+}

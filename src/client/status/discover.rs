@@ -1,0 +1,122 @@
+//! Finds all members of an ensemble, starting from the addresses that the user gave.
+
+use super::parse::{Member, parse_members, parse_server_id};
+use super::query::{QueryOptions, four_letter_command, measure_lag, query, query_all};
+use super::report::{EnsembleStatus, ServerStatus};
+use crate::Session;
+use crate::requests::get_data;
+use jute::Response;
+use members::Endpoint;
+use std::io;
+use tokio::task::JoinSet;
+
+/// A server that the user named, and what it reports about its ensemble.
+struct Seed {
+    address: Endpoint,
+    responded: bool,
+    /// The response to `conf`, or the data of `/zookeeper/config`.
+    config: String,
+    id: Option<u8>,
+}
+
+/// Returns the status of the ensemble to which the servers at `addresses` belong.
+///
+/// This function blocks. Do not call it from asynchronous code.
+///
+/// # Errors
+///
+/// Returns an error if the I/O runtime cannot be created. An unreachable server is not an error.
+pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<EnsembleStatus> {
+    let runtime = crate::runtime()?;
+    let mut seeds = runtime.block_on(query_seeds(addresses, options));
+    for seed in &mut seeds {
+        if seed.responded && !seed.config.contains("serverId=") {
+            seed.read_config_znode(options);
+        }
+    }
+    let servers = runtime.block_on(query_members(&seeds, options));
+    Ok(EnsembleStatus::new(servers))
+}
+
+/// Sends `conf` to all addresses concurrently.
+async fn query_seeds(addresses: &[Endpoint], options: &QueryOptions) -> Vec<Seed> {
+    let mut queries = JoinSet::new();
+    for (index, address) in addresses.iter().cloned().enumerate() {
+        let options = options.clone();
+        queries.spawn(async move {
+            let response = four_letter_command(&address, "conf", &options).await;
+            let responded = response.is_ok();
+            let config = response.unwrap_or_default();
+            let id = parse_server_id(&config);
+            (
+                index,
+                Seed {
+                    address,
+                    responded,
+                    config,
+                    id,
+                },
+            )
+        });
+    }
+    let mut seeds = queries.join_all().await;
+    seeds.sort_by_key(|(index, _)| *index);
+    seeds.into_iter().map(|(_, seed)| seed).collect()
+}
+
+impl Seed {
+    /// Reads the membership through a session, because ZooKeeper runs `conf` only if it is
+    /// whitelisted. Any client may read `/zookeeper/config`, and the session id contains the id of
+    /// the server.
+    fn read_config_znode(&mut self, options: &QueryOptions) {
+        let servers = std::slice::from_ref(&self.address);
+        let connector = options.connector.clone();
+        let Ok(session) = Session::open(servers, connector, options.timeout, Box::new(drop)) else {
+            return;
+        };
+        if let Ok(Response::Data(config, _)) = session.call(get_data(znode::CONFIG)) {
+            self.config = String::from_utf8_lossy(&config).into_owned();
+            self.id = session.server_id();
+        }
+        session.close();
+    }
+
+    fn members(&self, options: &QueryOptions) -> Vec<Member> {
+        let mut members = parse_members(&self.config, self.address.port);
+        // The configuration lists only plaintext ports. Assume that all servers share a TLS port.
+        if options.connector.uses_tls() {
+            for member in &mut members {
+                member.address.port = self.address.port;
+                member.is_guessed = true;
+            }
+        }
+        members
+    }
+}
+
+/// Queries the members in the longest list that a seed reported, and the seeds outside that list.
+async fn query_members(seeds: &[Seed], options: &QueryOptions) -> Vec<ServerStatus> {
+    let lists = seeds.iter().map(|seed| seed.members(options));
+    let mut members = lists.max_by_key(Vec::len).unwrap_or_default();
+    let mut non_members = Vec::new();
+    for seed in seeds {
+        let member = members.iter_mut().find(|member| {
+            Some(member.id) == seed.id || (seed.id.is_none() && member.address == seed.address)
+        });
+        match member {
+            // Prefer the address that the user gave over the one in the configuration.
+            Some(member) => {
+                member.address = seed.address.clone();
+                member.is_guessed = false;
+            }
+            None => non_members.push(seed),
+        }
+    }
+    let mut servers = query_all(members, options).await;
+    for Seed { address, id, .. } in non_members {
+        let server = query(address, options).await;
+        servers.push(ServerStatus { id: *id, ..server });
+    }
+    measure_lag(&mut servers, options).await;
+    servers
+}

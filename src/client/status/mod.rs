@@ -1,0 +1,16 @@
+//! Determines the health of an ensemble from its servers' responses to four-letter commands.
+//!
+//! `keepright status` and the status page display the result. The queries change no znodes, and
+//! they also work with Apache ZooKeeper.
+//!
+//! Spec: `spec/6-server.md`.
+
+mod discover;
+mod parse;
+mod query;
+mod report;
+
+pub use discover::discover;
+pub use parse::{Member, locate_members, round_to_tenths, short_version};
+pub use query::{QueryOptions, measure_lag, query, query_all};
+pub use report::{EnsembleStatus, Health, Role, ServerStatus, lag, leader};

@@ -1,0 +1,231 @@
+//! Parses the responses to four-letter commands.
+//!
+//! The parsers ignore unknown and missing lines, because the responses differ between versions of
+//! ZooKeeper.
+
+use super::report::{Role, ServerStatus};
+use members::{Endpoint, PeerAddress};
+use types::{ServerId, Zxid};
+
+/// A member of an ensemble and its client address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// The server id (`myid`).
+    pub id: u8,
+    /// The address on which the member accepts clients.
+    pub address: Endpoint,
+    /// Whether the port is a guess. Most ensembles use the same client port on all servers.
+    pub is_guessed: bool,
+}
+
+/// Fills in `server` from the response to `srvr`.
+pub(super) fn parse_srvr(server: &mut ServerStatus, response: &str) {
+    server.role = Role::NotServing;
+    for line in response.lines() {
+        let Some((name, value)) = line.split_once(": ") else {
+            continue;
+        };
+        match name {
+            "Zookeeper version" => server.version = Some(short_version(value)),
+            "Connections" => server.connections = value.parse().ok(),
+            "Outstanding" => server.outstanding = value.parse().ok(),
+            "Latency min/avg/max" => {
+                let mut parts = value.split('/').skip(1);
+                server.avg_latency_ms = parts
+                    .next()
+                    .and_then(|part| part.parse().ok())
+                    .map(round_to_tenths);
+                server.max_latency_ms = parts.next().and_then(|part| part.parse().ok());
+            }
+            "Zxid" => {
+                let digits = value.trim_start_matches("0x");
+                if let Ok(zxid) = u64::from_str_radix(digits, 16) {
+                    server.set_applied(Zxid(zxid));
+                }
+            }
+            "Mode" => {
+                server.role = match value {
+                    "leader" => Role::Leader,
+                    "follower" => Role::Follower,
+                    "observer" => Role::Observer,
+                    "standalone" => Role::Standalone,
+                    "read-only" => Role::ReadOnly,
+                    _ => Role::NotServing,
+                }
+            }
+            _ => {}
+        }
+    }
+    let is_disabled = response.contains("is not in the whitelist");
+    if is_disabled
+        || (server.role == Role::NotServing && !response.contains("not currently serving"))
+    {
+        server.role = Role::Unknown;
+        let note = if is_disabled {
+            "the srvr command is disabled; add it to 4lw.commands.whitelist"
+        } else {
+            "the response is not from a ZooKeeper server"
+        };
+        server.note = Some(note.to_owned());
+    }
+}
+
+/// Rounds a number to one decimal place.
+pub fn round_to_tenths(number: f64) -> f64 {
+    (number * 10.0).round() / 10.0
+}
+
+/// Shortens a version line to the product and its version number, for example `ZooKeeper 3.9.5`.
+pub fn short_version(text: &str) -> String {
+    // The text is untrusted, and a terminal would interpret control characters.
+    let text: String = text.chars().filter(|letter| !letter.is_control()).collect();
+    let version = text.split(',').next().unwrap_or_default();
+    match version.split_once("-keepright-") {
+        Some((_, own)) => format!("keepright {own}"),
+        None => {
+            let number = version.split('-').next().unwrap_or_default();
+            format!("ZooKeeper {number}")
+        }
+    }
+}
+
+/// Returns the problem that a response to keepright's `quor` command reports: the server does not
+/// count toward a quorum, or its history has diverged.
+///
+/// Such a server may still serve clients, but the ensemble may be unable to replace a failed
+/// leader.
+pub(super) fn parse_problem(quor: &str) -> Option<String> {
+    let is_problem = |line: &&str| line.starts_with("Disk: ") || line.starts_with("Diverged from ");
+    let line = quor.lines().find(is_problem)?;
+    Some(line.replacen('D', "d", 1))
+}
+
+/// Returns the current epoch from a response to `quor`. The last zxid may belong to an older epoch.
+pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
+    let epoch = quor.lines().find_map(|line| line.strip_prefix("Epoch: "));
+    epoch?.split(',').next()?.parse().ok()
+}
+
+/// Returns the server id from a response to `conf`.
+pub(super) fn parse_server_id(conf: &str) -> Option<u8> {
+    let id = conf.lines().find_map(|line| line.strip_prefix("serverId="));
+    id?.trim().parse().ok()
+}
+
+/// Parses the `server.N` lines of a response to `conf` or of `/zookeeper/config`.
+pub(super) fn parse_members(text: &str, default_port: u16) -> Vec<Member> {
+    let lines = text.lines().filter_map(|line| {
+        let (id, address) = line.trim().strip_prefix("server.")?.split_once('=')?;
+        Some((ServerId(id.parse().ok()?), address.parse().ok()?))
+    });
+    locate_members(lines, default_port)
+}
+
+/// Determines the client address of each member.
+///
+/// A member without a configured client address is assumed to use its peer host and `default_port`.
+pub fn locate_members(
+    members: impl IntoIterator<Item = (ServerId, PeerAddress)>,
+    default_port: u16,
+) -> Vec<Member> {
+    let members = members.into_iter();
+    let located = members.map(|(ServerId(id), member)| {
+        let host = member.peer().host.clone();
+        let named = member.client.map(|client| match client.host.as_str() {
+            "" | "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0" => Endpoint {
+                host: host.clone(),
+                port: client.port,
+            },
+            _ => client,
+        });
+        Member {
+            id,
+            is_guessed: named.is_none(),
+            address: named.unwrap_or(Endpoint {
+                host,
+                port: default_port,
+            }),
+        }
+    });
+    located.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_srvr_and_the_versions_of_both_products() {
+        let mut server = ServerStatus::default();
+        let response = "Zookeeper version: 3.9.5-293c895, built on 2026-02-11 20:18 UTC\nLatency min/avg/max: 0/2.2195/60\n\
+                      Received: 293\nSent: 293\nConnections: 3\nOutstanding: 1\nZxid: 0x10000010f\nMode: leader\nNode count: 169\n";
+        parse_srvr(&mut server, response);
+        let expected = ServerStatus {
+            role: Role::Leader,
+            version: Some("ZooKeeper 3.9.5".to_owned()),
+            epoch: Some(1),
+            zxid: Some(Zxid(0x1_0000_010f)),
+            connections: Some(3),
+            outstanding: Some(1),
+            avg_latency_ms: Some(2.2),
+            max_latency_ms: Some(60),
+            ..ServerStatus::default()
+        };
+        assert_eq!(server, expected);
+        assert_eq!(
+            short_version("3.9.5-keepright-0.1.0, built on x"),
+            "keepright 0.1.0"
+        );
+    }
+
+    #[test]
+    fn distinguishes_no_quorum_from_disabled_srvr_and_other_protocols() {
+        let parse = |response: &str| {
+            let mut server = ServerStatus::default();
+            parse_srvr(&mut server, response);
+            (server.role, server.note.unwrap_or_default())
+        };
+        let (role, note) = parse("This ZooKeeper instance is not currently serving requests\n");
+        assert_eq!((role, note.as_str()), (Role::NotServing, ""));
+        let (role, note) = parse("srvr is not executed because it is not in the whitelist.\n");
+        assert_eq!(role, Role::Unknown);
+        assert!(note.contains("4lw.commands.whitelist"), "{note}");
+        assert!(
+            parse("HTTP/1.1 400 Bad Request\n")
+                .1
+                .contains("not from a ZooKeeper server")
+        );
+    }
+
+    #[test]
+    fn parses_problems_and_epoch_from_quor() {
+        let quor =
+            |more: &str| format!("Server: 1\nQuorum: yes\nDigest: 0x1 at 0x1\n{more}Hears: 2\n");
+        assert_eq!(parse_problem(&quor("")), None);
+        assert_eq!(parse_epoch(&quor("Epoch: 7, accepted 8\n")), Some(7));
+        let disk = parse_problem(&quor("Disk: was empty: counts in no quorum\n"));
+        assert_eq!(disk.unwrap(), "disk: was empty: counts in no quorum");
+        let diverged = parse_problem(&quor("Diverged from server 2: epoch 6 was begun twice\n"));
+        assert_eq!(
+            diverged.unwrap(),
+            "diverged from server 2: epoch 6 was begun twice"
+        );
+    }
+
+    #[test]
+    fn uses_the_configured_client_address_or_guesses_the_port() {
+        let conf = "serverId=3\nserver.1=one:2888:3888:participant;0.0.0.0:2182\nserver.2=two:2888:3888:observer\n\
+                    server.3=three:2888:3888;[::1]:2183\nversion=0\n";
+        let members = parse_members(conf, 2181);
+        let shown = members.iter();
+        let shown = shown.map(|member| (member.id, member.address.to_string(), member.is_guessed));
+        let address = |address: &str| address.to_owned();
+        let expected = [
+            (1, address("one:2182"), false),
+            (2, address("two:2181"), true),
+            (3, address("[::1]:2183"), false),
+        ];
+        assert_eq!(shown.collect::<Vec<_>>(), expected);
+        assert_eq!(parse_server_id(conf), Some(3));
+    }
+}
