@@ -3,9 +3,9 @@
 //!
 //! Spec: `spec/consensus.md`, "Zab". What it must never do: ask an easier question than of the others.
 
+use crate::zab::action::CrashOutcome;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
-use crate::zab::faults::CrashOutcome;
 use crate::zab::model::{Action, Environment, Setting};
 use crate::zab::state::World;
 use explore::exploration::Exploration;

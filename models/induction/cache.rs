@@ -2,7 +2,8 @@
 //! and messages.
 
 use crate::Writes;
-use crate::step::{Datagram, Disks, Input, Server, taken};
+use crate::state::{Datagram, Server};
+use crate::step::{Disks, Input, taken};
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use indexmap::IndexSet;

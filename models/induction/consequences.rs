@@ -8,7 +8,7 @@ use crate::Writes;
 use crate::cache::{Number, StepCache};
 use crate::counterexample::{Counterexample, Report, Subject};
 use crate::facts::Facts;
-use crate::ghost::SERVERS;
+use crate::state::SERVERS;
 use std::collections::BTreeMap;
 use types::ServerId;
 use types::quorum::ServerSet;

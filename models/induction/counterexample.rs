@@ -1,7 +1,8 @@
 //! The result of the induction, and counterexamples to it.
 
 use crate::ghost::Ghost;
-use crate::step::{Datagram, Input, Server};
+use crate::state::{Datagram, Server};
+use crate::step::Input;
 use std::collections::BTreeMap;
 
 /// The id that is reported if a step reaches a state that satisfies the lemmas but was not

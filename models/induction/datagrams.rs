@@ -4,12 +4,11 @@
 //! step sends.
 
 use crate::Writes;
-use crate::facts::{Facts, KnownHistory};
-use crate::ghost::{EpochStart, SERVERS};
+use crate::facts::{Facts, between, one_of_each_snapshot, snapshots_of};
 use crate::lemmas;
-use crate::step::Datagram;
+use crate::state::{Datagram, SERVERS};
 use types::{Epoch, EpochId, ServerId, Zxid};
-use zab::{Difference, DiskState, Entry, History, Message, Report, StateSummary};
+use zab::{Difference, DiskState, Entry, Message, Report, StateSummary};
 
 /// Returns all messages that can be in flight.
 pub fn datagrams(facts: &Facts) -> Vec<Datagram> {
@@ -133,46 +132,6 @@ fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
         })
     }));
     all
-}
-
-/// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
-/// that follows the snapshot.
-pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
-    let begun = facts.ghost.beginning(epoch);
-    let with = |begun: EpochStart| {
-        let forms = facts
-            .known_history(begun.end)
-            .into_iter()
-            .flat_map(one_of_each_snapshot);
-        let some = forms.filter(|form| form.snapshot().zxid > Zxid::ZERO);
-        some.map(move |form| match form.up_to_snapshot() {
-            Difference::Snap { snapshot, .. } => Difference::Snap {
-                entries: between(facts, snapshot.zxid, begun.initial),
-                snapshot,
-            },
-            other => other,
-        })
-    };
-    begun.into_iter().flat_map(with).collect()
-}
-
-/// Returns the transactions after `after` in the history that ends at `end`.
-pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
-    let known_history = facts.known_history(end);
-    let entries =
-        known_history.map(|known_history| known_history.history.after(after).cloned().collect());
-    entries.unwrap_or_default()
-}
-
-/// Returns the form of a history without a snapshot, and one form for each possible snapshot.
-pub fn one_of_each_snapshot(
-    known_history: &KnownHistory,
-) -> impl Iterator<Item = &History<Writes>> {
-    let is_least = |form: &&History<Writes>| {
-        let snapshot = form.snapshot().zxid;
-        form.start() == snapshot || snapshot == Zxid::ZERO
-    };
-    known_history.forms.iter().filter(is_least)
 }
 
 /// Returns the candidates for the current epoch and last zxid of a server when it promised `epoch`.

@@ -2,8 +2,9 @@
 
 use crate::Writes;
 use crate::counterexample::{Counterexample, Subject, Taken};
-use crate::ghost::{Ghost, SERVERS};
-use crate::step::{CrashOutcome, Datagram, Input, Server};
+use crate::ghost::Ghost;
+use crate::state::{Datagram, SERVERS, Server};
+use crate::step::{CrashOutcome, Input};
 use std::fmt::{self, Display, Formatter};
 use types::{ServerId, Zxid};
 use zab::Timer;

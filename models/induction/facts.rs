@@ -2,12 +2,13 @@
 //! which of them are committed.
 
 use crate::Writes;
-use crate::ghost::{Ghost, SERVERS};
+use crate::ghost::{EpochStart, Ghost};
+use crate::state::SERVERS;
 use crate::universe::Universe;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, Zxid};
-use zab::{Entry, EpochRecord, History, Lineage, Snapshot};
+use zab::{Difference, Entry, EpochRecord, History, Lineage, Snapshot};
 
 /// A ghost state with its derived values.
 pub struct Facts {
@@ -126,4 +127,44 @@ fn term(epoch: Epoch, after: Zxid) -> EpochRecord {
         after,
         voters: SERVERS.into_iter().collect::<ServerSet>(),
     }
+}
+
+/// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
+/// that follows the snapshot.
+pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
+    let begun = facts.ghost.beginning(epoch);
+    let with = |begun: EpochStart| {
+        let forms = facts
+            .known_history(begun.end)
+            .into_iter()
+            .flat_map(one_of_each_snapshot);
+        let some = forms.filter(|form| form.snapshot().zxid > Zxid::ZERO);
+        some.map(move |form| match form.up_to_snapshot() {
+            Difference::Snap { snapshot, .. } => Difference::Snap {
+                entries: between(facts, snapshot.zxid, begun.initial),
+                snapshot,
+            },
+            other => other,
+        })
+    };
+    begun.into_iter().flat_map(with).collect()
+}
+
+/// Returns the transactions after `after` in the history that ends at `end`.
+pub fn between(facts: &Facts, after: Zxid, end: Zxid) -> Vec<Entry<u8>> {
+    let known_history = facts.known_history(end);
+    let entries =
+        known_history.map(|known_history| known_history.history.after(after).cloned().collect());
+    entries.unwrap_or_default()
+}
+
+/// Returns the form of a history without a snapshot, and one form for each possible snapshot.
+pub fn one_of_each_snapshot(
+    known_history: &KnownHistory,
+) -> impl Iterator<Item = &History<Writes>> {
+    let is_least = |form: &&History<Writes>| {
+        let snapshot = form.snapshot().zxid;
+        form.start() == snapshot || snapshot == Zxid::ZERO
+    };
+    known_history.forms.iter().filter(is_least)
 }

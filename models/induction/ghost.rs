@@ -6,13 +6,10 @@
 //! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
-use crate::step::Server;
-use types::quorum::{Membership, ServerSet};
+use crate::state::{SERVERS, Server, is_quorum};
+use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Role, Stage, Storage};
-
-/// The three servers. Any two form a quorum.
-pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 
 /// The number of epochs that the ghost state can hold. A universe has at most one fewer, because a
 /// step can start one more epoch.
@@ -339,15 +336,4 @@ impl Ghost {
         }
         next
     }
-}
-
-/// Returns whether the servers that satisfy the predicate form a quorum.
-pub fn is_quorum(is_it: impl Fn(ServerId) -> bool) -> bool {
-    let servers = SERVERS.into_iter().filter(|id| is_it(*id));
-    servers.count() * 2 > SERVERS.len()
-}
-
-/// Returns the membership, in which all three servers vote.
-pub fn membership() -> Membership {
-    Membership::majority(SERVERS.into_iter().collect())
 }

@@ -6,11 +6,10 @@
 //! Spec: `spec/14-induction.md` states each lemma.
 
 use crate::Writes;
-use crate::datagrams::between;
-use crate::facts::Facts;
-use crate::ghost::{EpochProposal, EpochStart, Ghost, SERVERS, is_quorum};
+use crate::facts::{Facts, between};
+use crate::ghost::{EpochProposal, EpochStart, Ghost};
 use crate::saves;
-use crate::step::{Datagram, Server};
+use crate::state::{Datagram, SERVERS, Server, is_quorum};
 use types::{Epoch, ServerId, Zxid};
 use zab::{
     Broadcast, Difference, Leader, Lineage, Message, Report, Role, Stage, State, StateSummary,

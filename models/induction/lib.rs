@@ -15,11 +15,13 @@ mod datagrams;
 mod explain;
 mod facts;
 mod ghost;
+mod ghosts;
 mod induct;
 pub mod lemmas;
 mod observer;
 mod saves;
 mod servers;
+mod state;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -28,7 +30,7 @@ mod universe;
 pub use counterexample::{Counterexample, Report};
 pub use induct::{Options, check};
 pub use observer::Observer;
-pub use step::{CrashOutcome, Datagram, Server};
+pub use state::{Datagram, Server};
 pub use universe::Universe;
 
 use types::persistent::Vector;

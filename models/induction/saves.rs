@@ -3,10 +3,9 @@
 //! Spec: `spec/14-induction.md`.
 
 use crate::Writes;
-use crate::datagrams::{between, one_of_each_snapshot, snapshots_of};
-use crate::facts::Facts;
+use crate::facts::{Facts, between, one_of_each_snapshot, snapshots_of};
 use crate::lemmas::{self, is_sync_target};
-use crate::step::Server;
+use crate::state::Server;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, History, Storage};
 

@@ -6,10 +6,10 @@
 use crate::Writes;
 use crate::datagrams::{had, reports};
 use crate::facts::Facts;
-use crate::ghost::SERVERS;
 use crate::lemmas;
 use crate::saves;
-use crate::step::{Server, plain, started};
+use crate::state::{Server, others, subsets};
+use crate::step::{plain, started};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
@@ -47,10 +47,6 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
     }
     all.retain(|server| lemmas::violated_by_server(facts, server).is_none());
     all
-}
-
-fn others(id: ServerId) -> impl Iterator<Item = ServerId> + Clone {
-    SERVERS.into_iter().filter(move |other| *other != id)
 }
 
 fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writes>> {
@@ -157,16 +153,6 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
         }
     }
     all.into_iter().map(Role::Leading).collect()
-}
-
-pub fn subsets(id: ServerId) -> Vec<ServerSet> {
-    let mut all = vec![ServerSet::EMPTY];
-    for other in others(id) {
-        let with = all.iter().map(|set| set.union(&ServerSet::of(other)));
-        let with: Vec<_> = with.collect();
-        all.extend(with);
-    }
-    all
 }
 
 /// Returns every possible map of acknowledgements from the other servers.

@@ -2,55 +2,14 @@
 
 use crate::Writes;
 use crate::facts::snapshot_at;
-use crate::ghost::{SERVERS, membership};
-use crate::servers::subsets;
+use crate::state::{Datagram, SERVERS, Server, membership, subsets};
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::torn;
-use zab::{Config, Elections, Message, Msg, Mutant, Out, Role, Stage, State, Storage, Timer, Zab};
-
-/// A running server.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Server {
-    /// The id of the server.
-    pub id: ServerId,
-    /// The durable state.
-    pub disk: Storage<Writes>,
-    /// The pending saves, oldest first.
-    pub unsaved: Vec<Storage<Writes>>,
-    /// The state of the actor.
-    pub state: State<Writes>,
-}
-
-impl Server {
-    /// Returns the last zxid of the history in memory.
-    pub fn last(&self) -> Zxid {
-        self.state.storage().history.last_zxid()
-    }
-
-    /// Returns the durable state followed by the pending saves.
-    pub fn saves(&self) -> impl Iterator<Item = &Storage<Writes>> + Clone {
-        std::iter::once(&self.disk).chain(&self.unsaved)
-    }
-
-    /// Returns whether the latest promise of the server is durable.
-    pub fn has_saved_promise(&self) -> bool {
-        self.disk.accepted_epoch == self.state.storage().accepted_epoch
-    }
-}
-
-/// A message in flight.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Datagram {
-    /// The sender.
-    pub src: ServerId,
-    /// The recipient.
-    pub dst: ServerId,
-    /// The contents.
-    pub message: Message<Writes>,
-}
+use zab::{
+    Config, Elections, Message, Msg, Mutant, Out, Role, Stage, State, Storage, Timer, Zab, torn,
+};
 
 /// An input to a server. `D` is a message or a reference to one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

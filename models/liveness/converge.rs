@@ -114,7 +114,7 @@ pub fn run_all(
     runs: &[(&'static Spec, Bounds)],
     worst: bool,
     limits: Limits,
-    tally: &Coverage,
+    coverage: &Coverage,
 ) -> Conclusion {
     let mut done = Vec::new();
     let table = lengths();
@@ -126,7 +126,7 @@ pub fn run_all(
         let outcome = run::explore(&title, &checked.model, limits, &look);
         let found = checked.take_measurements();
         let end = outcome.end;
-        tally.merge(&checked.model.tally);
+        coverage.merge(&checked.model.coverage);
         let explored = Explored {
             checked,
             outcome,
@@ -341,7 +341,7 @@ const PRINTED_ROUNDS: usize = 16;
 
 impl Scheduler<'_> {
     /// Describes, round by round, the fault-free run that violates `property`.
-    pub fn aftermath(&self, world: &World, property: &str) -> String {
+    pub fn describe_suffix(&self, world: &World, property: &str) -> String {
         let schedule = self
             .violating_schedule(property, world)
             .unwrap_or(SCHEDULES[0]);
@@ -364,7 +364,7 @@ impl Scheduler<'_> {
                  not stay the only leader until the ensemble has converged"
             ));
         }
-        let describe_rounds = self.aftermath(world, property);
+        let describe_rounds = self.describe_suffix(world, property);
         let end = describe_rounds.lines().next_back().unwrap_or_default();
         Some(format!(
             "without faults from here ({schedule}), the ensemble does not converge: {end}"

@@ -157,11 +157,11 @@ impl LivenessCheck for ConvergenceCache {
         self.scheduler(model).explain(property, world)
     }
 
-    fn aftermath(&self, model: &Environment, property: &str, world: &World) -> String {
+    fn describe_suffix(&self, model: &Environment, property: &str, world: &World) -> String {
         if !IDS.contains(&property) {
             return String::new();
         }
-        self.scheduler(model).aftermath(world, property)
+        self.scheduler(model).describe_suffix(world, property)
     }
 }
 

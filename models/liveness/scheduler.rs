@@ -9,11 +9,9 @@
 use super::convergence::ConvergenceCache;
 use crate::zab::graph::LinkGraph;
 use crate::zab::model::Environment;
-use crate::zab::state::{CachedProcess, Envelope, Process, World, Writes};
+use crate::zab::state::{CachedProcess, Envelope, Process, Step, World, Writes};
 use crate::zab::timers::{self, Timers};
-use crate::zab::transition::Step;
-use search::intern::Images;
-use search::intern::{Interned, fingerprint};
+use search::intern::{Images, Interned, fingerprint};
 use search::memo::Key;
 use smallvec::SmallVec;
 use types::ServerId;

@@ -3,7 +3,7 @@
 //! `w1.d12.c3` is: a client writes at server 1, message 12 is delivered, server 3 crashes. Messages are numbered in the order in which
 //! they were sent for the first time. What this must never do: give a letter another meaning. Addresses are shared, and kept.
 
-use crate::zab::faults::CrashOutcome;
+use crate::zab::action::CrashOutcome;
 use crate::zab::graph::Links;
 use crate::zab::model::Action;
 use std::fmt;

@@ -5,9 +5,8 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use super::model::{SearchCache, Unbounded, role};
+use super::model::{SearchCache, Unbounded, discovers, role};
 use super::quotient;
-use super::steps::discovers;
 use crate::zab::model;
 use crate::zab::state::{CachedProcess, Envelope, World};
 use search::intern::Interned;

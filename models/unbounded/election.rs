@@ -7,8 +7,7 @@
 //! Spec: `spec/12-unbounded-model.md`.
 
 use crate::zab::model::Environment;
-use crate::zab::node::Inbox;
-use crate::zab::state::{Budget, CachedProcess, HashSums, World};
+use crate::zab::state::{Budget, CachedProcess, HashSums, Inbox, World};
 use search::intern::Interned;
 use std::collections::HashSet;
 use types::{Epoch, ServerId};

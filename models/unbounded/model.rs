@@ -10,14 +10,15 @@ use super::quotient::{self, QuotientCache, Retain};
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::{Environment, Setting};
 use crate::zab::properties::{EvaluationCache, properties};
-use crate::zab::state::{Budget, HashSums, World, Writes};
+use crate::zab::state::{Budget, HashSums, Process, World, Writes};
 use crate::zab::successors;
 use explore::properties::IndexedProperties;
 use search::engine::{self, Expand, Successor};
 use stateright::{Model, Property};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use types::{ServerId, Zxid};
-use zab::{Mutant, Role};
+use zab::{Mutant, Role, Stage, State};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {
@@ -287,5 +288,13 @@ impl Expand for Unbounded {
                 .discoveries(&memory.verdicts, world, key, asked)
                 & open
         })
+    }
+}
+
+/// Returns whether a server is a prospective leader that has not chosen its epoch yet.
+pub fn discovers(process: &Process) -> bool {
+    match process.state.as_ref().map(State::role) {
+        Some(Role::Leading(leader)) => matches!(leader.stage, Stage::Discovery { .. }),
+        _ => false,
     }
 }

@@ -8,10 +8,8 @@
 
 use super::stable_prefix::stable_prefix;
 use crate::zab::model::Environment;
-use crate::zab::node::{Inbox, Node};
-use crate::zab::state::{Envelope, Process, World};
+use crate::zab::state::{Envelope, Inbox, LocalStep, Node, Process, World};
 use crate::zab::transaction;
-use crate::zab::transition::LocalStep;
 use search::intern::{Interned, fingerprint, mix};
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;

@@ -7,9 +7,7 @@
 
 use super::quotient::{QuotientCache, Responses};
 use crate::zab::model::{Action, Environment};
-use crate::zab::node::Node;
-use crate::zab::state::{Budget, Envelope, Process, Writes};
-use crate::zab::transition::{LocalStep, Step};
+use crate::zab::state::{Budget, Envelope, LocalStep, Node, Process, Step, Writes};
 use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, Lineage, Message, State};

@@ -3,8 +3,7 @@
 //!
 //! Spec: `spec/12-unbounded-model.md`.
 
-use crate::zab::node::Node;
-use crate::zab::state::Writes;
+use crate::zab::state::{Node, Writes};
 use smallvec::SmallVec;
 use types::Zxid;
 use zab::{Difference, Entry, Message, Role, Stage, State, Storage};

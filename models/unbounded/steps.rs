@@ -4,13 +4,14 @@
 
 use super::action::{Action, RoleLoss};
 use super::bounds::RECONFIG_WRITE;
-use super::model::{SearchCache, Unbounded, role};
-use super::{quotient, responses};
+use super::model::{SearchCache, Unbounded, discovers, role};
+use super::quotient;
+use super::responses;
 use crate::zab::model;
-use crate::zab::state::{Budget, Envelope, Process, World};
+use crate::zab::state::{Budget, Envelope, World};
 use search::intern::Interned;
 use types::{Epoch, ServerId};
-use zab::{Message, Role, Stage, State};
+use zab::{Message, Role};
 
 impl Unbounded {
     fn step(&self, memory: &SearchCache, world: &World, step: model::Action) -> Option<World> {
@@ -210,13 +211,5 @@ impl Unbounded {
             _ => after,
         };
         after.unwrap_or_else(|| world.clone())
-    }
-}
-
-/// Returns whether a server is a prospective leader that has not chosen its epoch yet.
-pub fn discovers(process: &Process) -> bool {
-    match process.state.as_ref().map(State::role) {
-        Some(Role::Leading(leader)) => matches!(leader.stage, Stage::Discovery { .. }),
-        _ => false,
     }
 }

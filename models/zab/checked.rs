@@ -1,13 +1,13 @@
 //! Implements [`Checked`] for the Zab models, so that `check` can explore, explain and draw them.
 
+use super::action::Action;
 use super::diagram;
 use super::explain;
-use super::model::{Action, Environment};
+use super::model::Environment;
 use super::state::{World, Writes};
 use super::transaction;
 use display::svg::Diagram;
-use explore::checked::StateLine;
-use explore::checked::{Checked, InvariantIds, ModelInfo};
+use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use types::ServerId;
@@ -18,7 +18,8 @@ impl Checked for Environment {
     /// Compares two states in full. With symmetry reduction, states that differ only in server ids
     /// are equal.
     fn is_same(&self, one: &World, other: &World) -> bool {
-        one == other || (1..self.renamings.len()).any(|index| self.is_image(index, one, other))
+        one == other
+            || (1..self.renamings.len()).any(|index| self.renamings.is_image(index, one, other))
     }
 
     fn info(&self) -> ModelInfo {
@@ -93,13 +94,13 @@ impl Checked for Environment {
     }
 
     fn coverage(&self) -> Option<&Coverage> {
-        Some(&self.tally)
+        Some(&self.coverage)
     }
 
     fn epilogue(&self, last: &World, property: &str) -> String {
         let liveness = self.liveness.as_ref();
         liveness.map_or_else(String::new, |liveness| {
-            liveness.aftermath(self, property, last)
+            liveness.describe_suffix(self, property, last)
         })
     }
 }

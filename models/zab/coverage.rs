@@ -139,23 +139,23 @@ impl Phase {
 
 /// Counts one step of a server whose state was `before`, or that was down if `before` is `None`.
 pub fn record<P: Payload>(
-    tally: &Coverage,
+    coverage: &Coverage,
     input: Input,
     before: Option<&State<P>>,
     has_effect: bool,
 ) {
-    tally.add(input as usize, Phase::of(before) as usize, has_effect, 1);
+    coverage.add(input as usize, Phase::of(before) as usize, has_effect, 1);
 }
 
 /// A wrapper around the actor that counts each step.
 pub struct InstrumentedActor<'a, P: Payload> {
     pub zab: &'a Zab<P>,
-    pub tally: &'a Coverage,
+    pub coverage: &'a Coverage,
 }
 
 impl<P: Payload> InstrumentedActor<'_, P> {
     pub fn on_start(&self, id: Id, disk: &Storage<P>, out: &mut Out<P>) -> State<P> {
-        record::<P>(self.tally, Input::Start, None, true);
+        record::<P>(self.coverage, Input::Start, None, true);
         self.zab.on_start(id, &Some(disk.clone()), out)
     }
 
@@ -199,7 +199,7 @@ impl<P: Payload> InstrumentedActor<'_, P> {
             Cow::Borrowed(_) => None,
         };
         let has_effect = changed.is_some() || out.iter().skip(commands_before).any(is_effect);
-        record(self.tally, input, Some(state), has_effect);
+        record(self.coverage, input, Some(state), has_effect);
         if let Some(changed) = changed {
             *state = Cow::Owned(changed);
         }
@@ -223,7 +223,7 @@ mod tests {
         let environment = spec.unmodified(bounds);
         let limits = Limits::none_in_tests(1);
         engine::search(&environment, limits, &Progress::default());
-        environment.tally
+        environment.coverage
     }
 
     #[test]
@@ -239,8 +239,8 @@ mod tests {
 
     #[test]
     fn counts_steps_by_the_phase_before_the_step() {
-        let tally = tally_of("zab", Bounds::new(3, 1, 0, 1));
-        let steps = |input, phase| tally.steps(input as usize, phase as usize, true);
+        let coverage = tally_of("zab", Bounds::new(3, 1, 0, 1));
+        let steps = |input, phase| coverage.steps(input as usize, phase as usize, true);
         assert!(steps(Input::Write, Phase::LeadsEstablished) > 0);
         assert_eq!(steps(Input::Write, Phase::FollowsServing), 0);
         assert!(steps(Input::Crash, Phase::LeadsNewEpoch) > 0);
@@ -250,16 +250,16 @@ mod tests {
 
     #[test]
     fn a_table_of_large_numbers_fits_100_columns() {
-        let tally = Coverage::new(&AXES);
+        let coverage = Coverage::new(&AXES);
         for input in 0..AXES.inputs.len() {
             for phase in 1..AXES.states.len() {
-                tally.add(input, phase, true, 987_654);
-                tally.add(input, phase, false, 987_654);
+                coverage.add(input, phase, true, 987_654);
+                coverage.add(input, phase, false, 987_654);
             }
         }
-        let table = tally.table();
+        let table = coverage.table();
         let is_narrow = |line: &str| line.chars().count() <= 100;
         assert!(table.lines().all(is_narrow), "{table}");
-        assert!(tally.missing().is_empty());
+        assert!(coverage.missing().is_empty());
     }
 }

@@ -1,7 +1,8 @@
 //! Builds the sequence diagram of a trace, with one lane per server.
 
+use super::action::Action;
 use super::explain::describe_action;
-use super::model::{Action, Environment};
+use super::model::Environment;
 use super::state::World;
 use display::messages::Messages;
 use display::svg::{Diagram, LaneRole, LaneState, Mark, Row};

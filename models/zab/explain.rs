@@ -1,7 +1,6 @@
 //! Text descriptions of states and steps for counterexamples.
 
-use super::faults::CrashOutcome;
-use super::model::Action;
+use super::action::{Action, CrashOutcome};
 use super::state::{Budget, Envelope, Process, World, Writes};
 use explore::checked::StateLine;
 use std::fmt::{self, Write as _};

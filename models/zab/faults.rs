@@ -5,98 +5,12 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use super::model::{Action, Disks, Environment};
-use super::state::{Budget, Process, World, Writes};
-use super::transition::Step;
+use super::action::{Action, CrashOutcome, OutageOutcome, on_disk};
+use super::model::{Disks, Environment};
+use super::state::{Budget, Process, Step, World, Writes};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, Mutant, Storage, torn};
-
-/// The part of a server's pending saves that survives a crash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CrashOutcome {
-    /// The number of pending saves that are completely durable, counted from the oldest.
-    pub kept: u8,
-    /// The state of the next save: 0 if none of it was written, otherwise the 1-based index of an
-    /// intermediate disk state.
-    pub torn: u8,
-}
-
-impl CrashOutcome {
-    /// Encodes the outcome as a number for cache keys.
-    pub fn code(self) -> u16 {
-        u16::from_le_bytes([self.kept, self.torn])
-    }
-
-    /// Returns whether the outcome fits in one byte of [`OutageOutcome`].
-    fn has_digits(&self) -> bool {
-        self.kept <= 14 && self.torn <= 15
-    }
-
-    /// Returns every possible outcome of a crash of this server.
-    fn all(variant: Mutant, process: &Process) -> impl Iterator<Item = Self> + '_ {
-        (0..=process.unsaved.len()).flat_map(move |kept| {
-            let before = on_disk(process, kept);
-            let next = process.unsaved.get(kept);
-            let torn = next.map_or(0, |after| torn::between(variant, before, after).len());
-            let left = move |torn| Self {
-                kept: kept as u8,
-                torn: torn as u8,
-            };
-            (0..=torn).map(left)
-        })
-    }
-}
-
-/// The [`CrashOutcome`] of each server in an outage. Each server has one byte, with `kept` in the
-/// high four bits and `torn` in the low four bits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutageOutcome(u64);
-
-impl OutageOutcome {
-    /// The byte for a server that was already down.
-    const DOWN: u8 = 0xff;
-    const ALL_DOWN: Self = Self(u64::MAX);
-
-    fn with(self, server: ServerId, left: CrashOutcome) -> Self {
-        let mut bytes = self.0.to_le_bytes();
-        bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);
-        Self(u64::from_le_bytes(bytes))
-    }
-
-    /// Returns each server that was up, with the outcome of its crash.
-    pub fn of_servers(self) -> impl Iterator<Item = (ServerId, CrashOutcome)> {
-        let bytes = (1..).zip(self.0.to_le_bytes());
-        let up = bytes.filter(|(_, byte)| *byte != Self::DOWN);
-        up.map(|(id, byte)| {
-            let (kept, torn) = (byte >> 4, byte & 15);
-            (ServerId(id), CrashOutcome { kept, torn })
-        })
-    }
-
-    /// Splits the outage into one crash for each server that was up.
-    pub fn crashes(self) -> impl Iterator<Item = Action> {
-        self.of_servers()
-            .map(|(server, left)| Action::Crash { server, left })
-    }
-
-    fn all(variant: Mutant, world: &World) -> Vec<Self> {
-        let mut all = vec![Self::ALL_DOWN];
-        for server in world.ids() {
-            let process = world.server(server);
-            if process.state.is_some() {
-                all = all
-                    .iter()
-                    .flat_map(|outage| {
-                        CrashOutcome::all(variant, process.get())
-                            .map(|left| outage.with(server, left))
-                    })
-                    .collect();
-            }
-        }
-        all
-    }
-}
 
 /// Appends the faults that can affect one running server.
 pub fn of_server(
@@ -261,14 +175,6 @@ pub fn down(disk: Storage<Writes>) -> Step {
         unsaved: Vec::new(),
         state: None,
     })
-}
-
-/// Returns the disk contents after the oldest `kept` pending saves are durable.
-fn on_disk(process: &Process, kept: usize) -> &Storage<Writes> {
-    match kept {
-        0 => &process.disk,
-        kept => &process.unsaved[kept - 1],
-    }
 }
 
 #[cfg(test)]

@@ -5,72 +5,17 @@
 
 use super::faults;
 use super::model::{Disks, Environment};
-use super::state::{Budget, CachedProcess, Envelope, OwnSteps, World, Writes};
-use super::transition::LocalStep;
+use super::state::{
+    Budget, CachedProcess, Effect, Envelope, Inbox, LocalStep, Node, OwnSteps, RemoteEffect, World,
+    Writes,
+};
 use search::intern::{Interned, mix};
 use search::lossy_cache::Cache;
-use smallvec::SmallVec;
-use std::hash::{Hash, Hasher};
+use std::hash::Hash;
 use std::sync::OnceLock;
 use types::ServerId;
 use zab::Message;
 use zab::obsolete::{Hazards, Peer, Sender};
-
-/// The messages in flight to one server.
-pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
-
-/// A server, its disk, and the messages in flight to it.
-pub struct Node {
-    pub id: ServerId,
-    pub process: Interned<CachedProcess>,
-    /// The messages in flight, sorted by hash.
-    pub inbox: Inbox,
-    /// The deliveries that have an effect, computed on first use.
-    deliveries: OnceLock<Box<[&'static LocalStep]>>,
-}
-
-impl PartialEq for Node {
-    fn eq(&self, other: &Self) -> bool {
-        (self.id, self.process, &self.inbox) == (other.id, other.process, &other.inbox)
-    }
-}
-
-impl Eq for Node {}
-
-impl Hash for Node {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.id, self.process, &self.inbox).hash(state);
-    }
-}
-
-/// The part of a step that another server can observe: the messages sent to it and the new durable
-/// state of the sender.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Effect {
-    pub from: Sender,
-    pub sent: SmallVec<[Interned<Envelope>; 4]>,
-}
-
-/// An [`Effect`] with its recipient.
-#[derive(Clone, Copy)]
-pub struct RemoteEffect {
-    pub to: ServerId,
-    /// Whether earlier messages of the sender may have become obsolete, because the sender made
-    /// data durable or found a leader.
-    pub changes_sender: bool,
-    /// The interned number of `effect`, stored here to avoid a memory access.
-    pub number: u32,
-    pub effect: Interned<Effect>,
-}
-
-impl RemoteEffect {
-    /// Returns whether the step only repeats messages that are already in flight to `node`. Many
-    /// steps do.
-    pub fn is_repetition(&self, node: &Node) -> bool {
-        let mut sent = self.effect.get().sent.iter();
-        !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))
-    }
-}
 
 /// The kinds of faults that still have budget. While a fault is possible, fewer messages are
 /// obsolete.

@@ -5,8 +5,7 @@
 //! servers takes 20 bytes.
 
 use super::model::Environment;
-use super::node::Inbox;
-use super::state::{Budget, Envelope, HashSums, Process, World};
+use super::state::{Budget, Envelope, HashSums, Inbox, Process, World};
 use search::engine::touch;
 use search::intern::Interned;
 use serde::{Deserialize, Serialize};

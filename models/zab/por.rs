@@ -7,27 +7,15 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
+use super::action::Action;
 use super::faults;
-use super::model::{Action, Environment};
-use super::state::{Budget, HashSums, Process, World, Writes};
+use super::model::Environment;
+use super::state::{Budget, HashSums, LocalStep, Process, Timing, World, Writes};
 use super::successors::SuccessorCache;
-use super::transition::LocalStep;
 use smallvec::SmallVec;
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::{Message, Role, State};
-
-/// The point at which the reduction schedules a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timing {
-    /// Immediately. Every step that was possible before this step is still possible after it.
-    Early,
-    /// Just before the server takes its next role. The step removes the current role and sends no
-    /// messages.
-    Late,
-    /// At every possible point, as without the reduction.
-    Any,
-}
 
 impl Timing {
     /// Classifies an action that changes a server from `before` to `after`.

@@ -1,21 +1,24 @@
 //! The state of a model: the servers with their disks, the network, the remaining budgets, and the
 //! ghost record.
+//!
+//! An interned server caches its own steps, so the types of those steps are also defined here.
 
 use super::bounds::Bounds;
-use super::node::Node;
 use super::transaction;
-use super::transition::LocalStep;
 use search::intern::{Interned, fingerprint};
 use search::row::Row;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
+use std::sync::OnceLock;
+use std::time::Duration;
 use types::ServerId;
 use types::persistent::Vector;
 use types::quorum::Membership;
 use zab::invariants::Record;
-use zab::{Change, DurableMark, Entry, Message, Payload, State, Storage};
+use zab::obsolete::Sender;
+use zab::{Change, DurableMark, Entry, Message, Payload, State, Storage, Timer};
 
 /// The payload that the models replicate: client writes, numbered from 1, and membership changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -314,4 +317,127 @@ impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.fingerprint);
     }
+}
+
+/// The messages in flight to one server.
+pub type Inbox = SmallVec<[Interned<Envelope>; 4]>;
+
+/// A server, its disk, and the messages in flight to it.
+pub struct Node {
+    pub id: ServerId,
+    pub process: Interned<CachedProcess>,
+    /// The messages in flight, sorted by hash.
+    pub inbox: Inbox,
+    /// The deliveries that have an effect, computed on first use.
+    pub(super) deliveries: OnceLock<Box<[&'static LocalStep]>>,
+}
+
+impl PartialEq for Node {
+    fn eq(&self, other: &Self) -> bool {
+        (self.id, self.process, &self.inbox) == (other.id, other.process, &other.inbox)
+    }
+}
+
+impl Eq for Node {}
+
+impl Hash for Node {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.id, self.process, &self.inbox).hash(state);
+    }
+}
+
+/// The part of a step that another server can observe: the messages sent to it and the new durable
+/// state of the sender.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Effect {
+    pub from: Sender,
+    pub sent: SmallVec<[Interned<Envelope>; 4]>,
+}
+
+/// An [`Effect`] with its recipient.
+#[derive(Clone, Copy)]
+pub struct RemoteEffect {
+    pub to: ServerId,
+    /// Whether earlier messages of the sender may have become obsolete, because the sender made
+    /// data durable or found a leader.
+    pub changes_sender: bool,
+    /// The interned number of `effect`, stored here to avoid a memory access.
+    pub number: u32,
+    pub effect: Interned<Effect>,
+}
+
+impl RemoteEffect {
+    /// Returns whether the step only repeats messages that are already in flight to `node`. Many
+    /// steps do.
+    pub fn is_repetition(&self, node: &Node) -> bool {
+        let mut sent = self.effect.get().sent.iter();
+        !self.changes_sender && sent.all(|envelope| node.inbox.contains(envelope))
+    }
+}
+
+/// The result of running the handlers for one action on one server.
+pub struct Step {
+    pub process: Process,
+    pub sent: SmallVec<[Envelope; 8]>,
+    /// The timer commands in order: a duration for a timer that is set, `None` for one that is
+    /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
+    /// scheduler follows them.
+    pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
+    /// Whether the server sent a message that depends on data that is not durable yet.
+    pub sent_before_durable: bool,
+    /// Whether a leader failed to send a learner all the proposals that it needs.
+    pub left_behind: bool,
+    /// The transaction that the server committed while it ran standalone.
+    pub alone: Option<Entry<u8>>,
+}
+
+impl Step {
+    /// Returns a step that results in `process` and has no other effects.
+    pub fn of(process: Process) -> Self {
+        Self {
+            process,
+            sent: SmallVec::new(),
+            timers: SmallVec::new(),
+            sent_before_durable: false,
+            left_behind: false,
+            alone: None,
+        }
+    }
+}
+
+/// A [`Step`] with interned components. It depends only on the server and the action, so it is
+/// computed once and cached.
+pub struct LocalStep {
+    /// A number that is unique among the steps of this model.
+    pub number: u32,
+    pub server: ServerId,
+    /// See [`Action::spends`](super::action::Action::spends).
+    pub spends: u64,
+    pub timing: Timing,
+    pub after: Interned<CachedProcess>,
+    /// The interned number of `after`, stored here to avoid a memory access.
+    pub after_number: u32,
+    /// The effects on other servers.
+    pub remote_effects: SmallVec<[RemoteEffect; 2]>,
+    /// Whether the step can change which messages to this server are obsolete.
+    pub view_changes: bool,
+    pub sent_before_durable: bool,
+    pub left_behind: bool,
+    pub alone: Option<Entry<u8>>,
+    /// Whether a LOOKING server becomes a leader.
+    pub is_elected: bool,
+    /// Whether the step can change the ghost record.
+    pub updates_record: bool,
+}
+
+/// The point at which the reduction schedules a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// Immediately. Every step that was possible before this step is still possible after it.
+    Early,
+    /// Just before the server takes its next role. The step removes the current role and sends no
+    /// messages.
+    Late,
+    /// At every possible point, as without the reduction.
+    Any,
 }

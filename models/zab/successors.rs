@@ -3,13 +3,13 @@
 //! A step changes one server, the network and the record. Each change comes from a cache (see
 //! `node.rs` and `transition.rs`), and the fingerprint is updated incrementally.
 
+use super::action::Action;
 use super::faults;
-use super::model::{Action, Disks, Environment};
+use super::model::{Disks, Environment};
 use super::node::{Edit, NodeCache, RemainingFaults};
 use super::packed;
 use super::properties::EvaluationCache;
-use super::state::{Budget, HashSums, World};
-use super::transition::LocalStep;
+use super::state::{Budget, HashSums, LocalStep, World};
 use search::collisions;
 use search::engine::{self, Expand, Successor, touch};
 use search::intern::Interned;
@@ -298,7 +298,7 @@ impl Expand for Environment {
     }
 
     fn counters(&self) -> Vec<&AtomicU64> {
-        self.tally.counters()
+        self.coverage.counters()
     }
 
     fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {

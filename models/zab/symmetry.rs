@@ -6,7 +6,6 @@
 //!
 //! Spec: `spec/0-assumptions.md`.
 
-use super::model::Environment;
 use super::state::{Envelope, Process, World};
 use search::intern::{Images, fingerprint};
 use types::ServerId;
@@ -68,13 +67,11 @@ impl Renamings {
             .map(|index| fingerprint(&value.renamed(&|id| self.name(index, id))))
             .collect()
     }
-}
 
-impl Environment {
     /// Returns whether permutation number `index` maps `one` to `other`. Compares values, not
     /// hashes.
     pub fn is_image(&self, index: usize, one: &World, other: &World) -> bool {
-        let names = |id| self.renamings.name(index, id);
+        let names = |id| self.name(index, id);
         let is_there = |envelope: &Envelope| {
             let renamed = envelope.renamed(&names);
             other

@@ -6,8 +6,7 @@
 
 use super::explain;
 use super::model::Environment;
-use super::state::Writes;
-use super::transition::Step;
+use super::state::{Step, Writes};
 use smallvec::SmallVec;
 use std::time::Duration;
 use types::ServerId;

@@ -3,84 +3,69 @@
 //! A handler sees only the state of its server, its disk and the action. The result can therefore
 //! be cached and reused in every global state that contains this server.
 
+use super::action::{Action, CrashOutcome};
 use super::coverage::{self, Input, InstrumentedActor, is_effect};
-use super::faults::{self, CrashOutcome};
-use super::model::{Action, Environment};
-use super::node::{Effect, RemoteEffect, sender};
-use super::por::Timing;
-use super::state::{Budget, CachedProcess, Envelope, Process, Writes};
+use super::faults;
+use super::model::Environment;
+use super::node::sender;
+use super::state::{
+    Budget, CachedProcess, Effect, Envelope, LocalStep, Process, RemoteEffect, Step, Timing, World,
+    Writes,
+};
 use super::transaction;
-use search::intern::Images;
-use search::intern::Interned;
+use search::intern::{Images, Interned};
 use smallvec::SmallVec;
 use stateright::actor::{Command, Id};
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 use types::ServerId;
-use zab::invariants;
 use zab::obsolete::Peer;
 use zab::{
-    Entry, Message, Msg, Mutant, Out, Role, Snapshot, Stage, State, StepOutcome, Storage, Timer,
-    torn,
+    Message, Msg, Mutant, Out, Role, Snapshot, Stage, State, StepOutcome, Storage, Timer,
+    invariants, torn,
 };
 
-/// The result of running the handlers for one action on one server.
-pub struct Step {
-    pub process: Process,
-    pub sent: SmallVec<[Envelope; 8]>,
-    /// The timer commands in order: a duration for a timer that is set, `None` for one that is
-    /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
-    /// scheduler follows them.
-    pub timers: SmallVec<[(Timer, Option<Duration>); 4]>,
-    /// Whether the server sent a message that depends on data that is not durable yet.
-    pub sent_before_durable: bool,
-    /// Whether a leader failed to send a learner all the proposals that it needs.
-    pub left_behind: bool,
-    /// The transaction that the server committed while it ran standalone.
-    pub alone: Option<Entry<u8>>,
-}
-
-/// A [`Step`] with interned components. It depends only on the server and the action, so it is
-/// computed once and cached.
-pub struct LocalStep {
-    /// A number that is unique among the steps of this model.
-    pub number: u32,
-    pub server: ServerId,
-    /// See [`Action::spends`].
-    pub spends: u64,
-    pub timing: Timing,
-    pub after: Interned<CachedProcess>,
-    /// The interned number of `after`, stored here to avoid a memory access.
-    pub after_number: u32,
-    /// The effects on other servers.
-    pub remote_effects: SmallVec<[RemoteEffect; 2]>,
-    /// Whether the step can change which messages to this server are obsolete.
-    pub view_changes: bool,
-    pub sent_before_durable: bool,
-    pub left_behind: bool,
-    pub alone: Option<Entry<u8>>,
-    /// Whether a LOOKING server becomes a leader.
-    pub is_elected: bool,
-    /// Whether the step can change the ghost record.
-    pub updates_record: bool,
-}
-
-impl Step {
-    /// Returns a step that results in `process` and has no other effects.
-    pub fn of(process: Process) -> Self {
-        Self {
-            process,
-            sent: SmallVec::new(),
-            timers: SmallVec::new(),
-            sent_before_durable: false,
-            left_behind: false,
-            alone: None,
-        }
-    }
-}
-
 impl Environment {
+    /// Returns the effect of an action on its server, from the cache if possible. Returns `None` if
+    /// the action has no effect.
+    pub fn step_of(&self, world: &World, action: Action) -> Option<&'static LocalStep> {
+        let server = action.server();
+        self.known_step(server, world.server(server), &world.budget, action)
+    }
+
+    pub(super) fn known_step(
+        &self,
+        server: ServerId,
+        before: Interned<CachedProcess>,
+        budget: &Budget,
+        action: Action,
+    ) -> Option<&'static LocalStep> {
+        let key = action.key(server, budget);
+        before.get().steps.get(key, || {
+            let step = self.local_step(&before, budget, action)?;
+            Some(Box::leak(Box::new(self.interned(action, &before, step))))
+        })
+    }
+
+    /// Returns the effect of an action on a server, assuming unused budgets. Returns `None` if the
+    /// action has no effect.
+    pub fn step_at(
+        &self,
+        before: Interned<CachedProcess>,
+        action: Action,
+    ) -> Option<&'static LocalStep> {
+        self.known_step(action.server(), before, &Budget::of(&self.bounds), action)
+    }
+
+    /// Returns the effect of a message on a server, or `None` if it has no effect.
+    pub fn delivery(
+        &self,
+        before: Interned<CachedProcess>,
+        envelope: Interned<Envelope>,
+    ) -> Option<&'static LocalStep> {
+        self.step_at(before, Action::Deliver(envelope))
+    }
+
     /// Runs a handler of server `id` and checks its timers. `fired` lists the timers that caused
     /// the call, if any. Returns `None` if the handler changes no state and sends nothing.
     fn step(
@@ -137,7 +122,7 @@ impl Environment {
     fn instrumented(&self) -> InstrumentedActor<'_, Writes> {
         InstrumentedActor {
             zab: &self.zab,
-            tally: &self.tally,
+            coverage: &self.coverage,
         }
     }
 
@@ -221,7 +206,7 @@ impl Environment {
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
         let variant = self.zab.config.variant;
         let fails = |input, disk| {
-            coverage::record(&self.tally, input, process.state.as_ref(), true);
+            coverage::record(&self.coverage, input, process.state.as_ref(), true);
             Some(faults::down(disk))
         };
         match action {

@@ -6,12 +6,11 @@
 //!
 //! Spec: `spec/13-liveness.md`.
 
-use super::suffix::{LocalClass, Target};
-use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
+use super::suffix::LocalClass;
+use super::{Event, Live, LiveCache, LiveState, Nodes, Target, Transition};
 use crate::unbounded::quotient;
 use crate::zab::model::Action;
-use crate::zab::node::Node;
-use crate::zab::state::{Process, World};
+use crate::zab::state::{Node, Process, World};
 use search::fair::{Class, Step};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;

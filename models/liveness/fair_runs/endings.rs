@@ -9,9 +9,9 @@
 
 use super::{Event, Live, LiveCache, LiveState, Nodes, PROMISES, Transition};
 use crate::unbounded::model::role;
-use crate::unbounded::quotient::{self};
+use crate::unbounded::quotient;
 use crate::zab::model;
-use crate::zab::node::Node;
+use crate::zab::state::Node;
 use crate::zab::symmetry::Renamed;
 use search::intern::{Interned, mix};
 use smallvec::SmallVec;

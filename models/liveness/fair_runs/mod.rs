@@ -19,18 +19,19 @@ pub use report::{Report, check};
 use crate::unbounded::model::{SearchCache, Unbounded};
 use crate::unbounded::quotient::Retain;
 use crate::zab::model;
-use crate::zab::node::{Inbox, Node};
-use crate::zab::state::{Budget, CachedProcess, World};
+use crate::zab::state::{Budget, CachedProcess, Inbox, Node, World};
 use search::engine::Expand;
 use search::fair::{Branching, Step};
 use search::intern::Interned;
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
-use suffix::Target;
 use types::ServerId;
 use zab::invariants::Record;
 
 type Nodes = SmallVec<[Interned<Node>; 4]>;
+
+/// The server that must lead after the faults end, and the permanently faulty server, if any.
+pub type Target = (ServerId, Option<ServerId>);
 
 /// A state of the liveness graph: the servers, and the stage of the transition from faulty to
 /// fault-free operation.

@@ -1,8 +1,7 @@
 //! Runs the fair-cycle search for both liveness properties and collects the results.
 
-use super::suffix::Target;
 use super::trace::Run;
-use super::{Live, LiveState, Nodes};
+use super::{Live, LiveState, Nodes, Target};
 use crate::unbounded::Unbounded;
 use crate::unbounded::action::is_between_epochs;
 use crate::zab::state::World;

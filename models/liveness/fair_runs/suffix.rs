@@ -5,12 +5,11 @@
 //!
 //! Spec: `spec/13-liveness.md`.
 
-use super::{Event, Live, LiveCache, LiveState, Nodes, Transition};
+use super::{Event, Live, LiveCache, LiveState, Nodes, Target, Transition};
 use crate::unbounded::model::{SearchCache, role};
 use crate::unbounded::quotient::{self, Retain};
 use crate::zab::model::Action;
-use crate::zab::state::{CachedProcess, Envelope, World, Writes};
-use crate::zab::transition::LocalStep;
+use crate::zab::state::{CachedProcess, Envelope, LocalStep, World, Writes};
 use search::fair::{Class, Step};
 use search::intern::Interned;
 use smallvec::SmallVec;
@@ -20,9 +19,6 @@ use zab::{Message, Msg, Role, State, Timer};
 
 /// The messages that servers keep retransmitting in a state.
 pub type Retransmissions = SmallVec<[Interned<Envelope>; 12]>;
-
-/// The server that must lead after the faults end, and the permanently faulty server, if any.
-pub type Target = (ServerId, Option<ServerId>);
 
 impl Live<'_> {
     /// Returns all transitions of the fault-free suffix, in a deterministic order.

@@ -1,0 +1,213 @@
+//! The actions of the Zab models.
+
+use super::graph::Links;
+use super::state::{Budget, Envelope, Process, World, Writes};
+use search::intern::Interned;
+use types::ServerId;
+use zab::{Mutant, Storage, torn};
+
+/// One step of the model.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// A message arrives. It stays in the network and can arrive again.
+    Deliver(Interned<Envelope>),
+    /// The oldest pending save of a server becomes durable.
+    Flush(ServerId),
+    /// The election oracle names the leader for a LOOKING server.
+    Elect { server: ServerId, leader: ServerId },
+    /// A server that has a quorum for its vote stops waiting for a better vote.
+    Finalize(ServerId),
+    /// A client sends a write to an established leader.
+    Write(ServerId),
+    /// A leader or follower times out on all its peers and goes LOOKING.
+    Timeout(ServerId),
+    /// A leader times out on one learner and disconnects it.
+    PeerTimeout { server: ServerId, peer: ServerId },
+    /// A server receives a report of which peers are reachable.
+    Links { server: ServerId, links: Links },
+    /// A server crashes.
+    Crash {
+        server: ServerId,
+        left: CrashOutcome,
+    },
+    /// A power failure crashes all servers at once.
+    Outage(OutageOutcome),
+    /// The oldest pending save of a server fails, and the server stops.
+    DiskError { server: ServerId, torn: u8 },
+    /// A server crashes, and its disk is replaced by an empty one.
+    Wipe(ServerId),
+    /// A server stops, runs standalone, acknowledges a write to a client, and stops again.
+    Alone(ServerId),
+    /// A server that is down starts from the contents of its disk.
+    Restart(ServerId),
+    /// A server takes a snapshot and discards older transactions.
+    Snapshot(ServerId),
+    /// The heartbeat timer of a server fires, and the server retransmits its status.
+    Heartbeat(ServerId),
+}
+
+impl Action {
+    /// Returns the server that takes the step. Panics for an outage.
+    pub fn server(self) -> ServerId {
+        match self {
+            Self::Deliver(envelope) => envelope.dst,
+            Self::Flush(server)
+            | Self::Elect { server, .. }
+            | Self::Finalize(server)
+            | Self::Write(server)
+            | Self::Timeout(server)
+            | Self::PeerTimeout { server, .. }
+            | Self::Links { server, .. }
+            | Self::Crash { server, .. }
+            | Self::DiskError { server, .. }
+            | Self::Wipe(server)
+            | Self::Alone(server)
+            | Self::Restart(server)
+            | Self::Snapshot(server)
+            | Self::Heartbeat(server) => server,
+            Self::Outage(_) => unreachable!("an outage is a crash of each server"),
+        }
+    }
+
+    /// Returns the budget that the action uses, encoded as a [`Budget::code`].
+    pub fn spends(self) -> u64 {
+        let mut spent = Budget::default();
+        match self {
+            Self::Write(_) => spent.writes = 1,
+            Self::Timeout(_) => spent.timeouts = 1,
+            Self::PeerTimeout { .. } | Self::Links { .. } => spent.link_failures = 1,
+            Self::Crash { .. } => spent.crashes = 1,
+            Self::Outage(_) => spent.outages = 1,
+            Self::DiskError { .. } => spent.disk_errors = 1,
+            Self::Wipe(_) | Self::Alone(_) => spent.wipes = 1,
+            Self::Snapshot(_) => spent.snapshots = 1,
+            Self::Deliver(_)
+            | Self::Flush(_)
+            | Self::Elect { .. }
+            | Self::Finalize(_)
+            | Self::Restart(_)
+            | Self::Heartbeat(_) => {}
+        }
+        spent.code()
+    }
+
+    /// Returns a cache key. The key and the state of the server determine the effect of the action.
+    pub(super) fn key(self, server: ServerId, budget: &Budget) -> u64 {
+        // The key includes the server id, because the state of a server that is down does not
+        // identify it.
+        let key =
+            |kind: u64, detail: u16| kind << 32 | u64::from(server.0) << 16 | u64::from(detail);
+        match self {
+            Self::Deliver(envelope) => envelope.number().into(),
+            Self::Flush(_) => key(1, 0),
+            Self::Elect { leader, .. } => key(2, leader.0.into()),
+            Self::Finalize(_) => key(3, 0),
+            Self::Write(_) => key(4, budget.writes.into()),
+            Self::Timeout(_) => key(5, 0),
+            Self::PeerTimeout { peer, .. } => key(6, peer.0.into()),
+            Self::Crash { left, .. } => key(7, left.code()),
+            Self::DiskError { torn, .. } => key(8, torn.into()),
+            Self::Wipe(_) => key(9, 0),
+            Self::Restart(_) => key(10, 0),
+            Self::Snapshot(_) => key(11, 0),
+            Self::Heartbeat(_) => key(12, 0),
+            Self::Alone(_) => key(13, 0),
+            Self::Links { links, .. } => key(14, links.0.into()),
+            Self::Outage(_) => unreachable!("an outage is a crash of each server"),
+        }
+    }
+}
+
+/// The part of a server's pending saves that survives a crash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CrashOutcome {
+    /// The number of pending saves that are completely durable, counted from the oldest.
+    pub kept: u8,
+    /// The state of the next save: 0 if none of it was written, otherwise the 1-based index of an
+    /// intermediate disk state.
+    pub torn: u8,
+}
+
+impl CrashOutcome {
+    /// Encodes the outcome as a number for cache keys.
+    pub fn code(self) -> u16 {
+        u16::from_le_bytes([self.kept, self.torn])
+    }
+
+    /// Returns whether the outcome fits in one byte of [`OutageOutcome`].
+    pub(super) fn has_digits(&self) -> bool {
+        self.kept <= 14 && self.torn <= 15
+    }
+
+    /// Returns every possible outcome of a crash of this server.
+    pub(super) fn all(variant: Mutant, process: &Process) -> impl Iterator<Item = Self> + '_ {
+        (0..=process.unsaved.len()).flat_map(move |kept| {
+            let before = on_disk(process, kept);
+            let next = process.unsaved.get(kept);
+            let torn = next.map_or(0, |after| torn::between(variant, before, after).len());
+            let left = move |torn| Self {
+                kept: kept as u8,
+                torn: torn as u8,
+            };
+            (0..=torn).map(left)
+        })
+    }
+}
+
+/// The [`CrashOutcome`] of each server in an outage. Each server has one byte, with `kept` in the
+/// high four bits and `torn` in the low four bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutageOutcome(u64);
+
+impl OutageOutcome {
+    /// The byte for a server that was already down.
+    const DOWN: u8 = 0xff;
+    pub(super) const ALL_DOWN: Self = Self(u64::MAX);
+
+    pub(super) fn with(self, server: ServerId, left: CrashOutcome) -> Self {
+        let mut bytes = self.0.to_le_bytes();
+        bytes[usize::from(server.0) - 1] = left.kept.min(14) << 4 | left.torn.min(15);
+        Self(u64::from_le_bytes(bytes))
+    }
+
+    /// Returns each server that was up, with the outcome of its crash.
+    pub fn of_servers(self) -> impl Iterator<Item = (ServerId, CrashOutcome)> {
+        let bytes = (1..).zip(self.0.to_le_bytes());
+        let up = bytes.filter(|(_, byte)| *byte != Self::DOWN);
+        up.map(|(id, byte)| {
+            let (kept, torn) = (byte >> 4, byte & 15);
+            (ServerId(id), CrashOutcome { kept, torn })
+        })
+    }
+
+    /// Splits the outage into one crash for each server that was up.
+    pub fn crashes(self) -> impl Iterator<Item = Action> {
+        self.of_servers()
+            .map(|(server, left)| Action::Crash { server, left })
+    }
+
+    pub(super) fn all(variant: Mutant, world: &World) -> Vec<Self> {
+        let mut all = vec![Self::ALL_DOWN];
+        for server in world.ids() {
+            let process = world.server(server);
+            if process.state.is_some() {
+                all = all
+                    .iter()
+                    .flat_map(|outage| {
+                        CrashOutcome::all(variant, process.get())
+                            .map(|left| outage.with(server, left))
+                    })
+                    .collect();
+            }
+        }
+        all
+    }
+}
+
+/// Returns the disk contents after the oldest `kept` pending saves are durable.
+pub(super) fn on_disk(process: &Process, kept: usize) -> &Storage<Writes> {
+    match kept {
+        0 => &process.disk,
+        kept => &process.unsaved[kept - 1],
+    }
+}

@@ -1,0 +1,232 @@
+//! The initial states and the enabled actions of a model, and its stateright `Model` implementation.
+
+use super::action::Action;
+use super::bounds::Reconfiguration;
+use super::explain;
+use super::faults;
+use super::graph::Links;
+use super::model::Environment;
+use super::state::{Budget, CachedProcess, Envelope, HashSums, OwnSteps, Process, World, Writes};
+use super::successors::SuccessorCache;
+use search::intern::Interned;
+use stateright::{Model, Property};
+use types::{Epoch, Round, ServerId, Zxid};
+use zab::invariants::Record;
+use zab::{Elections, Message, Mutant, Notification, PeerState, Role, Storage, Vote};
+
+impl Environment {
+    fn init_state(&self, disks: &[Storage<Writes>]) -> World {
+        let malformed_votes = self.malformed_votes().chain(self.forged()).collect();
+        let mut malformed_votes = self.intern_envelopes(malformed_votes);
+        malformed_votes.sort_by_key(|stray| stray.order());
+        let down = |(id, disk): (u8, &Storage<Writes>)| {
+            let process = self.intern_process(Process {
+                disk: disk.clone(),
+                unsaved: Vec::new(),
+                state: None,
+            });
+            let id = ServerId(id);
+            let malformed_votes = malformed_votes
+                .iter()
+                .copied()
+                .filter(|stray| stray.dst == id);
+            self.intern_node(id, process, malformed_votes.collect())
+        };
+        let mut world = World {
+            nodes: (1..).zip(disks).map(down).collect(),
+            record: self.intern_record(Record::default()),
+            budget: Budget::of(&self.bounds),
+            fingerprint: 0,
+        };
+        world.fingerprint = HashSums::of(&world).seal(world.budget);
+        if !self.setting.start_down {
+            for id in world.ids() {
+                let started = self.next_state(&world, Action::Restart(id));
+                world = started.expect("a server can start from its initial disk");
+            }
+        }
+        world
+    }
+
+    /// Returns first-round votes for a server that does not exist. The last server sends one to the
+    /// first, the second last to the second, and so on.
+    pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
+        let stray = |i| {
+            let vote = Vote {
+                leader: ServerId(u8::MAX),
+                current_epoch: Epoch(0),
+                last_zxid: Zxid::ZERO,
+                change: Zxid::ZERO,
+                has_membership: false,
+            };
+            let peer_state = PeerState::Looking(vote);
+            Envelope {
+                src: ServerId(self.bounds.servers - i),
+                dst: ServerId(1 + i),
+                message: Message::Notification(Notification {
+                    round: Round::first(Epoch(0)),
+                    peer_state,
+                }),
+            }
+        };
+        (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(stray)
+    }
+
+    /// Returns an Ack that an unauthenticated peer forges in the name of server 2, for the first
+    /// transaction of epoch 1. Only a mutant has this message, because an encrypted channel rejects
+    /// it.
+    fn forged(&self) -> Option<Envelope> {
+        let is_believed = self.zab.config.variant == Mutant::SpoofedSenderTrusted;
+        is_believed.then_some(Envelope {
+            src: ServerId(2),
+            dst: ServerId(1),
+            message: Message::Ack(zab::Ack {
+                epoch: Epoch(1),
+                zxid: Zxid::new(Epoch(1), 1),
+            }),
+        })
+    }
+
+    /// Returns the steps other than message deliveries that a server can take within `budget`.
+    pub fn own_steps(
+        &self,
+        id: ServerId,
+        process: Interned<CachedProcess>,
+        budget: &Budget,
+    ) -> OwnSteps {
+        let mut actions = Vec::new();
+        self.local_actions(id, &process, budget, &mut actions);
+        let steps = actions.into_iter();
+        steps
+            .filter_map(|action| self.known_step(id, process, budget, action))
+            .collect()
+    }
+
+    /// Appends all enabled actions except outages.
+    pub fn actions_of_servers(&self, world: &World, actions: &mut Vec<Action>) {
+        faults::replacements(self, world, actions);
+        for envelope in world.network() {
+            if world.server(envelope.dst).state.is_some() {
+                actions.push(Action::Deliver(envelope));
+            }
+        }
+        for server in world.ids() {
+            self.local_actions(server, &world.server(server), &world.budget, actions);
+        }
+    }
+
+    /// Appends the enabled actions of one server, except message deliveries.
+    fn local_actions(
+        &self,
+        server: ServerId,
+        process: &Process,
+        budget: &Budget,
+        actions: &mut Vec<Action>,
+    ) {
+        let Some(state) = &process.state else {
+            actions.push(Action::Restart(server));
+            return;
+        };
+        if !process.unsaved.is_empty() {
+            actions.push(Action::Flush(server));
+        }
+        match state.role() {
+            Role::Looking(election) => match self.setting.elections {
+                Elections::External => {
+                    let joining = self.bounds.reconfigure.map(Reconfiguration::voters);
+                    let voters = self.zab.config.membership.voters;
+                    for leader in voters.union(&joining.unwrap_or_default()).iter() {
+                        actions.push(Action::Elect { server, leader });
+                    }
+                }
+                Elections::Held => {
+                    if election.supporters.len() > 1 {
+                        actions.push(Action::Finalize(server));
+                    }
+                }
+            },
+            Role::Following(_) | Role::Leading(_) => {
+                if budget.timeouts > 0 {
+                    actions.push(Action::Timeout(server));
+                }
+            }
+        }
+        if budget.link_failures > 0 && self.setting.links {
+            let is_new = |links: &Links| state.links() != Some(links.servers());
+            let all = Links::all(server, self.size()).filter(is_new);
+            actions.extend(all.map(|links| Action::Links { server, links }));
+        } else if budget.link_failures > 0
+            && let Role::Leading(leader) = state.role()
+        {
+            let cut = |peer| Action::PeerTimeout { server, peer };
+            actions.extend(leader.active.iter().map(cut));
+        }
+        if budget.writes > 0 && state.next_zxid().is_some() {
+            actions.push(Action::Write(server));
+        }
+        if budget.snapshots > 0 && state.committed() > state.storage().history.snapshot().zxid {
+            actions.push(Action::Snapshot(server));
+        }
+        faults::of_server(self, process, budget, server, actions);
+        if self.setting.heartbeats {
+            actions.push(Action::Heartbeat(server));
+        }
+    }
+}
+
+/// Returns initial disks that test the order in which votes are compared. Server 1 has the latest
+/// epoch. Server 2 has the highest counter. Server 3 has the history of server 1 in an earlier
+/// epoch. Other servers have empty disks. Server 1 wins only if the election compares epochs first
+/// and ids last.
+fn diverse_disk(id: u8) -> Storage<Writes> {
+    let mut disk = Storage::default();
+    let (epoch, last) = match id {
+        1 => (Epoch(2), 1),
+        2 => (Epoch(1), 2),
+        3 => (Epoch(1), 1),
+        _ => return disk,
+    };
+    disk.accepted_epoch = epoch;
+    disk.current_epoch = epoch;
+    for counter in 1..=last {
+        disk.history
+            .append(Zxid::new(Epoch(1), counter), counter as u8);
+    }
+    disk
+}
+
+impl Model for Environment {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        let mut disks = vec![vec![
+            self.setting.disks.new_disk();
+            usize::from(self.size())
+        ]];
+        if self.setting.election_alone {
+            disks.push((1..=self.size()).map(diverse_disk).collect());
+        }
+        disks
+            .into_iter()
+            .map(|disks| self.init_state(&disks))
+            .collect()
+    }
+
+    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        self.actions_of_servers(world, actions);
+        faults::outage_actions(self, world, actions);
+    }
+
+    fn next_state(&self, world: &World, action: Action) -> Option<World> {
+        self.successor(&SuccessorCache::default(), world, action)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        self.properties.clone()
+    }
+
+    fn format_action(&self, action: &Action) -> String {
+        explain::describe_action(action)
+    }
+}
