@@ -38,7 +38,10 @@ fn every_protocol_answers_a_client_over_udp() {
             }
         }
         let told = text.lines().last().unwrap_or_default();
-        assert!(told.contains("tells the client"), "{protocol}: {text}");
+        assert!(
+            told.contains("responds to the client"),
+            "{protocol}: {text}"
+        );
         assert!(told.contains(answer), "{protocol}: {text}");
         assert_eq!(code, Some(0), "{protocol}: {text}");
     }

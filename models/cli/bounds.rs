@@ -7,7 +7,7 @@ use crate::service::{self, bounds::Options};
 use crate::unbounded;
 use crate::zab::bounds::Bounds;
 use display::unknown::unknown;
-use protocols::{self, protocol::Card};
+use protocols::{self, protocol::ProtocolInfo};
 
 /// The bounds of the model of the service; those that it shares with the others come with theirs.
 pub fn of_service(
@@ -116,13 +116,13 @@ pub fn not_of_others(others: Option<&protocols::bounds::Options>) -> Result<(), 
 
 /// The bounds of a protocol that the command line asks for, if it asks for any.
 pub fn of_protocol(
-    card: &Card,
+    card: &ProtocolInfo,
     shared: Option<Bounds>,
     options: Option<&protocols::bounds::Options>,
 ) -> Result<Option<protocols::bounds::Bounds>, String> {
     let usual = Bounds::new(3, 2, 1, 0);
     let options = options.cloned().unwrap_or_default();
-    if shared.is_none() && options.says_no_bounds() {
+    if shared.is_none() && options.sets_no_bounds() {
         return Ok(None);
     }
     let shared = shared.unwrap_or(usual);
@@ -144,7 +144,7 @@ pub fn of_protocol(
     if shared != known {
         return Err(format!(
             "the model {name} knows --timeouts, --crashes, --partitions, --timely, and {}",
-            first.who()
+            first.size_options()
         ));
     }
     let given = (options.proposers, options.acceptors);
@@ -158,7 +158,7 @@ pub fn of_protocol(
         _ if given != (None, None) => None,
         _ => Some(protocols::bounds::Bounds::servers(servers).writes(writes)),
     };
-    let who = who.ok_or_else(|| format!("the model {name} has {}", first.who()))?;
+    let who = who.ok_or_else(|| format!("the model {name} has {}", first.size_options()))?;
     Ok(Some(protocols::bounds::Bounds {
         timeouts,
         crashes,

@@ -342,7 +342,9 @@ impl Cli {
             }
             Some(Command::Explain { journals, page }) => journal::explain(&journals, &page),
             Some(Command::Compare { json, how }) => compare::run(how.limits(), json),
-            Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol).map(|()| true),
+            Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
+                .map(|()| true)
+                .map_err(String::from),
             Some(Command::List { json }) => {
                 match json {
                     true => outln!("{:#}", json::list()),

@@ -44,9 +44,9 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     } = flags.bounds;
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(&trace.model) {
-        let asked = bounds::of_protocol(&kind.card(), bounds, others.as_ref())?;
+        let asked = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
-        return kind.reopen(asked.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref());
+        return Ok(kind.reopen(asked.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref())?);
     }
     bounds::not_of_others(others.as_ref())?;
     if trace.model == service::NAME {

@@ -81,7 +81,7 @@ pub fn run_all(
         };
     }
     let told = done.iter().find_map(|run| run.counterexample.as_ref());
-    let of_claims = claims.iter().filter_map(|claim| claim.told.as_ref());
+    let of_claims = claims.iter().filter_map(|claim| claim.trace.as_ref());
     output.files.write(told.or(of_claims.clone().next()))?;
     if output.json {
         let mut report = json::runs(&done, planned, &conclusion);

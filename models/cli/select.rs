@@ -48,7 +48,7 @@ impl Plan {
         bounds: Option<Bounds>,
         others: Option<protocols::bounds::Options>,
     ) -> Result<Self, String> {
-        let bounds = bounds::of_protocol(&kind.card(), bounds, others.as_ref())?;
+        let bounds = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let claim = others.and_then(|options| options.claim);
         let mut claims = match (&claim, bounds) {
             (None, Some(_)) => Vec::new(),
@@ -203,9 +203,9 @@ pub fn to_open(
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(model) {
         let bounds = bounds::not_of_service(bounds, options)?;
-        let bounds = bounds::of_protocol(&kind.card(), bounds, others.as_ref())?;
+        let bounds = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let claim = others.and_then(|options| options.claim);
-        return kind.open(bounds, mutant, claim.as_deref());
+        return Ok(kind.open(bounds, mutant, claim.as_deref())?);
     }
     bounds::not_of_others(others.as_ref())?;
     Ok(match model == service::NAME {
@@ -312,7 +312,7 @@ pub fn find(name: &str) -> Result<&'static Spec, String> {
 /// The names of all models.
 pub fn models() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
-    let others = protocols::ALL.iter().map(|kind| kind.card().name);
+    let others = protocols::ALL.iter().map(|kind| kind.info().name);
     of_zab.chain([unbounded::NAME, service::NAME]).chain(others)
 }
 

@@ -78,7 +78,7 @@ fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
 #[test]
 fn the_command_that_is_printed_opens_the_same_protocol_bounds_and_claim() {
     for kind in protocols::ALL {
-        let card = kind.card();
+        let card = kind.info();
         let mut all: Vec<_> = card.bounds.to_vec();
         all.extend([
             card.bounds[0].timeouts(0),

@@ -12,7 +12,7 @@ use display::table;
 use explore::run::{Run, interrupted};
 use protocols::claims::Found;
 use protocols::cost::Cost;
-use protocols::protocol::Term;
+use protocols::protocol::PropertyKind;
 use protocols::{self, claims};
 use search::engine::{End, Limits};
 use serde_json::{Value, json};
@@ -42,19 +42,19 @@ enum Claim {
     Falls,
 }
 
-const TERMS: [(Term, &str); 5] = [
-    (Term::Agreement, "agreement"),
-    (Term::Validity, "validity"),
-    (Term::Stability, "stability"),
-    (Term::Leadership, "one leader"),
-    (Term::Progress, "progress"),
+const TERMS: [(PropertyKind, &str); 5] = [
+    (PropertyKind::Agreement, "agreement"),
+    (PropertyKind::Validity, "validity"),
+    (PropertyKind::Stability, "stability"),
+    (PropertyKind::Leadership, "one leader"),
+    (PropertyKind::Progress, "progress"),
 ];
 
 /// Explores every protocol, and prints the tables. `Ok(false)` if something is not as expected.
 pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
     let mut rows = Vec::new();
     for kind in protocols::ALL {
-        let card = kind.card();
+        let card = kind.info();
         let bounds = card.bounds[0];
         errln!("{} {bounds}", card.name);
         let exploration = kind.runs(Some(bounds)).swap_remove(0);
@@ -69,7 +69,7 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
                 .map(|i| i.id)
         };
         let (first, next) = kind.cost();
-        let verdict = |(term, _): &(Term, _)| {
+        let verdict = |(term, _): &(PropertyKind, _)| {
             let ids: Vec<_> = of(*term).collect();
             verdict(
                 &ids,
@@ -127,11 +127,12 @@ fn of_zab(limits: Limits) -> Row {
     let (first, next) = zab::measure();
     let goes_on = zab::goes_on_without(1);
     let blocks = !zab::goes_on_without(2);
-    let verdict = |(term, _): &(Term, _)| match zab::TERMS.iter().find(|(known, _)| known == term) {
-        Some((_, ids)) => verdict(ids, &run, std::iter::empty()),
-        None if goes_on && blocks => Claim::InPart,
-        None => Claim::Falls,
-    };
+    let verdict =
+        |(term, _): &(PropertyKind, _)| match zab::TERMS.iter().find(|(known, _)| known == term) {
+            Some((_, ids)) => verdict(ids, &run, std::iter::empty()),
+            None if goes_on && blocks => Claim::InPart,
+            None => Claim::Falls,
+        };
     Row {
         name: zab::NAME,
         bounds: run.bounds.clone(),

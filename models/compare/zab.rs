@@ -10,7 +10,7 @@ use crate::zab::model::{Action, Environment, Setting};
 use crate::zab::state::World;
 use explore::exploration::Exploration;
 use protocols::cost::Cost;
-use protocols::protocol::Term;
+use protocols::protocol::PropertyKind;
 use search::engine::fingerprint;
 use stateright::Model;
 use std::collections::HashSet;
@@ -23,11 +23,11 @@ pub const DURABLE: &str = "every server: the epoch that it accepts, its history 
                            before it says so";
 
 /// Its invariants, by what they are about.
-pub const TERMS: &[(Term, &[&str])] = &[
-    (Term::Agreement, &["agreement", "total_order"]),
-    (Term::Validity, &["integrity"]),
-    (Term::Stability, &["committed_survives"]),
-    (Term::Leadership, &["leadership1", "leadership2"]),
+pub const TERMS: &[(PropertyKind, &[&str])] = &[
+    (PropertyKind::Agreement, &["agreement", "total_order"]),
+    (PropertyKind::Validity, &["integrity"]),
+    (PropertyKind::Stability, &["committed_survives"]),
+    (PropertyKind::Leadership, &["leadership1", "leadership2"]),
 ];
 
 /// Where they are asked here; `check` asks within larger bounds.

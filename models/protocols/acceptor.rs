@@ -1,39 +1,41 @@
-//! The acceptor that scheme two, Paxos and Multi-Paxos share: the newest ballot takes the access away from all older ones.
+//! The Paxos acceptor, which scheme two, Paxos and Multi-Paxos share. After it has promised a
+//! ballot, it rejects all older ballots.
 //!
-//! Spec: `spec/consensus.md`, "Scheme two". What it must never do: accept what is older than its promise.
+//! Spec: `spec/consensus.md`.
 
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use std::fmt;
 
-/// The number of an attempt: unique, because each proposer counts its own.
+/// The number of one attempt to choose a value. It is unique, because it includes the proposer's
+/// id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ballot {
     pub round: u8,
     pub proposer: Id,
 }
 
-/// What may be chosen.
+/// A value that can be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Value(pub u8);
 
-/// What was accepted, and in which ballot.
+/// A value together with the ballot in which it was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Vote {
     pub ballot: Ballot,
     pub value: Value,
 }
 
-/// What an acceptor knows; all of it must be on disk before it answers.
+/// The state of an acceptor. It must be durable before the acceptor responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acceptor {
-    /// The newest ballot that was given access.
+    /// The newest ballot that the acceptor has promised.
     pub promised: Option<Ballot>,
     pub accepted: Option<Vote>,
 }
 
 impl Acceptor {
-    /// Gives access to a ballot, unless a newer one has it.
+    /// Promises a ballot unless a newer one is already promised. Returns whether it did.
     pub fn prepare(&mut self, ballot: Ballot) -> bool {
         let newest = self.promised <= Some(ballot);
         if newest {
@@ -42,7 +44,7 @@ impl Acceptor {
         newest
     }
 
-    /// Accepts a value, unless a newer ballot has been given access.
+    /// Accepts a vote unless a newer ballot is promised. Returns whether it did.
     pub fn accept(&mut self, vote: Vote) -> bool {
         let allowed = self.prepare(vote.ballot);
         if allowed {

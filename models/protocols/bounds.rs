@@ -1,23 +1,23 @@
-//! How far a protocol is explored: who takes part, and a budget for each kind of event.
+//! The bounds of a search: the number of servers in each role, and a budget for each kind of event.
 
 use clap::Args;
 use std::fmt;
 
-/// The bounds that the other models do not have, as the command line has them.
+/// The command-line options that apply only to the protocols in this crate.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Of the other protocols (check list)")]
+#[command(next_help_heading = "Options for the other protocols (see check list)")]
 #[group(id = "Others")]
 pub struct Options {
-    /// Proposers, 1 to 4 [default: 2]
+    /// Number of proposers, 1 to 4 [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=4))]
     pub proposers: Option<u8>,
-    /// Acceptors, 1 to 5 [default: 3, where there is more than one]
+    /// Number of acceptors, 1 to 5 [default: 3, for protocols with several]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub acceptors: Option<u8>,
-    /// How often one server is cut off from all others
+    /// Number of times that one server is partitioned from all others
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub partitions: u8,
-    /// Timeouts are long enough: none fires while a message is on its way
+    /// Assume a synchronous network: no timer fires while a message is in flight
     #[arg(long)]
     pub timely: bool,
     /// Search only for the counterexample of this known weakness
@@ -26,8 +26,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Whether none of them says how far to explore.
-    pub fn says_no_bounds(&self) -> bool {
+    /// Returns whether none of these options sets a bound.
+    pub fn sets_no_bounds(&self) -> bool {
         let Self {
             proposers,
             acceptors,
@@ -39,24 +39,29 @@ impl Options {
     }
 }
 
-/// The bounds of a protocol. Every budget is a total for the whole run.
+/// The bounds of a search. Each budget is a total for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Where all servers are of one kind, or one of them is the first among them; otherwise 0.
+    /// The number of servers, or 0 for a protocol with proposers and acceptors.
     pub servers: u8,
+    /// The number of proposers, or 0 for a protocol with servers.
     pub proposers: u8,
+    /// The number of acceptors, or 0 for a protocol with servers.
     pub acceptors: u8,
-    /// What clients ask for.
+    /// The number of client requests.
     pub writes: u8,
+    /// The number of times that a timer may fire.
     pub timeouts: u8,
-    /// Each may be followed by a restart.
+    /// The number of crashes. A crashed server may restart.
     pub crashes: u8,
+    /// The number of times that one server may be partitioned from the others.
     pub partitions: u8,
+    /// Whether the network is synchronous, so that no timer fires while a message is in flight.
     pub timely: bool,
 }
 
 impl Bounds {
-    const NOBODY: Self = Self {
+    const EMPTY: Self = Self {
         servers: 0,
         proposers: 0,
         acceptors: 0,
@@ -67,40 +72,45 @@ impl Bounds {
         timely: false,
     };
 
-    /// So many servers, one write, no faults.
+    /// Returns bounds with the given number of servers, one write and no faults.
     pub const fn servers(servers: u8) -> Self {
         Self {
             servers,
-            ..Self::NOBODY
+            ..Self::EMPTY
         }
     }
 
-    /// Proposers with a value each, and acceptors; no faults.
+    /// Returns bounds with proposers that each have one value, acceptors, and no faults.
     pub const fn roles(proposers: u8, acceptors: u8) -> Self {
         Self {
             proposers,
             acceptors,
             writes: proposers,
-            ..Self::NOBODY
+            ..Self::EMPTY
         }
     }
 
+    /// Sets the number of client requests.
     pub const fn writes(self, writes: u8) -> Self {
         Self { writes, ..self }
     }
 
+    /// Sets the number of timeouts.
     pub const fn timeouts(self, timeouts: u8) -> Self {
         Self { timeouts, ..self }
     }
 
+    /// Sets the number of crashes.
     pub const fn crashes(self, crashes: u8) -> Self {
         Self { crashes, ..self }
     }
 
+    /// Sets the number of partitions.
     pub const fn partitions(self, partitions: u8) -> Self {
         Self { partitions, ..self }
     }
 
+    /// Makes the network synchronous.
     pub const fn timely(self) -> Self {
         Self {
             timely: true,
@@ -108,8 +118,8 @@ impl Bounds {
         }
     }
 
-    /// The options that say who takes part.
-    pub fn who(&self) -> &'static str {
+    /// Names the command-line options that set the size of this protocol, for an error message.
+    pub fn size_options(&self) -> &'static str {
         match (self.servers, self.acceptors) {
             (0, 1) => "--proposers, and one acceptor",
             (0, _) => "--proposers and --acceptors",
@@ -117,15 +127,15 @@ impl Bounds {
         }
     }
 
-    /// How many take part.
+    /// Returns the total number of servers in all roles.
     pub fn size(&self) -> usize {
         usize::from(self.servers + self.proposers + self.acceptors)
     }
 
-    /// These bounds with one budget less, each in turn.
+    /// Returns all bounds that result from decrementing one budget.
     pub fn smaller(&self) -> Vec<Self> {
         let less = |value: u8, with: fn(Self, u8) -> Self| Some(with(*self, value.checked_sub(1)?));
-        // A proposer has one value of its own: no budget.
+        // Each proposer has exactly one value, so its writes cannot be reduced.
         let commands = u8::from(self.servers > 0);
         let all = [
             less(self.writes * commands, Self::writes),
@@ -136,13 +146,13 @@ impl Bounds {
         all.into_iter().flatten().collect()
     }
 
-    /// By name, where they are not 0.
+    /// Iterates over the names and values of the bounds that are not 0.
     fn named(&self) -> impl Iterator<Item = (&'static str, u8)> {
         let all = [
             ("servers", self.servers),
             ("proposers", self.proposers),
             ("acceptors", self.acceptors),
-            // Each proposer has a value of its own.
+            // With proposers, the number of writes is implied.
             ("writes", self.writes * u8::from(self.servers > 0)),
             ("timeouts", self.timeouts),
             ("crashes", self.crashes),
@@ -151,13 +161,13 @@ impl Bounds {
         all.into_iter().filter(|(_, value)| *value > 0)
     }
 
-    /// The bounds as options of the command line.
+    /// Formats the bounds as command-line options.
     pub fn flags(&self) -> String {
         let mut flags = Vec::new();
         for (name, value) in self.named() {
             flags.push(format!("--{name} {value}"));
         }
-        // These two are not 0 if they are left out.
+        // These two options have a default other than 0.
         for (name, value) in [("writes", self.writes), ("timeouts", self.timeouts)] {
             if value == 0 {
                 flags.push(format!("--{name} 0"));

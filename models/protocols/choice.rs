@@ -1,4 +1,5 @@
-//! What the schemes and Paxos have in common: each proposer is asked for a value of its own, and one of the values is chosen.
+//! Requests and invariants that the single-value protocols share. Each proposer receives a
+//! different value, and the protocol chooses one of them.
 
 use super::acceptor::Value;
 use super::environment::{Ensemble, World};
@@ -6,34 +7,36 @@ use super::protocol::Protocol;
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
-/// What the client asks for, and whom.
+/// Returns one request with a distinct value for each of the first `writes` proposers.
 pub fn requests<M>(proposers: &[Id], writes: u8, request: fn(Value) -> M) -> Vec<(Id, M)> {
     let values = (1..=writes).map(|value| request(Value(value)));
     proposers.iter().copied().zip(values).collect()
 }
 
-/// The values that clients were told, if they are not the same.
-pub fn told_differently<P: Protocol>(_: &Ensemble<P>, world: &World<P>) -> Option<String> {
-    let told: BTreeSet<_> = world.answers().collect();
-    (told.len() > 1).then(|| format!("clients were told {told:?}"))
+/// Describes a violation if clients received different values.
+pub fn conflicting_responses<P: Protocol>(_: &Ensemble<P>, world: &World<P>) -> Option<String> {
+    let received: BTreeSet<_> = world.responses().collect();
+    (received.len() > 1).then(|| format!("clients received {received:?}"))
 }
 
-/// A value that the one acceptor had, and for which nobody has asked.
-pub fn unasked<P: Protocol<Past = BTreeSet<Value>>>(
+/// Describes a violation if the single acceptor accepted a value that no client requested.
+pub fn unrequested<P: Protocol<Ghost = BTreeSet<Value>>>(
     model: &Ensemble<P>,
     world: &World<P>,
 ) -> Option<String> {
     let asked = 1..=model.bounds.writes;
-    let value = world.past.iter().find(|value| !asked.contains(&value.0))?;
-    Some(format!("accepted is {value}, for which nobody asked"))
+    let value = world.ghost.iter().find(|value| !asked.contains(&value.0))?;
+    Some(format!(
+        "the acceptor accepted {value}, which no client requested"
+    ))
 }
 
-/// Two values that the one acceptor had.
-pub fn changed<P: Protocol<Past = BTreeSet<Value>>>(
+/// Describes a violation if the single acceptor has held two different values.
+pub fn changed<P: Protocol<Ghost = BTreeSet<Value>>>(
     _: &Ensemble<P>,
     world: &World<P>,
 ) -> Option<String> {
-    let mut values = world.past.iter();
+    let mut values = world.ghost.iter();
     let (one, other) = (values.next()?, values.next()?);
     Some(format!("the acceptor had {one} and {other}"))
 }

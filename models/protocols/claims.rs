@@ -1,9 +1,9 @@
-//! The known weaknesses of the protocols, searched for: each is an expectation, and a run fails if its counterexample is not
-//! found.
+//! Searches for the known weaknesses of the protocols. A *claim* states that a weakness exists, so
+//! the check fails if the search finds no counterexample or is incomplete.
 //!
-//! Spec: `spec/consensus.md`, "Claims". What it must never do: take a search that was cut short for a claim that holds.
+//! Spec: `spec/consensus.md`.
 
-use super::protocol::Term;
+use super::protocol::PropertyKind;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::table;
@@ -14,27 +14,35 @@ use search::engine::{End, Limits, Outcome};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-/// An invariant or a claim, as it is printed.
+/// The description of an invariant or a claim.
 pub struct Property {
+    /// The name of the property on the command line and in reports.
     pub id: &'static str,
-    pub term: Term,
+    /// The category under which `check compare` lists the property.
+    pub term: PropertyKind,
+    /// A one-sentence explanation.
     pub prose: &'static str,
 }
 
-/// A known weakness, and where it is searched for.
+/// A known weakness and the configuration in which to search for it.
 pub struct Claimed {
+    /// The description of the weakness.
     pub property: Property,
+    /// The model and bounds.
     pub case: Box<dyn MutantCase>,
 }
 
-/// What became of a claim.
+/// The result of the search for one claim.
 pub struct Found<'a> {
+    /// The claim.
     pub claimed: &'a Claimed,
+    /// The outcome of the search.
     pub outcome: Outcome,
-    pub told: Option<TraceReport>,
+    /// The counterexample, if the search found one.
+    pub trace: Option<TraceReport>,
 }
 
-/// Looks for each counterexample.
+/// Searches for the counterexample of each claim, until the user interrupts.
 pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
     let mut all = Vec::new();
     for claimed in claims {
@@ -43,14 +51,14 @@ pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
             claimed.property.id,
             claimed.case.configuration()
         );
-        let (outcome, told) = claimed
+        let (outcome, trace) = claimed
             .case
             .exploration()
             .find_violation(&title, limits, true);
         all.push(Found {
             claimed,
             outcome,
-            told,
+            trace,
         });
         if interrupted() {
             break;
@@ -60,7 +68,7 @@ pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
 }
 
 impl Found<'_> {
-    /// Whether the weakness was found.
+    /// Returns whether the search found the weakness.
     pub fn as_claimed(&self) -> bool {
         self.outcome.end == End::Violation
     }
@@ -74,7 +82,7 @@ impl Found<'_> {
     }
 }
 
-/// A row for each claim, and what each says.
+/// Formats a table with one row per claim, followed by the explanation of each claim.
 pub fn table(all: &[Found<'_>]) -> String {
     if all.is_empty() {
         return String::new();
@@ -89,7 +97,9 @@ pub fn table(all: &[Found<'_>]) -> String {
     let mut prose = String::new();
     for found in all {
         let Property {
-            id, prose: says, ..
+            id,
+            prose: explanation,
+            ..
         } = found.claimed.property;
         let steps = found.outcome.discoveries.first();
         table.add_row([
@@ -99,24 +109,25 @@ pub fn table(all: &[Found<'_>]) -> String {
             &table::grouped(steps.map_or(found.outcome.distinct, |found| found.states)),
             found.verdict(),
         ]);
-        let _ = writeln!(prose, "{}", wrapped(&format!("{id}: "), 4, says));
+        let _ = writeln!(prose, "{}", wrapped(&format!("{id}: "), 4, explanation));
     }
     table::align_right(&mut table, 2..4);
     format!("\n{}\n\n{prose}", table.trim_fmt())
 }
 
-/// What the claims come to.
+/// Returns the verdict, which passes if all `planned` claims were found.
 pub fn conclusion(all: &[Found<'_>], planned: usize) -> Conclusion {
     let found = all.iter().filter(|found| found.as_claimed()).count();
-    let verdict = match found == planned {
-        true => Verdict::Passed,
-        false => Verdict::Failed,
+    let verdict = if found == planned {
+        Verdict::Passed
+    } else {
+        Verdict::Failed
     };
     let reason = format!("{found} of {planned} expected counterexamples were found");
     Conclusion::new(verdict, reason)
 }
 
-/// The same for programs.
+/// Returns the results as a JSON array.
 pub fn json(all: &[Found<'_>]) -> Value {
     let rows = all.iter().map(|found| {
         let Property { id, term, prose } = found.claimed.property;
@@ -129,10 +140,10 @@ pub fn json(all: &[Found<'_>]) -> Value {
             "id": id,
             "term": format!("{term:?}").to_lowercase(),
             "prose": prose,
-            "place": found.claimed.case.configuration(),
+            "configuration": found.claimed.case.configuration(),
             "verdict": found.verdict(),
             "steps": steps,
-            "trace": found.told.as_ref().map(|told| &told.trace),
+            "trace": found.trace.as_ref().map(|trace| &trace.trace),
         })
     });
     rows.collect()

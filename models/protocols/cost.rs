@@ -1,6 +1,7 @@
-//! What a command costs when nothing fails: counted in the model, with all messages of a round arriving in the next.
+//! Measures the cost of one command in a fault-free run, in which every message arrives in the next
+//! round.
 //!
-//! Spec: `spec/consensus.md`, "Side by side".
+//! Spec: `spec/consensus.md`.
 
 use super::bounds::Bounds;
 use super::environment::{Action, Ensemble, Envelope, World, client};
@@ -9,22 +10,22 @@ use super::protocol::Protocol;
 /// The cost of a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// Between servers, until all is quiet again.
+    /// The number of messages between servers, until no message is in flight.
     pub messages: usize,
-    /// How many messages one after the other, from the server that was asked to the answer.
+    /// The number of sequential message delays between the request's arrival and the response.
     pub delays: usize,
-    /// How often a server had to wait for its disk.
+    /// The number of writes to disk on all servers.
     pub saves: usize,
 }
 
-/// The costs of the first command, and of the next one if there can be one.
+/// Returns the cost of the first command and, for a protocol with a log, of the second.
 pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
-    let first = P::CARD.bounds[0];
+    let first = P::INFO.bounds[0];
     let bounds = match first.servers {
         0 => Bounds::roles(first.proposers, first.acceptors),
         servers => Bounds::servers(servers),
     };
-    let model = Ensemble::<P>::faithful(bounds.timeouts(u8::MAX));
+    let model = Ensemble::<P>::unmodified(bounds.timeouts(u8::MAX));
     let mut world = model.without_requests();
     let (one, two) = (model.protocol.requests(1), model.protocol.requests(2));
     let cost_of_first = drive(&model, &mut world, &one, 1);
@@ -32,8 +33,8 @@ pub fn measure<P: Protocol>() -> (Cost, Option<Cost>) {
     (cost_of_first, next)
 }
 
-/// Asks for something and lets all messages arrive, until so many commands are done and all is quiet. A timer fires only
-/// when nothing else happens: that is how somebody becomes the leader.
+/// Sends requests and delivers all messages until `writes` commands are done and none is in flight.
+/// A timer fires only when nothing else can happen, which is how a leader is elected.
 fn drive<P: Protocol>(
     model: &Ensemble<P>,
     world: &mut World<P>,
@@ -76,15 +77,15 @@ fn drive<P: Protocol>(
             let timer = world.node(id).timers.first()?;
             Some(Action::Timeout(id, timer.clone()))
         });
-        let timer = timer.expect("without faults every protocol goes on");
+        let timer = timer.expect("every protocol makes progress without faults");
         take(model, world, &timer, &mut cost, &mut waiting);
-        // What comes of a timer is for a leader, not for the command; the client asks again.
+        // The election does not count toward the command's delays, so the client retries.
         waiting.extend(requests.iter().map(request));
         rounds = 0;
     }
 }
 
-/// Takes a step, counts what it costs, and adds what it sends.
+/// Takes a step, adds its cost to `cost`, and appends its new messages to `sent`.
 fn take<P: Protocol>(
     model: &Ensemble<P>,
     world: &mut World<P>,

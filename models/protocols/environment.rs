@@ -1,12 +1,14 @@
-//! The world around the actors of a protocol: a hostile network, crashes, restarts, a server cut off.
+//! The environment of a protocol's actors: an unreliable network, crashes, restarts and partitions.
 //!
-//! Spec: `spec/consensus.md`, "The world". The network is a set of datagrams: sending adds one, delivering does not
-//! take it away. So loss, repetition, delay and reordering need no steps of their own. What it must never do: be
-//! kinder than the real world, unless the bounds say `timely`.
+//! The network is a set of messages. Sending adds a message, and delivery does not remove it, so
+//! loss, duplication, delay and reordering need no separate actions. The environment is at least as
+//! hostile as a real network, unless the bounds are `timely`.
+//!
+//! Spec: `spec/consensus.md`.
 
 use super::bounds::Bounds;
 use super::protocol::Protocol;
-use super::reachability::Ways;
+use super::reachability::ReachabilityCache;
 use stateright::actor::{Command, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -20,83 +22,83 @@ pub struct Envelope<M> {
     pub message: M,
 }
 
-/// One server: what its disk has, and what it has in mind while it is up.
+/// One server: its durable state, its volatile state and its timers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node<P: Protocol> {
     pub disk: Option<P::Storage>,
-    /// `None`: it is down.
+    /// The volatile state, or `None` if the server is down.
     pub state: Option<P::State>,
     pub timers: BTreeSet<P::Timer>,
 }
 
-/// What may still happen.
+/// The remaining number of timeouts and faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budget {
     pub timeouts: u8,
     pub crashes: u8,
     pub partitions: u8,
-    /// No more faults, and who is down stays down: the peace in which [`Ways`] looks for a way out.
-    pub peace: bool,
+    /// Whether the run is in its fault-free suffix, in which no server crashes or restarts.
+    pub fault_free: bool,
 }
 
-/// A state of the whole.
+/// The global state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct World<P: Protocol> {
-    /// Shared with the states before and after, as long as nothing happens to a server. Comparing shared ones costs nothing.
+    /// The servers. Unchanged servers are shared between states, which makes comparisons cheap.
     pub nodes: Vec<Arc<Node<P>>>,
-    /// What was sent and may still have an effect, in order, and all that clients were told.
+    /// The sorted messages that may still have an effect, and all responses to clients.
     pub network: Vec<Envelope<P::Msg>>,
-    /// Who is cut off from the others.
+    /// The server that is partitioned from the others, if any.
     pub isolated: Option<Id>,
     pub left: Budget,
-    /// What the invariants remember.
-    pub past: P::Past,
+    /// The ghost state that the invariants need.
+    pub ghost: P::Ghost,
 }
 
-/// One thing that can happen.
+/// One step of the model.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action<P: Protocol> {
-    /// A datagram arrives; it may arrive again.
+    /// A message is delivered. It stays in the network and may be delivered again.
     Deliver(Envelope<P::Msg>),
     /// A timer of a server fires.
     Timeout(Id, P::Timer),
-    /// A server dies; what is not on its disk is lost.
+    /// A server crashes and loses its volatile state.
     Crash(Id),
-    /// It starts with what its disk has.
+    /// A server restarts from its durable state.
     Restart(Id),
-    /// Nothing reaches a server any more, and nothing of what it sends arrives.
+    /// A server is partitioned, so it can neither send nor receive.
     Isolate(Id),
-    /// It is reached again.
+    /// The partition heals.
     Rejoin(Id),
 }
 
-/// What a handler of a server has done.
+/// The effect of one handler call.
 struct Effect<P: Protocol> {
-    /// `None`: it is as it was.
+    /// The new state, or `None` if the state is unchanged.
     state: Option<P::State>,
     out: Out<P>,
 }
 
-/// The actors of a protocol in their world, within bounds.
+/// The model of a protocol within bounds.
 pub struct Ensemble<P: Protocol> {
     pub protocol: P,
     pub bounds: Bounds,
-    /// The rule that is off, if one is.
+    /// The rule that a mutant disables, if any.
     pub broken: Option<P::Rule>,
-    /// The invariants or claims that are looked at, by id.
+    /// The ids of the invariants and claims to check.
     pub ids: Vec<&'static str>,
-    /// Whether witnesses are looked for.
+    /// Whether to search for witnesses.
     pub witnesses: bool,
-    pub ways: Ways,
+    pub reachability: ReachabilityCache,
 }
 
-/// Who asks for something and is told what became of it. It is nobody of the ensemble.
+/// Returns the id of the client, which is not a member of the ensemble.
 pub fn client() -> Id {
     Id::from(u32::MAX as usize)
 }
 
 impl<P: Protocol> World<P> {
-    /// A server, to be changed.
+    /// Returns a server for modification.
     fn node_mut(&mut self, id: Id) -> &mut Node<P> {
         Arc::make_mut(&mut self.nodes[usize::from(id)])
     }
@@ -105,7 +107,7 @@ impl<P: Protocol> World<P> {
         &self.nodes[usize::from(id)]
     }
 
-    /// What a server has in mind; `None` if it is down.
+    /// Returns the volatile state of a server, or `None` if it is down.
     pub fn state(&self, id: Id) -> Option<&P::State> {
         self.node(id).state.as_ref()
     }
@@ -114,12 +116,12 @@ impl<P: Protocol> World<P> {
         self.node(id).state.is_some()
     }
 
-    /// Those who are up, with what they have in mind.
+    /// Iterates over the running servers and their volatile states.
     pub fn up(&self) -> impl Iterator<Item = (Id, &P::State)> {
         self.ids().filter_map(|id| Some((id, self.state(id)?)))
     }
 
-    /// How many are down.
+    /// Returns the number of servers that are down.
     pub fn down(&self) -> usize {
         self.nodes
             .iter()
@@ -131,26 +133,26 @@ impl<P: Protocol> World<P> {
         (0..self.nodes.len()).map(Id::from)
     }
 
-    /// What clients were told.
-    pub fn answers(&self) -> impl Iterator<Item = &P::Msg> {
+    /// Iterates over the responses that were sent to the client.
+    pub fn responses(&self) -> impl Iterator<Item = &P::Msg> {
         let to_client = self.network.iter().filter(|e| e.dst == client());
         to_client.map(|envelope| &envelope.message)
     }
 
     pub fn send(&mut self, envelope: Envelope<P::Msg>) {
-        if let Err(place) = self.network.binary_search(&envelope) {
-            self.network.insert(place, envelope);
+        if let Err(index) = self.network.binary_search(&envelope) {
+            self.network.insert(index, envelope);
         }
     }
 
-    /// Whether what the one sends can reach the other.
+    /// Returns whether no partition separates `src` from `dst`.
     fn reaches(&self, src: Id, dst: Id) -> bool {
         self.isolated != Some(src) && self.isolated != Some(dst)
     }
 }
 
 impl<P: Protocol> Ensemble<P> {
-    /// Everybody is up; what clients ask for is on its way.
+    /// Returns the initial state: all servers are up, and the client's requests are in flight.
     pub fn first(&self) -> World<P> {
         let mut world = self.without_requests();
         for (dst, message) in self.protocol.requests(self.bounds.writes) {
@@ -160,19 +162,19 @@ impl<P: Protocol> Ensemble<P> {
         world
     }
 
-    /// Everybody is up, and nobody asks for anything.
+    /// Returns a state in which all servers are up and there are no requests.
     pub fn without_requests(&self) -> World<P> {
-        let nobody = Arc::new(Node {
+        let down = Arc::new(Node {
             disk: None,
             state: None,
             timers: BTreeSet::new(),
         });
         let mut world = World {
-            nodes: vec![nobody; self.bounds.size()],
+            nodes: vec![down; self.bounds.size()],
             network: Vec::new(),
             isolated: None,
             left: self.budget(),
-            past: P::Past::default(),
+            ghost: P::Ghost::default(),
         };
         for id in world.ids() {
             self.start(&mut world, id);
@@ -180,28 +182,28 @@ impl<P: Protocol> Ensemble<P> {
         world
     }
 
-    /// What may happen before anything has.
+    /// Returns the initial budget.
     fn budget(&self) -> Budget {
         Budget {
             timeouts: self.bounds.timeouts,
             crashes: self.bounds.crashes,
             partitions: self.bounds.partitions,
-            peace: false,
+            fault_free: false,
         }
     }
 
-    /// What can happen in a state; some of it may change nothing.
-    pub fn conceivable(&self, world: &World<P>) -> Vec<Action<P>> {
+    /// Returns the candidate actions in a state. Some of them may have no effect.
+    pub fn candidate_actions(&self, world: &World<P>) -> Vec<Action<P>> {
         let left = world.left;
         let mut actions: Vec<_> = self.deliveries(world).collect();
         let quiet = !self.bounds.timely || self.is_quiet(world);
-        let untouched = P::ALIKE && left == self.budget();
+        let untouched = P::SYMMETRIC && left == self.budget();
         for id in world
             .ids()
             .take(if untouched { 1 } else { world.nodes.len() })
         {
             if !world.is_up(id) {
-                actions.extend((!left.peace).then_some(Action::Restart(id)));
+                actions.extend((!left.fault_free).then_some(Action::Restart(id)));
                 continue;
             }
             if left.timeouts > 0 && quiet {
@@ -215,7 +217,7 @@ impl<P: Protocol> Ensemble<P> {
                 actions.push(Action::Isolate(id));
             }
         }
-        let rejoins = world.isolated.filter(|_| !left.peace);
+        let rejoins = world.isolated.filter(|_| !left.fault_free);
         actions.extend(rejoins.map(Action::Rejoin));
         actions
     }
@@ -229,24 +231,24 @@ impl<P: Protocol> Ensemble<P> {
         arriving.map(|envelope| Action::Deliver(envelope.clone()))
     }
 
-    /// Nothing is on its way that would still change anything.
+    /// Returns whether no message in flight would change the state.
     fn is_quiet(&self, world: &World<P>) -> bool {
         self.deliveries(world)
             .all(|delivery| self.act(world, &delivery).is_none())
     }
 
-    /// The state after an action, without what is obsolete then; `None` if the action changes nothing.
+    /// Applies an action and removes obsolete messages. Returns `None` if the action has no effect.
     pub fn act(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
         let mut next = self.step(world, action)?;
         self.drop_obsolete(&mut next);
         let same = next.nodes == world.nodes && next.network == world.network;
         if same && matches!(action, Action::Timeout(..)) {
-            return None; // All that it sends again has had its effect: it takes nothing from the budget.
+            return None; // The retransmissions are all obsolete, so the timeout uses no budget.
         }
         (next != *world).then_some(next)
     }
 
-    /// The same, with all messages that were ever sent.
+    /// Like [`Self::act`], but keeps obsolete messages.
     pub fn step(&self, world: &World<P>, action: &Action<P>) -> Option<World<P>> {
         let left = world.left;
         let mut next = match action {
@@ -271,18 +273,18 @@ impl<P: Protocol> Ensemble<P> {
                 ..world.clone()
             },
         };
-        self.protocol.note(&mut next);
+        self.protocol.update_ghost(&mut next);
         (next != *world).then_some(next)
     }
 
-    /// Most deliveries change nothing: a world is copied only for the others.
+    /// Delivers a message. It clones the state only if the handler has an effect, which is rare.
     fn deliver(&self, world: &World<P>, envelope: &Envelope<P::Msg>) -> Option<World<P>> {
         let Envelope { src, dst, message } = envelope;
         let effect = self.run(world.node(*dst), |actor, state, out| {
             actor.on_msg(*dst, state, *src, message.clone(), out);
         })?;
         let mut next = world.clone();
-        Self::carry_out(&mut next, *dst, effect);
+        Self::apply_effect(&mut next, *dst, effect);
         Some(next)
     }
 
@@ -293,7 +295,7 @@ impl<P: Protocol> Ensemble<P> {
             actor.on_timeout(id, state, timer, out);
         });
         if let Some(effect) = effect {
-            Self::carry_out(&mut next, id, effect);
+            Self::apply_effect(&mut next, id, effect);
         }
         if next.nodes == world.nodes && next.network == world.network {
             return None;
@@ -302,7 +304,8 @@ impl<P: Protocol> Ensemble<P> {
         Some(next)
     }
 
-    /// Takes away what can have no effect any more: that loses no behaviour, and many states become one.
+    /// Removes messages that can no longer have an effect. This merges states and loses no
+    /// behaviour.
     fn drop_obsolete(&self, world: &mut World<P>) {
         let nodes = &world.nodes;
         world.network.retain(|envelope| {
@@ -319,22 +322,23 @@ impl<P: Protocol> Ensemble<P> {
         node.state = None;
         node.timers.clear();
         if self.bounds.timely {
-            // What was still to arrive of it had arrived before, or is lost: it cannot come after the timeouts.
+            // In a synchronous network, the crashed server's messages cannot arrive after a
+            // timeout.
             next.network
                 .retain(|envelope| envelope.src != id || envelope.dst == client());
         }
         next
     }
 
-    /// Starts a server with what its disk has.
+    /// Starts a server from its durable state.
     fn start(&self, world: &mut World<P>, id: Id) {
         let mut out = Out::new();
         let disk = &world.node(id).disk;
         let state = Some(self.protocol.on_start(id, disk, &mut out));
-        Self::carry_out(world, id, Effect { state, out });
+        Self::apply_effect(world, id, Effect { state, out });
     }
 
-    /// What a handler does on a server; `None` if it does nothing, or the server is down.
+    /// Runs a handler. Returns `None` if the handler has no effect or the server is down.
     fn run(
         &self,
         node: &Node<P>,
@@ -353,7 +357,7 @@ impl<P: Protocol> Ensemble<P> {
         }
     }
 
-    fn carry_out(world: &mut World<P>, src: Id, effect: Effect<P>) {
+    fn apply_effect(world: &mut World<P>, src: Id, effect: Effect<P>) {
         let Effect { state, out } = effect;
         if state.is_some() {
             let node = world.node(src);
@@ -374,7 +378,7 @@ impl<P: Protocol> Ensemble<P> {
                     world.node_mut(src).timers.remove(&timer);
                 }
                 Command::ChooseRandom(..) => {
-                    unreachable!("chance is the order in which timers fire")
+                    unreachable!("the protocols use no random choices")
                 }
             }
         }

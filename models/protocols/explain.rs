@@ -1,4 +1,4 @@
-//! States and steps of a protocol in words, and as a diagram.
+//! Describes the states and steps of a protocol as text and as a sequence diagram.
 
 use super::environment::{Action, Ensemble, Envelope, World, client};
 use super::protocol::Protocol;
@@ -11,16 +11,17 @@ use serde_json::{Value, json};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 
-/// Somebody, by what he is.
+/// Returns the name of a server or of the client.
 pub fn name<P: Protocol>(protocol: &P, id: Id) -> String {
-    match id == client() {
-        true => "the client".to_owned(),
-        false => protocol.name_of(id),
+    if id == client() {
+        "the client".to_owned()
+    } else {
+        protocol.name_of(id)
     }
 }
 
-/// A step, as a sentence.
-pub fn sentence<P: Protocol>(protocol: &P, action: &Action<P>) -> String {
+/// Describes an action in one line.
+pub fn describe_action<P: Protocol>(protocol: &P, action: &Action<P>) -> String {
     let name = |id: &Id| name(protocol, *id);
     match action {
         Action::Deliver(Envelope { src, dst, message }) => {
@@ -30,12 +31,12 @@ pub fn sentence<P: Protocol>(protocol: &P, action: &Action<P>) -> String {
         Action::Timeout(id, timer) => format!("{} {}", name(id), protocol.timeout(timer)),
         Action::Crash(id) => format!("{} crashes", name(id)),
         Action::Restart(id) => format!("{} starts", name(id)),
-        Action::Isolate(id) => format!("{} is cut off from the others", name(id)),
-        Action::Rejoin(id) => format!("{} is reached again", name(id)),
+        Action::Isolate(id) => format!("{} is partitioned from the others", name(id)),
+        Action::Rejoin(id) => format!("{} is reconnected", name(id)),
     }
 }
 
-/// An action as a file keeps it.
+/// Encodes an action for a trace file.
 pub fn saved<P: Protocol>(action: &Action<P>) -> Value {
     let number = |id: &Id| usize::from(*id) + 1;
     match action {
@@ -54,7 +55,7 @@ pub fn saved<P: Protocol>(action: &Action<P>) -> Value {
     }
 }
 
-/// Each server of a state in a line.
+/// Describes each server in one line, and marks those that differ from `before`.
 pub fn lines<P: Protocol>(
     protocol: &P,
     before: Option<&World<P>>,
@@ -68,7 +69,7 @@ pub fn lines<P: Protocol>(
             (None, None) => "down; nothing on disk".to_owned(),
         };
         let cut_off = |world: &World<P>| world.isolated == Some(id);
-        let cut = if cut_off(world) { "; cut off" } else { "" };
+        let cut = if cut_off(world) { "; partitioned" } else { "" };
         StateLine {
             text: format!("{}  {words}{cut}", protocol.name_of(id)),
             changed: before
@@ -78,7 +79,7 @@ pub fn lines<P: Protocol>(
     world.ids().map(line).collect()
 }
 
-/// What a step has sent for the first time.
+/// Describes the messages that a step sent for the first time.
 pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> Vec<String> {
     let mut to: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let new = after
@@ -96,7 +97,7 @@ pub fn sent<P: Protocol>(protocol: &P, before: &World<P>, after: &World<P>) -> V
     to.into_iter().map(words).collect()
 }
 
-/// The diagram of a path: a lane for each server, and one for the client.
+/// Builds the sequence diagram of a path, with one lane per server and one for the client.
 pub fn diagram<P: Protocol>(
     model: &Ensemble<P>,
     path: &[(World<P>, Option<Action<P>>)],
@@ -110,8 +111,8 @@ pub fn diagram<P: Protocol>(
         let taken = row
             .checked_sub(1)
             .and_then(|before| path[before].1.as_ref());
-        let stand = |id| match world.state(id) {
-            Some(state) => protocol.stand(state),
+        let lane_state = |id| match world.state(id) {
+            Some(state) => protocol.lane(state),
             None => LaneState {
                 kind: LaneRole::Down,
                 label: "down".to_owned(),
@@ -126,9 +127,9 @@ pub fn diagram<P: Protocol>(
             clock: None,
             text: taken.map_or_else(
                 || "initial state".to_owned(),
-                |action| sentence(protocol, action),
+                |action| describe_action(protocol, action),
             ),
-            states: world.ids().map(stand).chain([of_client]).collect(),
+            states: world.ids().map(lane_state).chain([of_client]).collect(),
             marks: taken.map(mark).into_iter().collect(),
             arrow: taken.and_then(|action| {
                 let Action::Deliver(envelope) = action else {

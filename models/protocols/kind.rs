@@ -1,66 +1,103 @@
-//! The protocols as the command line sees them: by name, whatever their types are.
+//! A type-erased interface to the protocols, through which the command line selects them by name.
 
 use super::bounds::Bounds;
 use super::claims::{Claimed, Property};
 use super::cost::{self, Cost};
 use super::environment::Ensemble;
-use super::protocol::{Card, Mutant, Protocol};
-use super::spawn::{self, Answer};
+use super::protocol::{Mutant, Protocol, ProtocolInfo};
+use super::spawn::{self, Response};
 use display::unknown::unknown;
 use explore::erased::AnyModel;
 use explore::exploration::{Exploration, MutantCase};
 use std::marker::PhantomData;
 
-/// A protocol, whatever its types are.
+/// The reason why a command could not select or run a protocol.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A protocol, mutant, claim or invariant does not exist. The field is the message for the
+    /// user.
+    #[error("{0}")]
+    UnknownName(String),
+    /// An operation on the named file or socket failed.
+    #[error("{0}: {1}")]
+    Io(String, std::io::Error),
+    /// A message could not be encoded or decoded.
+    #[error("invalid message: {0}")]
+    Message(#[from] postcard::Error),
+    /// The named protocol did not respond within the given number of seconds.
+    #[error("no response from {0} within {1} s")]
+    Timeout(&'static str, u64),
+}
+
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.to_string()
+    }
+}
+
+/// A protocol with its types erased.
 pub trait Kind: Sync {
-    fn card(&self) -> Card;
-    /// Its invariants: id, term and meaning.
+    /// Returns the name, description and default bounds.
+    fn info(&self) -> ProtocolInfo;
+    /// Returns the descriptions of the invariants.
     fn invariants(&self) -> Vec<Property>;
-    /// As it should be, with every invariant and witness, within these bounds or within the default ones.
+    /// Returns searches of the unmodified protocol with all invariants and witnesses: one for
+    /// `bounds`, or one for each of the default bounds.
     fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>>;
-    /// A mutant with every invariant that it is known to break, or the protocol as it should be with one claim, or
-    /// with all invariants.
+    /// Returns a search for one claim, for the invariants that a mutant violates, or otherwise for
+    /// all invariants.
+    ///
+    /// # Errors
+    /// Fails if the mutant or the claim does not exist.
     fn open(
         &self,
         bounds: Option<Bounds>,
         mutant: Option<&str>,
         claim: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, String>;
-    /// What a saved counterexample is of.
+    ) -> Result<Box<dyn Exploration>, Error>;
+    /// Returns the model in which a saved counterexample for the property `id` was found.
+    ///
+    /// # Errors
+    /// Fails if the mutant or the property does not exist.
     fn reopen(
         &self,
         bounds: Bounds,
         mutant: Option<&str>,
         id: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, String>;
+    ) -> Result<Box<dyn Exploration>, Error>;
+    /// Returns each mutant's name with a configuration in which it violates an invariant.
     fn mutants(&self) -> Vec<(&'static str, Box<dyn MutantCase>)>;
-    /// What the first command costs, and the next one.
+    /// Returns the cost of the first command and, for a protocol with a log, of the second.
     fn cost(&self) -> (Cost, Option<Cost>);
-    /// What the notes claim; within these bounds, or where each is found.
+    /// Returns the known weaknesses, each within `bounds` or within its own default bounds.
     fn claims(&self, bounds: Option<Bounds>) -> Vec<Claimed>;
-    /// Asks its actors for one thing, over UDP.
-    fn ask(&self) -> Result<Answer, String>;
-    /// That the notes make no claim of this name, and which they make.
+    /// Runs the actors over UDP and sends them one request.
+    ///
+    /// # Errors
+    /// Fails if no socket can be opened or no response arrives in time.
+    fn ask(&self) -> Result<Response, Error>;
+    /// Returns the error message for an unknown claim, which lists the known claims.
     fn no_claim(&self, id: &str) -> String {
         let claims = self.claims(None);
         let known = claims.iter().map(|claimed| claimed.property.id);
-        unknown(&format!("claim about {}", self.card().name), id, known)
+        unknown(&format!("claim about {}", self.info().name), id, known)
     }
 }
 
-/// The [`Kind`] of a protocol.
+/// The implementation of [`Kind`] for the protocol `P`.
 pub struct Of<P>(PhantomData<fn() -> P>);
 
 impl<P> Of<P> {
+    /// The only value of this type.
     pub const KIND: Self = Self(PhantomData);
 }
 
-/// An ensemble, ready to be explored. Its type is left behind: the search is compiled once for all protocols.
+/// Erases the type of a model, so that the search is compiled only once for all protocols.
 fn boxed<P: Protocol>(ensemble: Ensemble<P>) -> Box<dyn Exploration> {
     Box::new(AnyModel::of(ensemble))
 }
 
-/// A protocol within bounds that suffice to show one thing that must go wrong.
+/// A configuration in which one property must be violated.
 struct Case<P: Protocol> {
     bounds: Bounds,
     broken: Option<P::Rule>,
@@ -68,19 +105,19 @@ struct Case<P: Protocol> {
 }
 
 impl<P: Protocol> Of<P> {
-    fn rule(&self, name: &str) -> Result<P::Rule, String> {
+    fn rule(&self, name: &str) -> Result<P::Rule, Error> {
         let known = P::MUTANTS.iter().find(|mutant| mutant.name == name);
         let known = known.map(|mutant| mutant.rule);
         known.ok_or_else(|| {
             let known = P::MUTANTS.iter().map(|mutant| mutant.name);
-            unknown(&format!("mutant of {}", P::CARD.name), name, known)
+            Error::UnknownName(unknown(&format!("mutant of {}", P::INFO.name), name, known))
         })
     }
 }
 
 impl<P: Protocol> Kind for Of<P> {
-    fn card(&self) -> Card {
-        P::CARD
+    fn info(&self) -> ProtocolInfo {
+        P::INFO
     }
 
     fn invariants(&self) -> Vec<Property> {
@@ -93,9 +130,9 @@ impl<P: Protocol> Kind for Of<P> {
     }
 
     fn runs(&self, bounds: Option<Bounds>) -> Vec<Box<dyn Exploration>> {
-        let chosen = bounds.map_or_else(|| P::CARD.bounds.to_vec(), |bounds| vec![bounds]);
-        let faithful = |bounds| boxed(Ensemble::<P>::faithful(bounds));
-        chosen.into_iter().map(faithful).collect()
+        let chosen = bounds.map_or_else(|| P::INFO.bounds.to_vec(), |bounds| vec![bounds]);
+        let unmodified = |bounds| boxed(Ensemble::<P>::unmodified(bounds));
+        chosen.into_iter().map(unmodified).collect()
     }
 
     fn open(
@@ -103,24 +140,24 @@ impl<P: Protocol> Kind for Of<P> {
         bounds: Option<Bounds>,
         mutant: Option<&str>,
         claim: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, String> {
+    ) -> Result<Box<dyn Exploration>, Error> {
         if let Some(id) = claim {
             let claim = P::CLAIMS.iter().find(|claim| claim.id == id);
-            let claim = claim.ok_or_else(|| self.no_claim(id))?;
+            let claim = claim.ok_or_else(|| Error::UnknownName(self.no_claim(id)))?;
             let broken = mutant.map(|name| self.rule(name)).transpose()?;
             let bounds = bounds.unwrap_or(claim.bounds);
             let ids = vec![claim.id];
             return Ok(boxed(Ensemble::<P>::new(bounds, broken, ids, false)));
         }
         let Some(name) = mutant else {
-            let bounds = bounds.unwrap_or(P::CARD.bounds[0]);
-            return Ok(boxed(Ensemble::<P>::faithful(bounds)));
+            let bounds = bounds.unwrap_or(P::INFO.bounds[0]);
+            return Ok(boxed(Ensemble::<P>::unmodified(bounds)));
         };
         let rule = self.rule(name)?;
         let rows = P::MUTANTS.iter().filter(|mutant| mutant.rule == rule);
         let ids: Vec<_> = rows.clone().map(|mutant| mutant.invariant).collect();
         let first = rows.map(|mutant| mutant.bounds).next();
-        let bounds = bounds.or(first).unwrap_or(P::CARD.bounds[0]);
+        let bounds = bounds.or(first).unwrap_or(P::INFO.bounds[0]);
         Ok(boxed(Ensemble::<P>::new(bounds, Some(rule), ids, false)))
     }
 
@@ -129,17 +166,17 @@ impl<P: Protocol> Kind for Of<P> {
         bounds: Bounds,
         mutant: Option<&str>,
         id: Option<&str>,
-    ) -> Result<Box<dyn Exploration>, String> {
+    ) -> Result<Box<dyn Exploration>, Error> {
         let broken = mutant.map(|name| self.rule(name)).transpose()?;
         let mut ids = Ensemble::<P>::invariant_ids();
         if let Some(id) = id {
             ids.extend(P::CLAIMS.iter().map(|claim| claim.id));
             ids.retain(|known| *known == id);
             if ids.is_empty() {
-                let model = P::CARD.name;
-                return Err(format!(
-                    "{model} has no invariant {id}: the file is of another version, or damaged"
-                ));
+                let model = P::INFO.name;
+                return Err(Error::UnknownName(format!(
+                    "{model} has no invariant {id}: the file is corrupt or from another version"
+                )));
             }
         }
         Ok(boxed(Ensemble::<P>::new(bounds, broken, ids, false)))
@@ -161,7 +198,7 @@ impl<P: Protocol> Kind for Of<P> {
         cost::measure::<P>()
     }
 
-    fn ask(&self) -> Result<Answer, String> {
+    fn ask(&self) -> Result<Response, Error> {
         spawn::ask::<P>()
     }
 
@@ -184,7 +221,7 @@ impl<P: Protocol> Kind for Of<P> {
 
 impl<P: Protocol> MutantCase for Case<P> {
     fn configuration(&self) -> String {
-        format!("{} {}", P::CARD.name, self.bounds)
+        format!("{} {}", P::INFO.name, self.bounds)
     }
 
     fn invariant(&self) -> &'static str {

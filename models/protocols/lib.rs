@@ -1,8 +1,10 @@
-//! The protocols before Zab and beside it, each a stateright actor that a person can run, read and explore.
+//! Other replication and consensus protocols, for comparison with Zab. Each is a small stateright
+//! actor in its own file.
 //!
-//! Spec: `spec/consensus.md`. One file a protocol; what is really the same is here: the world around them
-//! (`environment.rs`), what progress means (`reachability.rs`), how they are told (`explain.rs`).
-//! May use: `explore`, `search`, `display`.
+//! The protocols share the environment (`environment.rs`), the progress checks (`reachability.rs`)
+//! and the formatting of traces (`explain.rs`).
+//!
+//! Spec: `spec/consensus.md`.
 
 mod acceptor;
 pub mod bounds;
@@ -31,7 +33,7 @@ mod two_phase;
 
 use kind::{Kind, Of};
 
-/// Every protocol, in the order in which the spec tells of them.
+/// All protocols, in the order in which the spec presents them.
 pub static ALL: &[&dyn Kind] = &[
     &Of::<primary_backup::PrimaryBackup>::KIND,
     &Of::<two_phase::TwoPhase>::KIND,
@@ -43,7 +45,7 @@ pub static ALL: &[&dyn Kind] = &[
     &Of::<raft::Raft>::KIND,
 ];
 
-/// The protocol with this name.
+/// Returns the protocol with this name.
 pub fn find(name: &str) -> Option<&'static dyn Kind> {
-    ALL.iter().copied().find(|kind| kind.card().name == name)
+    ALL.iter().copied().find(|kind| kind.info().name == name)
 }

@@ -1,10 +1,10 @@
-//! An ensemble of a protocol as stateright and the checker see it.
+//! Implements the traits of stateright and of the checker for a protocol's model.
 
 use super::bounds::Bounds;
 use super::environment::{Action, Ensemble, World};
 use super::explain;
 use super::protocol::Protocol;
-use super::reachability::Ways;
+use super::reachability::ReachabilityCache;
 use display::svg::Diagram;
 use explore::checked::StateLine;
 use explore::checked::{Checked, InvariantIds, ModelInfo};
@@ -14,8 +14,8 @@ use serde_json::Value;
 use stateright::{Model, Property};
 
 impl<P: Protocol> Ensemble<P> {
-    /// The protocol within bounds, with a rule left out if `broken` names one. It checks the invariants and looks for
-    /// the claims with these ids, and for witnesses if these are asked for.
+    /// Creates a model with the rule `broken` disabled, if given. The model checks the invariants
+    /// and claims in `ids`, and searches for their witnesses if `witnesses` is set.
     pub fn new(
         bounds: Bounds,
         broken: Option<P::Rule>,
@@ -28,12 +28,12 @@ impl<P: Protocol> Ensemble<P> {
             broken,
             ids,
             witnesses,
-            ways: Ways::default(),
+            reachability: ReachabilityCache::default(),
         }
     }
 
-    /// The protocol as it should be, with every invariant and witness.
-    pub fn faithful(bounds: Bounds) -> Self {
+    /// Creates the model of the unmodified protocol with all invariants and witnesses.
+    pub fn unmodified(bounds: Bounds) -> Self {
         Self::new(bounds, None, Self::invariant_ids(), true)
     }
 
@@ -41,15 +41,15 @@ impl<P: Protocol> Ensemble<P> {
         P::INVARIANTS.iter().map(|invariant| invariant.id).collect()
     }
 
-    /// What an invariant or a claim with this number has to say against a state.
-    fn objection(&self, number: usize, world: &World<P>) -> Option<String> {
+    /// Describes how a state violates the invariant or claim with this index, if it does.
+    fn violation(&self, number: usize, world: &World<P>) -> Option<String> {
         match number.checked_sub(P::INVARIANTS.len()) {
             None => (P::INVARIANTS[number].broken)(self, world),
             Some(claim) => (P::CLAIMS[claim].found)(self, world),
         }
     }
 
-    /// Every id of an invariant or of a claim that is looked at, with its number.
+    /// Iterates over the indices and ids of the invariants and claims that this model checks.
     fn asked(&self) -> impl Iterator<Item = (usize, &'static str)> {
         let claims = P::CLAIMS.iter().map(|claim| claim.id);
         let all = P::INVARIANTS.iter().map(|invariant| invariant.id);
@@ -58,10 +58,10 @@ impl<P: Protocol> Ensemble<P> {
     }
 }
 
-/// The claims come after the invariants.
+/// The claims are numbered after the invariants.
 impl<P: Protocol> IndexedProperties for Ensemble<P> {
     fn holds(&self, number: usize, world: &World<P>) -> bool {
-        self.objection(number, world).is_none()
+        self.violation(number, world).is_none()
     }
 
     fn is_witness(&self, number: usize, world: &World<P>) -> bool {
@@ -78,7 +78,7 @@ impl<P: Protocol> Model for Ensemble<P> {
     }
 
     fn actions(&self, world: &World<P>, actions: &mut Vec<Action<P>>) {
-        actions.extend(self.conceivable(world));
+        actions.extend(self.candidate_actions(world));
     }
 
     fn next_state(&self, world: &World<P>, action: Action<P>) -> Option<World<P>> {
@@ -97,7 +97,7 @@ impl<P: Protocol> Model for Ensemble<P> {
     }
 
     fn format_action(&self, action: &Action<P>) -> String {
-        explain::sentence(&self.protocol, action)
+        explain::describe_action(&self.protocol, action)
     }
 }
 
@@ -113,7 +113,7 @@ impl<P: Protocol> Checked for Ensemble<P> {
             id: invariant.id,
             witness_id: invariant.witness_id,
         });
-        let (name, bounds) = (P::CARD.name, self.bounds);
+        let (name, bounds) = (P::INFO.name, self.bounds);
         let mut about =
             ModelInfo::unmodified(name, bounds.to_string(), bounds.flags()).with_invariants(named);
         let mut mutants = P::MUTANTS.iter();
@@ -141,8 +141,8 @@ impl<P: Protocol> Checked for Ensemble<P> {
 
     fn violated(&self, world: &World<P>) -> Vec<&'static str> {
         let asked = self.asked();
-        let fallen = asked.filter(|(number, _)| self.objection(*number, world).is_some());
-        fallen.map(|(_, id)| id).collect()
+        let violated = asked.filter(|(number, _)| self.violation(*number, world).is_some());
+        violated.map(|(_, id)| id).collect()
     }
 
     fn explain(
@@ -152,7 +152,7 @@ impl<P: Protocol> Checked for Ensemble<P> {
         world: &World<P>,
     ) -> Option<String> {
         let (number, _) = self.asked().find(|(_, id)| *id == property)?;
-        self.objection(number, world)
+        self.violation(number, world)
     }
 
     fn diagram(&self, path: &[(World<P>, Option<Action<P>>)]) -> Diagram {

@@ -1,7 +1,10 @@
-//! Multi-Paxos: a log whose every slot is decided by Paxos, with one first phase for all slots of a leader.
+//! Multi-Paxos: a log in which Paxos decides each slot, and a leader runs phase 1 once for all
+//! slots.
 //!
-//! Spec: `spec/consensus.md`, "Multi-Paxos". Each server is proposer and acceptor. What it must never do: choose two
-//! values for a slot, or answer a client with a gap in the log before its command.
+//! Each server is both a proposer and an acceptor. At most one value is chosen for a slot, and a
+//! client receives its response only after all earlier slots are chosen.
+//!
+//! Spec: `spec/consensus.md`.
 
 mod explain;
 mod properties;
@@ -15,61 +18,61 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Servers that are all alike.
+/// The configuration of an ensemble of identical servers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MultiPaxos {
     servers: Vec<Id>,
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// A new leader takes over what was accepted in older ballots.
-    TakesOver,
-    /// Nothing older than its promise is accepted by a server.
+    /// A new leader adopts the values that were accepted in older ballots.
+    AdoptsValue,
+    /// A server rejects ballots that are older than its promise.
     KeepsPromise,
-    /// A promise is on disk before it is given.
+    /// A promise is durable before it is sent.
     SavesPromise,
-    /// What a server has accepted is on disk before it says so.
+    /// A vote is durable before it is acknowledged.
     SavesVotes,
-    /// A value is chosen by no less than a majority.
+    /// A minority cannot choose a value.
     NoMinority,
-    /// A majority suffices.
+    /// A majority is enough to choose a value.
     Majority,
-    /// A leader uses a slot once.
+    /// A leader uses each slot only once.
     UsesSlotOnce,
-    /// A new leader fills the slots between others.
+    /// A new leader fills gaps in the log with no-ops.
     FillsGaps,
-    /// A new leader fills no slot behind the last one.
+    /// A new leader does not add no-ops after the last used slot.
     FillsGapsAlone,
-    /// A client hears of its command when all slots before it are chosen.
+    /// The leader responds to a command only after all earlier slots are chosen.
     InOrder,
 }
 
-/// A place in the log; the first one is 1.
+/// A position in the log, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot(u8);
 
-/// What was accepted, by slot.
+/// The accepted vote for each slot.
 pub type Votes = BTreeMap<Slot, Vote>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
     Request(Value),
-    /// For all slots at once.
+    /// Phase 1a: requests a promise for all slots at once.
     Prepare(Ballot),
-    /// The ballot has access; this is what was accepted before it.
+    /// Phase 1b: promises the ballot and reports the sender's earlier votes.
     Promise(Ballot, Votes),
     Accept(Slot, Vote),
     Accepted(Slot, Ballot),
-    /// The leader of the ballot says what is chosen.
+    /// The leader announces that a value is chosen.
     Chosen(Slot, Vote),
-    /// The client is told that it is done.
+    /// The response to the client.
     Done(Value),
 }
 
-/// A server as an acceptor: on disk before it answers. The last ballot of its own is no newer than its promise.
+/// The durable state of a server. The promise is at least as new as the server's own last ballot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Disk {
     promised: Option<Ballot>,
@@ -79,32 +82,32 @@ pub struct Disk {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     disk: Disk,
-    /// What it knows to be chosen.
+    /// The values that the server knows to be chosen.
     chosen: BTreeMap<Slot, Value>,
     role: Role,
 }
 
-/// A server as a proposer. While it prepares or leads, its promise is to its own ballot.
+/// The state of a server as a proposer. While it prepares or leads, it has promised its own ballot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Role {
     Follower,
-    /// Who has given access, and the newest of what all these had accepted.
+    /// The servers that have promised, and the newest vote that they reported for each slot.
     Preparing(BTreeSet<Id>, Votes),
-    /// Who else has accepted what is not yet chosen.
+    /// For each slot that is not yet chosen, the servers that have accepted it.
     Leader(BTreeMap<Slot, BTreeSet<Id>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Nobody has led for long enough.
+    /// The server has had no contact with a leader.
     Election,
-    /// The leader repeats itself.
+    /// The leader retransmits its messages.
     Heartbeat,
 }
 
-/// Who has ever accepted what.
+/// The ghost state: for each slot and vote, the servers that have ever accepted it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Past(BTreeMap<Slot, BTreeMap<Vote, BTreeSet<Id>>>);
+pub struct Ghost(BTreeMap<Slot, BTreeMap<Vote, BTreeSet<Id>>>);
 
 impl Actor for MultiPaxos {
     type Msg = Msg;
@@ -114,7 +117,7 @@ impl Actor for MultiPaxos {
     type Random = ();
 
     fn on_start(&self, _: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
-        out.set_timer(Timer::Election, PATIENCE);
+        out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         State {
             disk: disk.clone().unwrap_or_default(),
             chosen: BTreeMap::new(),
@@ -131,7 +134,7 @@ impl Actor for MultiPaxos {
             Msg::Accept(slot, vote) => self.on_accept(state, src, slot, vote, out),
             Msg::Accepted(slot, ballot) => self.on_accepted(id, state, src, slot, ballot, out),
             Msg::Chosen(slot, vote) => on_chosen(state, slot, vote, out),
-            Msg::Done(_) => {} // For the client.
+            Msg::Done(_) => {} // Only the client receives this message.
         }
     }
 
@@ -144,7 +147,8 @@ impl Actor for MultiPaxos {
 }
 
 impl MultiPaxos {
-    /// Others than the leader ignore it; the client asks everybody.
+    /// Proposes a command if this server is the leader. The client sends each request to all
+    /// servers.
     fn on_request(&self, id: Id, state: &mut State, value: Value, out: &mut Out<Self>) {
         let mut accepted = state.disk.votes.values();
         let known = accepted.any(|vote| vote.value == value);
@@ -158,7 +162,7 @@ impl MultiPaxos {
         }
     }
 
-    /// Begins a new ballot: the first phase, for all slots.
+    /// Starts phase 1 with a new ballot for all slots.
     fn prepare(&self, id: Id, state: &mut State, out: &mut Out<Self>) {
         let round = state.disk.promised.map_or(0, |ballot| ballot.round) + 1;
         let ballot = Ballot {
@@ -169,7 +173,7 @@ impl MultiPaxos {
         state.role = Role::Preparing(BTreeSet::new(), Votes::new());
         self.save(state, out);
         out.broadcast(self.peers(id), &Msg::Prepare(ballot));
-        out.set_timer(Timer::Election, PATIENCE);
+        out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         let own = state.disk.votes.clone();
         self.on_promise(id, state, id, ballot, own, out);
     }
@@ -192,10 +196,10 @@ impl MultiPaxos {
         out: &mut Out<Self>,
     ) {
         let Role::Preparing(promises, newest) = &mut state.role else {
-            return; // It leads already, or another one does.
+            return; // This server already leads or follows.
         };
         if state.disk.promised != Some(ballot) {
-            return; // Of an attempt that was given up.
+            return; // The promise is for an abandoned ballot.
         }
         promises.insert(src);
         for (slot, vote) in votes {
@@ -208,7 +212,8 @@ impl MultiPaxos {
         }
     }
 
-    /// Proposes again what may have been chosen, and closes the gaps in it.
+    /// Becomes the leader. It proposes again each value that may have been chosen, and fills the
+    /// gaps.
     fn lead(&self, id: Id, state: &mut State, newest: &Votes, out: &mut Out<Self>) {
         state.role = Role::Leader(BTreeMap::new());
         out.cancel_timer(Timer::Election);
@@ -219,21 +224,21 @@ impl MultiPaxos {
         }
         for slot in (1..=last).map(Slot) {
             let value = match newest.get(&slot) {
-                Some(_) if self.broken == Some(Rule::TakesOver) => continue,
+                Some(_) if self.broken == Some(Rule::AdoptsValue) => continue,
                 None if self.broken == Some(Rule::FillsGaps) => continue,
-                // Nothing is chosen there, and no older ballot can choose any more.
+                // No value is chosen in this slot, and no older ballot can still choose one.
                 None => NO_OP,
                 Some(vote) => vote.value,
             };
             self.propose(id, state, slot, value, out);
         }
-        if self.broken == Some(Rule::TakesOver) {
+        if self.broken == Some(Rule::AdoptsValue) {
             state.disk.votes.clear();
         }
         self.save(state, out);
     }
 
-    /// Accepts it itself, and asks the others to.
+    /// Starts phase 2: accepts the value locally and sends it to the other servers.
     fn propose(&self, id: Id, state: &mut State, slot: Slot, value: Value, out: &mut Out<Self>) {
         let (Role::Leader(accepted), Some(ballot)) = (&mut state.role, state.disk.promised) else {
             return;
@@ -247,7 +252,7 @@ impl MultiPaxos {
 
     fn on_accept(&self, state: &mut State, src: Id, slot: Slot, vote: Vote, out: &mut Out<Self>) {
         if state.disk.promised > Some(vote.ballot) && self.broken != Some(Rule::KeepsPromise) {
-            return; // A newer ballot has the access.
+            return; // This server has promised a newer ballot.
         }
         state.follow(vote.ballot, out);
         state.disk.votes.insert(slot, vote);
@@ -265,21 +270,21 @@ impl MultiPaxos {
         out: &mut Out<Self>,
     ) {
         let Role::Leader(waiting) = &mut state.role else {
-            return; // Its time is over.
+            return; // This server no longer leads.
         };
         let (Some(accepted), Some(vote)) = (waiting.get_mut(&slot), state.disk.votes.get(&slot))
         else {
-            return; // It is chosen already.
+            return; // The slot is already chosen.
         };
         if vote.ballot != ballot {
-            return; // Of an earlier time of its own.
+            return; // The acknowledgement is for an earlier ballot of this server.
         }
         accepted.insert(src);
         if self.is_quorum(accepted.len()) {
             waiting.remove(&slot);
             state.chosen.insert(slot, vote.value);
             out.broadcast(self.peers(id), &Msg::Chosen(slot, *vote));
-            self.answer(state, out);
+            self.respond(state, out);
         }
     }
 
@@ -291,8 +296,8 @@ impl MultiPaxos {
         }
     }
 
-    /// Tells clients what is done: what is chosen, without a gap before it.
-    fn answer(&self, state: &State, out: &mut Out<Self>) {
+    /// Responds to the client for each command in the chosen prefix of the log.
+    fn respond(&self, state: &State, out: &mut Out<Self>) {
         let in_order = self.broken != Some(Rule::InOrder);
         for (before, (slot, value)) in state.chosen.iter().enumerate() {
             if in_order && usize::from(slot.0) != before + 1 {
@@ -304,15 +309,16 @@ impl MultiPaxos {
         }
     }
 
-    /// The leader sends again what may have been lost.
+    /// Retransmits the leader's messages, because they may have been lost.
     fn repeat(&self, id: Id, state: &State, out: &mut Out<Self>) {
         let Role::Leader(waiting) = &state.role else {
             return;
         };
         for (slot, vote) in &state.disk.votes {
-            let message = match waiting.contains_key(slot) {
-                true => Msg::Accept(*slot, *vote),
-                false => Msg::Chosen(*slot, *vote),
+            let message = if waiting.contains_key(slot) {
+                Msg::Accept(*slot, *vote)
+            } else {
+                Msg::Chosen(*slot, *vote)
             };
             out.broadcast(self.peers(id), &message);
         }
@@ -338,11 +344,11 @@ fn on_chosen(state: &mut State, slot: Slot, vote: Vote, out: &mut Out<MultiPaxos
     if state.disk.promised <= Some(vote.ballot) {
         state.follow(vote.ballot, out);
         state.chosen.insert(slot, vote.value);
-    } // Otherwise it hears of it from a newer leader.
+    } // Otherwise, a newer leader will announce the value.
 }
 
 impl State {
-    /// Gives access to a ballot of another server; its own is over if it is older.
+    /// Promises another server's ballot, and steps down if this server's own ballot is older.
     fn follow(&mut self, ballot: Ballot, out: &mut Out<MultiPaxos>) {
         if self.disk.promised < Some(ballot) {
             self.disk.promised = Some(ballot);
@@ -350,7 +356,7 @@ impl State {
             out.cancel_timer(Timer::Heartbeat);
         }
         if matches!(self.role, Role::Follower) {
-            out.set_timer(Timer::Election, PATIENCE);
+            out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         }
     }
 
@@ -359,11 +365,12 @@ impl State {
     }
 }
 
-/// What fills a gap.
+/// The value that fills a gap in the log.
 const NO_OP: Value = Value(0);
 
-/// How long a server waits for a leader, on a real network.
-const PATIENCE: std::ops::Range<Duration> = Duration::from_millis(150)..Duration::from_millis(300);
+/// The time that a server waits for a leader on a real network.
+const ELECTION_TIMEOUT: std::ops::Range<Duration> =
+    Duration::from_millis(150)..Duration::from_millis(300);
 
-/// How often a leader speaks, on a real network.
+/// The interval between a leader's heartbeats on a real network.
 const HEARTBEAT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_millis(60);

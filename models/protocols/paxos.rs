@@ -1,6 +1,7 @@
-//! Paxos: scheme two with several acceptors, of which a majority decides.
+//! Single-decree Paxos (Lamport, "Paxos Made Simple"). A value is chosen when a majority of the
+//! acceptors has accepted it in one ballot, and at most one value is ever chosen.
 //!
-//! Spec: `spec/consensus.md`, "Paxos". What it must never do: choose two values.
+//! Spec: `spec/consensus.md`.
 
 mod duel;
 mod properties;
@@ -14,7 +15,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Proposers that want values chosen, and the acceptors that choose.
+/// The configuration: the ids of the proposers and of the acceptors.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Paxos {
     pub proposers: Vec<Id>,
@@ -22,35 +23,35 @@ pub struct Paxos {
     pub broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// A proposer takes over what was accepted in an older ballot.
-    TakesOver,
-    /// Of several accepted values it takes that of the newest ballot.
+    /// A proposer adopts a value that was accepted in an older ballot.
+    AdoptsValue,
+    /// Among several accepted values, a proposer adopts the one with the newest ballot.
     NewestFirst,
-    /// An acceptor accepts nothing older than its promise.
+    /// An acceptor rejects ballots that are older than its promise.
     KeepsPromise,
-    /// What an acceptor accepted is on disk before it says so.
+    /// An acceptor's vote is durable before it is acknowledged.
     SavesVotes,
     /// A proposer never uses a ballot twice.
     SavesRounds,
-    /// A proposer proposes what it was asked for.
+    /// A proposer proposes only a value that a client requested.
     WaitsForRequest,
-    /// A majority suffices.
+    /// A majority is enough to choose a value.
     Majority,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
-    /// The client wants this value.
+    /// The client requests this value.
     Request(Value),
     Prepare(Ballot),
-    /// The ballot has access; this is what was accepted before it.
+    /// Phase 1b: promises the ballot and reports the sender's last vote.
     Promise(Ballot, Option<Vote>),
     Accept(Vote),
     Accepted(Vote),
-    /// The client is told what is chosen.
+    /// The response to the client, with the chosen value.
     Decided(Value),
 }
 
@@ -62,9 +63,9 @@ pub enum State {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposer {
-    /// Of its last ballot; 0 is none. On disk before it is used.
+    /// The round of the proposer's last ballot, or 0. It is durable before the ballot is used.
     pub round: u8,
-    /// What it was asked for.
+    /// The value that the client requested.
     pub value: Option<Value>,
     pub stage: Stage,
 }
@@ -72,9 +73,9 @@ pub struct Proposer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
     Idle,
-    /// Who has given access, with what they had accepted.
+    /// The acceptors that have promised, each with its last vote.
     Preparing(BTreeMap<Id, Option<Vote>>),
-    /// Who has accepted its value.
+    /// The proposed vote and the acceptors that have accepted it.
     Accepting(Vote, BTreeSet<Id>),
     Decided(Value),
 }
@@ -85,14 +86,14 @@ pub enum Disk {
     Acceptor(Acceptor),
 }
 
-/// What acceptors have ever accepted, and what was ever proposed.
+/// The ghost state: all votes that were ever accepted or proposed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Past {
+pub struct Ghost {
     votes: BTreeMap<Vote, BTreeSet<Id>>,
     proposed: BTreeSet<Vote>,
 }
 
-/// A proposer has waited long enough for its ballot.
+/// The timer after which a proposer retries with a new ballot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Retry;
 
@@ -142,7 +143,7 @@ impl Actor for Paxos {
             (State::Proposer(proposer), Msg::Accepted(vote)) => {
                 self.on_accepted(proposer, src, vote, out);
             }
-            // Not for this role, or for the client: nobody honest sends it here.
+            // No correct server sends these messages to this role.
             (State::Proposer(_), Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_))
             | (
                 State::Acceptor(_),
@@ -166,7 +167,7 @@ impl Paxos {
         }
     }
 
-    /// Begins a new ballot.
+    /// Starts phase 1 with a new ballot.
     fn prepare(&self, id: Id, proposer: &mut Proposer, out: &mut Out<Self>) {
         proposer.round += 1;
         proposer.stage = Stage::Preparing(BTreeMap::new());
@@ -191,7 +192,7 @@ impl Paxos {
             return;
         };
         if ballot != current {
-            return; // Of an attempt that was given up.
+            return; // The promise is for an abandoned ballot.
         }
         promises.insert(src, accepted);
         if !self.is_quorum(promises.len()) {
@@ -199,7 +200,7 @@ impl Paxos {
         }
         let votes = promises.values().flatten();
         let vote = match self.broken {
-            Some(Rule::TakesOver) => None,
+            Some(Rule::AdoptsValue) => None,
             Some(Rule::NewestFirst) => votes.min(),
             _ => votes.max(),
         };
@@ -213,7 +214,7 @@ impl Paxos {
         if self.broken == Some(Rule::KeepsPromise) {
             acceptor.accepted = Some(vote);
         } else if !acceptor.accept(vote) {
-            return; // A newer ballot has the access. The proposer will hear of it by its timer.
+            return; // A newer ballot is promised. The proposer will retry after its timeout.
         }
         if self.broken != Some(Rule::SavesVotes) {
             out.save(Disk::Acceptor(*acceptor));
@@ -223,7 +224,7 @@ impl Paxos {
 
     fn on_accepted(&self, proposer: &mut Proposer, src: Id, vote: Vote, out: &mut Out<Self>) {
         let Stage::Accepting(current, accepted) = &mut proposer.stage else {
-            return; // It has begun another ballot, or knows already.
+            return; // The proposer has started another ballot, or has already decided.
         };
         if vote != *current {
             return;
@@ -244,7 +245,7 @@ impl Paxos {
     }
 }
 
-/// Gives access to a newer ballot.
+/// Promises the ballot unless a newer one is already promised.
 fn on_prepare(acceptor: &mut Acceptor, src: Id, ballot: Ballot, out: &mut Out<Paxos>) {
     if acceptor.prepare(ballot) {
         out.save(Disk::Acceptor(*acceptor));
@@ -259,5 +260,5 @@ impl Proposer {
     }
 }
 
-/// How long a proposer waits for its ballot, on a real network.
+/// The time after which a proposer retries on a real network.
 const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

@@ -1,7 +1,7 @@
-//! Primary-backup replication that waits for all: a write is done when every server has it.
+//! Primary-backup replication. The primary responds to a write only after every server has stored
+//! it.
 //!
-//! Spec: `spec/consensus.md`, "Wait for all". What it must never do: tell a client that a write is done while a server
-//! lacks it.
+//! Spec: `spec/consensus.md`.
 
 mod properties;
 
@@ -12,55 +12,55 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first server is the primary, for ever; the others keep copies of its log.
+/// The configuration. The first server is always the primary, and the others replicate its log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PrimaryBackup {
     servers: Vec<Id>,
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
     /// The primary waits for every backup.
     WaitsForAll,
-    /// A backup appends an entry only behind the one before it.
+    /// A backup appends an entry only directly after its predecessor.
     InOrder,
-    /// The primary takes a command once, however often it arrives.
+    /// The primary appends a command once, even if the request is duplicated.
     Once,
-    /// A log is on disk before anything is said about it.
+    /// An entry is durable before it is sent or acknowledged.
     SavesLog,
-    /// A backup answers for an entry that it has already.
-    AnswersAgain,
+    /// A backup acknowledges an entry again if it already has it.
+    AcknowledgesAgain,
 }
 
-/// What a client wants done, by number.
+/// A client's command, identified by a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Command(u8);
 
-/// How many entries of a log.
+/// A number of log entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Length(usize);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
     Request(Command),
-    /// The entry behind so many others.
+    /// An entry, with the number of entries that precede it.
     Replicate(Length, Command),
-    /// So much of the log is on the backup's disk.
+    /// The backup has made this many entries durable.
     Stored(Length),
-    /// The client is told that it is done.
+    /// The response to the client.
     Done(Command),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     log: Vec<Command>,
-    /// What each backup has said to have, on the primary.
+    /// On the primary, the log length that each backup has acknowledged.
     stored: BTreeMap<Id, Length>,
 }
 
-/// The primary sends again what backups lack.
+/// The timer after which the primary retransmits unacknowledged entries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resend;
 
@@ -91,7 +91,7 @@ impl Actor for PrimaryBackup {
                 self.on_replicate(state.to_mut(), src, before, command, out);
             }
             Msg::Stored(length) => self.on_stored(state.to_mut(), src, length, out),
-            // A backup takes no requests; the last one is for the client.
+            // A backup ignores requests, and only the client receives `Done`.
             Msg::Request(_) | Msg::Done(_) => {}
         }
     }
@@ -112,7 +112,7 @@ impl PrimaryBackup {
 
     fn on_request(&self, state: &mut State, command: Command, out: &mut Out<Self>) {
         if state.log.contains(&command) && self.broken != Some(Rule::Once) {
-            return; // It is on its way, or done.
+            return; // The command is already in flight or done.
         }
         self.append(state, command, out);
         self.replicate(state, out);
@@ -120,10 +120,10 @@ impl PrimaryBackup {
 
     /// Sends every entry that some backup lacks.
     fn replicate(&self, state: &State, out: &mut Out<Self>) {
-        for (place, command) in state.log.iter().enumerate() {
-            let lacks = |backup: &&Id| state.stored.get(*backup) <= Some(&Length(place));
+        for (index, command) in state.log.iter().enumerate() {
+            let lacks = |backup: &&Id| state.stored.get(*backup) <= Some(&Length(index));
             for backup in self.backups().iter().filter(lacks) {
-                out.send(*backup, Msg::Replicate(Length(place), *command));
+                out.send(*backup, Msg::Replicate(Length(index), *command));
             }
         }
         out.set_timer(Resend, WAIT);
@@ -139,11 +139,11 @@ impl PrimaryBackup {
     ) {
         let length = state.log.len();
         if before.0 > length && self.broken != Some(Rule::InOrder) {
-            return; // What comes before it is still on its way.
+            return; // An earlier entry is missing.
         }
         if before.0 >= length {
             self.append(state, command, out);
-        } else if self.broken == Some(Rule::AnswersAgain) {
+        } else if self.broken == Some(Rule::AcknowledgesAgain) {
             return;
         }
         out.send(src, Msg::Stored(Length(state.log.len())));
@@ -152,8 +152,8 @@ impl PrimaryBackup {
     fn on_stored(&self, state: &mut State, src: Id, length: Length, out: &mut Out<Self>) {
         let known = state.stored.entry(src).or_insert(length);
         *known = length.max(*known);
-        let said = |backup| state.stored.get(backup).map_or(0, |length| length.0);
-        let all = self.backups().iter().map(said);
+        let acknowledged = |backup| state.stored.get(backup).map_or(0, |length| length.0);
+        let all = self.backups().iter().map(acknowledged);
         let everywhere = match self.broken {
             Some(Rule::WaitsForAll) => all.max(),
             _ => all.min(),
@@ -171,5 +171,5 @@ impl PrimaryBackup {
     }
 }
 
-/// How long the primary waits before it sends again, on a real network.
+/// The time after which the primary retransmits on a real network.
 const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(200);

@@ -1,4 +1,5 @@
-//! What a protocol tells about itself, beside its handlers: who takes part, what must hold, what the notes claim.
+//! The traits that a protocol implements in addition to its handlers: requests, invariants, known
+//! weaknesses and mutants.
 
 use super::bounds::Bounds;
 use super::environment::{Ensemble, Envelope, World};
@@ -9,22 +10,23 @@ use stateright::actor::{Actor, Id};
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// What an actor, its messages and its states are called.
-pub trait Told: Actor {
-    /// A server, by what it is.
+/// Describes the servers, states and messages of an actor in traces.
+pub trait Describe: Actor {
+    /// Returns the name of a server, such as "proposer 1".
     fn name_of(&self, id: Id) -> String;
-    /// What a server has in mind, in a few words.
+    /// Describes the volatile state of a server in a few words.
     fn state(&self, state: &Self::State) -> String;
-    /// What its disk has.
+    /// Describes the durable state of a server.
     fn disk(&self, disk: &Self::Storage) -> String;
+    /// Describes a message.
     fn message(&self, message: &Self::Msg) -> String;
-    /// What a timer means when it fires: "proposer 1 ...".
+    /// Describes a timeout as a phrase that follows the server's name.
     fn timeout(&self, timer: &Self::Timer) -> &'static str;
-    /// How its lane is drawn.
-    fn stand(&self, state: &Self::State) -> LaneState;
+    /// Returns the colour and label of a server's lane in a sequence diagram.
+    fn lane(&self, state: &Self::State) -> LaneState;
 }
 
-/// An actor with all that it takes to explore it and to tell of it. One value is the configuration of all servers.
+/// An actor that the checker can explore and describe. One value configures all servers.
 pub trait Protocol:
     Actor<
         Msg: Ord + Send + Sync + Serialize + DeserializeOwned,
@@ -32,7 +34,7 @@ pub trait Protocol:
         State: Eq + Send + Sync,
         Storage: Eq + Send + Sync + Serialize + DeserializeOwned,
         Random: Send + Sync,
-    > + Told
+    > + Describe
     + Clone
     + Debug
     + Eq
@@ -41,101 +43,120 @@ pub trait Protocol:
     + Sync
     + 'static
 {
-    /// The rules that a mutant can leave out.
+    /// The rules that a mutant can disable.
     type Rule: Copy + Debug + PartialEq + Send + Sync + 'static;
-    /// What the invariants must remember, because no server and no message keeps it.
-    type Past: Clone + Debug + Default + Eq + Hash + Send + Sync;
+    /// The ghost state: history that the invariants need but no server or message keeps.
+    type Ghost: Clone + Debug + Default + Eq + Hash + Send + Sync;
 
-    /// Whether it decides one command after the other, and not just one value.
+    /// Whether the protocol decides a sequence of commands rather than a single value.
     const LOG: bool = true;
-    /// Whether all servers are alike, and nothing happens before a timeout or a fault: the first one is then always that
-    /// of server 1. Other runs are the same with other names.
-    const ALIKE: bool = false;
-    const CARD: Card;
+    /// Whether all servers are interchangeable and idle until the first timeout or fault. The model
+    /// then lets that event happen only on server 1, because all other runs are symmetric.
+    const SYMMETRIC: bool = false;
+    /// The name, description and default bounds.
+    const INFO: ProtocolInfo;
+    /// The invariants, which must hold in every state.
     const INVARIANTS: &'static [Invariant<Self>];
+    /// The known weaknesses, which the search must find.
     const CLAIMS: &'static [Claim<Self>];
+    /// The mutants, each with an invariant that it must violate.
     const MUTANTS: &'static [Mutant<Self::Rule>];
 
-    /// The configuration of an ensemble, with a rule left out if `broken` names one.
+    /// Creates the configuration of an ensemble, with the rule `broken` disabled if given.
     fn new(bounds: &Bounds, broken: Option<Self::Rule>) -> Self;
 
-    /// What clients ask for, and whom: `writes` commands, each perhaps of several servers.
+    /// Returns the client's requests for `writes` commands. A command may be sent to several
+    /// servers.
     fn requests(&self, writes: u8) -> Vec<(Id, Self::Msg)>;
 
-    /// Whether a message can have no effect on its receiver any more, whatever happens: a crash of it too. It is dropped
-    /// then.
+    /// Returns whether a message can never affect its receiver again, even after a crash. The model
+    /// removes such messages.
     fn is_obsolete(&self, _receiver: &Self::State, _: &Envelope<Self::Msg>) -> bool {
         false
     }
 
-    /// Notes in the past what a step has done.
-    fn note(&self, _world: &mut World<Self>) {}
+    /// Updates the ghost state after a step.
+    fn update_ghost(&self, _world: &mut World<Self>) {}
 
-    /// Whether so many commands are done, or the one value is chosen: the clients were told.
+    /// Returns whether the client has received responses for `writes` commands, or the chosen
+    /// value.
     fn done(world: &World<Self>, writes: u8) -> bool {
         let count = if Self::LOG { usize::from(writes) } else { 1 };
-        world.answers().take(count).count() == count
+        world.responses().take(count).count() == count
     }
 }
 
-/// What a protocol is.
-pub struct Card {
-    /// The name of its model.
+/// The description of a protocol.
+pub struct ProtocolInfo {
+    /// The name of the model on the command line.
     pub name: &'static str,
+    /// A one-line summary.
     pub about: &'static str,
-    /// Explored by default.
+    /// The default bounds.
     pub bounds: &'static [Bounds],
-    /// What must be on disk, and when.
+    /// A description of the state that must be durable, and of when it is saved.
     pub durable: &'static str,
 }
 
-/// What a property is about, so that protocols can be compared.
+/// The category of a property, by which `check compare` compares protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Term {
+pub enum PropertyKind {
     /// No two servers decide differently.
     Agreement,
-    /// Nothing is decided that nobody asked for.
+    /// Only requested values are decided.
     Validity,
-    /// What is decided stays so.
+    /// A decision never changes.
     Stability,
-    /// At most one leads at a time of its own.
+    /// Each ballot, term or epoch has at most one leader.
     Leadership,
-    /// With these faults it goes on.
+    /// The protocol can complete requests despite the stated faults.
     Progress,
 }
 
-/// What must hold in every state.
+/// A property that must hold in every state.
 pub struct Invariant<P: Protocol> {
+    /// The name of the invariant.
     pub id: &'static str,
-    pub term: Term,
+    /// The category of the invariant.
+    pub term: PropertyKind,
+    /// A one-sentence explanation.
     pub prose: &'static str,
-    /// By which values it does not hold in a state; `None` if it does.
+    /// Describes how a state violates the invariant, or returns `None` if the invariant holds.
     pub broken: fn(&Ensemble<P>, &World<P>) -> Option<String>,
+    /// The name of the witness.
     pub witness_id: &'static str,
-    /// A state in which its premise is true.
+    /// Returns whether the invariant's premise holds in a state, which shows that it is not
+    /// vacuous.
     pub witness: fn(&Ensemble<P>, &World<P>) -> bool,
 }
 
-/// What the notes say to go wrong: the check fails if no such state is found.
+/// A known weakness of a protocol. The check fails if no state shows it.
 pub struct Claim<P: Protocol> {
+    /// The name of the claim.
     pub id: &'static str,
-    pub term: Term,
+    /// The category of the property that the protocol lacks.
+    pub term: PropertyKind,
+    /// A one-sentence explanation.
     pub prose: &'static str,
-    /// Where it is found.
+    /// Bounds within which the weakness appears.
     pub bounds: Bounds,
-    /// What is wrong in a state; `None` if nothing is.
+    /// Describes how a state shows the weakness, or returns `None` if it does not.
     pub found: fn(&Ensemble<P>, &World<P>) -> Option<String>,
 }
 
-/// A rule, and the invariant that falls without it.
+/// A protocol with one rule disabled, and an invariant that it must violate.
 pub struct Mutant<R> {
+    /// The name of the mutant on the command line.
     pub name: &'static str,
+    /// The disabled rule.
     pub rule: R,
+    /// Bounds within which the violation appears.
     pub bounds: Bounds,
+    /// The id of the violated invariant.
     pub invariant: &'static str,
 }
 
-/// A row of a table of mutants.
+/// Creates a row for a table of mutants.
 pub const fn mutant<R>(
     name: &'static str,
     rule: R,
@@ -150,7 +171,7 @@ pub const fn mutant<R>(
     }
 }
 
-/// Whether so many of `size` are more than half.
+/// Returns whether `count` is more than half of `size`.
 pub fn is_majority(count: usize, size: usize) -> bool {
     count * 2 > size
 }

@@ -1,8 +1,11 @@
-//! Raft: a leader by majority for each term, and a log that followers take over from it entry by entry.
+//! Raft (Ongaro and Ousterhout, 2014): a majority elects one leader per term, which replicates its
+//! log to the followers.
 //!
-//! Spec: `spec/consensus.md`, "Raft". The paper's AppendEntries is two messages here, each a fact that stays true: an
-//! entry with what comes before it, and how far the log is committed. A leader sends all that it does not know a
-//! follower to have, so nobody needs to refuse. What it must never do: commit what a later leader may lack.
+//! The paper's `AppendEntries` is split into two messages: one entry with its predecessor, and the
+//! commit index. Each states a fact that stays true. The leader sends every entry that a follower
+//! has not acknowledged, so followers never send rejections.
+//!
+//! Spec: `spec/consensus.md`.
 
 mod explain;
 mod properties;
@@ -16,49 +19,49 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Servers that are all alike.
+/// The configuration of an ensemble of identical servers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft {
     servers: Vec<Id>,
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// A server votes once a term.
+    /// A server votes at most once per term.
     VotesOnce,
-    /// A vote is on disk before it is given.
+    /// A vote is durable before it is sent.
     SavesVotes,
-    /// A candidate leads with a majority of the votes.
+    /// A candidate needs the votes of a majority.
     Majority,
-    /// A vote is for a log that lacks nothing of the voter's.
+    /// A server votes only for a candidate whose log is at least as up to date as its own.
     ComparesLogs,
-    /// An entry is appended behind the one that it has before it in the leader's log.
+    /// A follower appends an entry only if its log contains the preceding entry.
     ChecksBefore,
-    /// A log is on disk before anything is said about it.
+    /// An entry is durable before it is sent or acknowledged.
     SavesLog,
-    /// A leader counts copies of entries of its own term alone.
+    /// A leader commits by counting replicas only for entries of its own term.
     CountsOwnTerm,
-    /// A follower commits what it has in common with the leader.
+    /// A follower commits only entries that match the leader's log.
     CommitsInCommon,
-    /// A leader takes a command once, however often it arrives.
+    /// A leader appends a command once, even if the request is duplicated.
     Once,
-    /// A leader that may have uncommitted entries of others appends one of its own.
+    /// A new leader with uncommitted entries appends a no-op, so that it can commit them.
     NoOp,
 }
 
-/// The time of one leader, or of none if no candidate wins.
+/// A term, which has at most one leader.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Term(u8);
 
-/// What a client wants done, by number; 0 is the no-op of a new leader.
+/// A client's command, identified by a number. The number 0 is a new leader's no-op.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Command(u8);
 
-/// How many entries of a log.
+/// A number of log entries.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -66,16 +69,16 @@ pub struct Length(usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Entry {
-    /// Of the leader that has made it.
+    /// The term of the leader that created the entry.
     term: Term,
     command: Command,
 }
 
-/// The end of a log, or of a part of it. The newer one is that of the higher term, or of the longer log.
+/// The end of a log prefix: its last term and its length. The order is Raft's "up to date" order.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Spot {
+pub struct LogPosition {
     term: Term,
     length: Length,
 }
@@ -83,24 +86,24 @@ pub struct Spot {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
     Request(Command),
-    /// A candidate asks for a vote; its log ends there.
-    RequestVote(Term, Spot),
+    /// A candidate requests a vote and reports the end of its log.
+    RequestVote(Term, LogPosition),
     Vote(Term),
-    /// The leader's log has this entry behind that spot.
-    Append(Term, Spot, Entry),
-    /// The log is like the leader's as far as this.
+    /// The leader's log has this entry directly after the given prefix.
+    Append(Term, LogPosition, Entry),
+    /// The follower's log matches the leader's up to this length.
     Appended(Term, Length),
-    /// The leader's log is committed as far as this; with nothing committed it says who leads.
-    Committed(Term, Spot),
-    /// The client is told that it is done.
+    /// The leader has committed this prefix. With an empty prefix, it serves as a heartbeat.
+    Committed(Term, LogPosition),
+    /// The response to the client.
     Done(Command),
 }
 
-/// What is on disk before anything is said that depends on it.
+/// The state that is durable before the server sends any message that depends on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Disk {
     term: Term,
-    /// Whom the server has voted for in this term.
+    /// The candidate for which the server has voted in this term.
     vote: Option<Id>,
     log: Vec<Entry>,
 }
@@ -115,28 +118,28 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Role {
     Follower,
-    /// Who votes for it.
+    /// The servers that have voted for this candidate.
     Candidate(BTreeSet<Id>),
-    /// How much of its log each other server has.
+    /// The log length that each follower has acknowledged (`matchIndex`).
     Leader(BTreeMap<Id, Length>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Nobody has led for long enough.
+    /// The server has had no contact with a leader.
     Election,
-    /// The leader repeats itself.
+    /// The leader retransmits its messages.
     Heartbeat,
 }
 
-/// What the invariants remember.
+/// The ghost state that the invariants need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Past {
-    /// The last term in which each server has voted, and for whom.
+pub struct Ghost {
+    /// For each server, the last term in which it voted and the candidates that it voted for.
     votes: BTreeMap<Id, Votes>,
     leaders: BTreeMap<Term, BTreeSet<Id>>,
-    /// What was committed by anybody, and the term of the first who did.
-    committed: BTreeMap<Place, Term>,
+    /// Each entry that any server has committed, with the term in which it was first committed.
+    committed: BTreeMap<IndexedEntry, Term>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -145,9 +148,9 @@ struct Votes {
     candidates: BTreeSet<Id>,
 }
 
-/// An entry as the last one of a log of this length.
+/// An entry with its index in the log, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Place {
+struct IndexedEntry {
     length: Length,
     entry: Entry,
 }
@@ -160,7 +163,7 @@ impl Actor for Raft {
     type Random = ();
 
     fn on_start(&self, _: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
-        out.set_timer(Timer::Election, PATIENCE);
+        out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         State {
             disk: disk.clone().unwrap_or_default(),
             committed: Length(0),
@@ -178,21 +181,22 @@ impl Actor for Raft {
                 self.on_append(state, src, term, before, entry, out);
             }
             Msg::Appended(term, length) => self.on_appended(id, state, src, term, length, out),
-            Msg::Committed(term, spot) => self.on_committed(state, term, spot, out),
-            Msg::Done(_) => {} // For the client.
+            Msg::Committed(term, position) => self.on_committed(state, term, position, out),
+            Msg::Done(_) => {} // Only the client receives this message.
         }
     }
 
     fn on_timeout(&self, id: Id, state: &mut Cow<'_, State>, timer: &Timer, out: &mut Out<Self>) {
         match timer {
-            Timer::Election => self.stand_for_election(id, state.to_mut(), out),
+            Timer::Election => self.start_election(id, state.to_mut(), out),
             Timer::Heartbeat => self.replicate(id, state, out),
         }
     }
 }
 
 impl Raft {
-    /// Others than the leader ignore it; the client asks everybody.
+    /// Appends a command if this server is the leader. The client sends each request to all
+    /// servers.
     fn on_request(&self, id: Id, state: &mut State, command: Command, out: &mut Out<Self>) {
         let known = state.disk.log.iter().any(|entry| entry.command == command);
         let again = known && self.broken != Some(Rule::Once);
@@ -202,7 +206,7 @@ impl Raft {
         }
     }
 
-    fn stand_for_election(&self, id: Id, state: &mut State, out: &mut Out<Self>) {
+    fn start_election(&self, id: Id, state: &mut State, out: &mut Out<Self>) {
         state.disk.term.0 += 1;
         state.disk.vote = Some(id);
         state.role = Role::Candidate(BTreeSet::new());
@@ -210,7 +214,7 @@ impl Raft {
         let term = state.disk.term;
         let request = Msg::RequestVote(term, state.end());
         out.broadcast(self.peers(id), &request);
-        out.set_timer(Timer::Election, PATIENCE);
+        out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         self.on_vote(id, state, id, term, out);
     }
 
@@ -219,28 +223,28 @@ impl Raft {
         state: &mut State,
         src: Id,
         term: Term,
-        last: Spot,
+        last: LogPosition,
         out: &mut Out<Self>,
     ) {
-        self.notice(state, term, out);
+        self.observe_term(state, term, out);
         let is_free =
             state.disk.vote.is_none_or(|vote| vote == src) || self.broken == Some(Rule::VotesOnce);
         let lacks_nothing = last >= state.end() || self.broken == Some(Rule::ComparesLogs);
-        // Who is refused hears nothing, and tries again in a later term.
+        // A rejected candidate receives no response and retries in a later term.
         if term == state.disk.term && is_free && lacks_nothing {
             state.disk.vote = Some(src);
             self.save(state, out);
-            out.set_timer(Timer::Election, PATIENCE);
+            out.set_timer(Timer::Election, ELECTION_TIMEOUT);
             out.send(src, Msg::Vote(term));
         }
     }
 
     fn on_vote(&self, id: Id, state: &mut State, src: Id, term: Term, out: &mut Out<Self>) {
         let Role::Candidate(votes) = &mut state.role else {
-            return; // It leads already, or another one does.
+            return; // This server already leads or follows.
         };
         if term != state.disk.term {
-            return; // For an election that is over.
+            return; // The vote is for an earlier term.
         }
         votes.insert(src);
         if !is_majority(votes.len(), self.servers.len()) && self.broken != Some(Rule::Majority) {
@@ -260,7 +264,7 @@ impl Raft {
         self.save(state, out);
     }
 
-    /// Sends what others may lack, and how far it is committed.
+    /// Sends each follower its unacknowledged entries and the commit index.
     fn replicate(&self, id: Id, state: &State, out: &mut Out<Self>) {
         let Role::Leader(copies) = &state.role else {
             return;
@@ -268,10 +272,13 @@ impl Raft {
         let term = state.disk.term;
         for peer in self.peers(id) {
             let copied = copies.get(peer).map_or(0, |length| length.0);
-            for (place, entry) in state.disk.log.iter().enumerate().skip(copied) {
-                out.send(*peer, Msg::Append(term, state.spot(Length(place)), *entry));
+            for (index, entry) in state.disk.log.iter().enumerate().skip(copied) {
+                out.send(
+                    *peer,
+                    Msg::Append(term, state.position(Length(index)), *entry),
+                );
             }
-            out.send(*peer, Msg::Committed(term, state.spot(state.committed)));
+            out.send(*peer, Msg::Committed(term, state.position(state.committed)));
         }
         out.set_timer(Timer::Heartbeat, HEARTBEAT);
     }
@@ -281,7 +288,7 @@ impl Raft {
         state: &mut State,
         src: Id,
         term: Term,
-        before: Spot,
+        before: LogPosition,
         entry: Entry,
         out: &mut Out<Self>,
     ) {
@@ -289,17 +296,17 @@ impl Raft {
             return;
         }
         if !state.has(before) && self.broken != Some(Rule::ChecksBefore) {
-            return; // What comes before it is still on its way.
+            return; // The preceding entry is missing.
         }
         let log = &mut state.disk.log;
-        let place = before.length.0.min(log.len());
-        if log.get(place).is_none_or(|known| known.term != entry.term) {
-            // An entry of an earlier leader that stands there was never committed.
-            log.truncate(place);
+        let index = before.length.0.min(log.len());
+        if log.get(index).is_none_or(|known| known.term != entry.term) {
+            // A conflicting entry of an earlier leader was never committed.
+            log.truncate(index);
             log.push(entry);
             self.save(state, out);
         }
-        out.send(src, Msg::Appended(term, Length(place + 1)));
+        out.send(src, Msg::Appended(term, Length(index + 1)));
     }
 
     fn on_appended(
@@ -312,10 +319,10 @@ impl Raft {
         out: &mut Out<Self>,
     ) {
         let Role::Leader(copies) = &mut state.role else {
-            return; // Its time is over.
+            return; // This server no longer leads.
         };
         if term != state.disk.term {
-            return; // Of an earlier time of its own.
+            return; // The acknowledgement is for an earlier term.
         }
         let known = copies.entry(src).or_default();
         *known = length.max(*known);
@@ -324,9 +331,10 @@ impl Raft {
         lengths.resize(self.servers.len(), Length(0));
         lengths.sort_unstable_by(|one, other| other.cmp(one));
         let common = lengths[self.servers.len() / 2];
-        // An older entry may be on a majority and be replaced nevertheless: figure 8 of the paper. With one of this
-        // term behind it, it cannot.
-        let counts = state.spot(common).term == term || self.broken == Some(Rule::CountsOwnTerm);
+        // An entry of an older term can be overwritten even if a majority has it (figure 8 of the
+        // paper). It is safe once a majority has a later entry of the current term.
+        let counts =
+            state.position(common).term == term || self.broken == Some(Rule::CountsOwnTerm);
         if common > state.committed && counts {
             let done = &state.disk.log[state.committed.0..common.0];
             for entry in done.iter().filter(|entry| entry.command != NO_OP) {
@@ -337,35 +345,42 @@ impl Raft {
         }
     }
 
-    fn on_committed(&self, state: &mut State, term: Term, spot: Spot, out: &mut Out<Self>) {
+    fn on_committed(
+        &self,
+        state: &mut State,
+        term: Term,
+        position: LogPosition,
+        out: &mut Out<Self>,
+    ) {
         if !self.follows(state, term, out) {
             return;
         }
-        // Two logs with an entry of one term in one place are alike as far as that.
-        if state.has(spot) || self.broken == Some(Rule::CommitsInCommon) {
-            state.committed = state.committed.max(spot.length);
+        // If two logs have the same term at an index, they are identical up to that index.
+        if state.has(position) || self.broken == Some(Rule::CommitsInCommon) {
+            state.committed = state.committed.max(position.length);
         }
     }
 
-    /// Enters a newer term that somebody else is in.
-    fn notice(&self, state: &mut State, term: Term, out: &mut Out<Self>) {
+    /// Moves to `term` as a follower if it is newer than the current term.
+    fn observe_term(&self, state: &mut State, term: Term, out: &mut Out<Self>) {
         if term > state.disk.term {
             state.disk.term = term;
             state.disk.vote = None;
             state.role = Role::Follower;
             self.save(state, out);
             out.cancel_timer(Timer::Heartbeat);
-            out.set_timer(Timer::Election, PATIENCE);
+            out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         }
     }
 
-    /// Whether the leader of this term is to be followed; then the server does so.
+    /// Follows the leader of `term` unless that term is stale. Returns whether the server follows
+    /// it.
     fn follows(&self, state: &mut State, term: Term, out: &mut Out<Self>) -> bool {
-        self.notice(state, term, out);
+        self.observe_term(state, term, out);
         let current = term == state.disk.term && !matches!(state.role, Role::Leader(_));
         if current {
             state.role = Role::Follower;
-            out.set_timer(Timer::Election, PATIENCE);
+            out.set_timer(Timer::Election, ELECTION_TIMEOUT);
         }
         current
     }
@@ -386,29 +401,30 @@ impl Raft {
 }
 
 impl State {
-    /// The spot behind so many entries.
-    fn spot(&self, length: Length) -> Spot {
+    /// Returns the end of the log prefix with this length.
+    fn position(&self, length: Length) -> LogPosition {
         let last = length
             .0
             .checked_sub(1)
-            .and_then(|place| self.disk.log.get(place));
+            .and_then(|index| self.disk.log.get(index));
         let term = last.map_or(Term(0), |entry| entry.term);
-        Spot { term, length }
+        LogPosition { term, length }
     }
 
-    fn end(&self) -> Spot {
-        self.spot(Length(self.disk.log.len()))
+    fn end(&self) -> LogPosition {
+        self.position(Length(self.disk.log.len()))
     }
 
-    fn has(&self, spot: Spot) -> bool {
-        spot.length.0 <= self.disk.log.len() && self.spot(spot.length) == spot
+    fn has(&self, position: LogPosition) -> bool {
+        position.length.0 <= self.disk.log.len() && self.position(position.length) == position
     }
 }
 
 const NO_OP: Command = Command(0);
 
-/// How long a server waits for a leader, on a real network: a random time, so that one is the first to stand.
-const PATIENCE: std::ops::Range<Duration> = Duration::from_millis(150)..Duration::from_millis(300);
+/// The election timeout on a real network. It is random, so that split votes are rare.
+const ELECTION_TIMEOUT: std::ops::Range<Duration> =
+    Duration::from_millis(150)..Duration::from_millis(300);
 
-/// How often a leader speaks, on a real network.
+/// The interval between a leader's heartbeats on a real network.
 const HEARTBEAT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_millis(60);

@@ -1,11 +1,11 @@
-//! What Multi-Paxos and Raft have in common: servers that are all alike, of which a majority suffices.
+//! Requests and progress properties that Multi-Paxos and Raft share.
 
 use super::environment::{Ensemble, World};
 use super::protocol::{Protocol, is_majority};
 use super::reachability::all_done;
 use stateright::actor::Id;
 
-/// The client does not know who leads, and asks everybody.
+/// Returns each request for every server, because the client does not know the leader.
 pub fn requests<M: Clone>(servers: &[Id], writes: u8, request: fn(u8) -> M) -> Vec<(Id, M)> {
     (1..=writes)
         .map(request)
@@ -13,21 +13,21 @@ pub fn requests<M: Clone>(servers: &[Id], writes: u8, request: fn(u8) -> M) -> V
         .collect()
 }
 
-/// Whether a majority of the servers is up.
+/// Returns whether a majority of the servers is up.
 fn suffices<P: Protocol>(world: &World<P>) -> bool {
     is_majority(world.up().count(), world.nodes.len())
 }
 
-/// That commands cannot be done although only a minority is down.
+/// Describes a violation if commands cannot complete although only a minority is down.
 pub fn minority_blocks<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> Option<String> {
-    // Where all are up, whatever is possible without one of them is possible with it.
+    // A state with all servers up needs no check, because it allows all steps of the other states.
     let asked = suffices(world) && world.down() > 0;
     let stuck = asked && !model.leads_to(world, all_done);
-    stuck.then(|| "a majority is up, and no step leads on".to_owned())
+    stuck.then(|| "a majority is up, but a command cannot complete".to_owned())
 }
 
-/// That commands cannot be done while a majority is down.
+/// Describes a state in which commands cannot complete because a majority is down.
 pub fn majority_blocks<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> Option<String> {
     let stuck = !suffices(world) && !model.leads_to(world, all_done);
-    stuck.then(|| "no step leads to an answer while they are down".to_owned())
+    stuck.then(|| "no command can complete while a majority is down".to_owned())
 }

@@ -1,6 +1,7 @@
-//! Scheme one of the notes: one acceptor gives the access to one proposer at a time, like a lock.
+//! Scheme one, a first step toward Paxos: a single acceptor grants a lock to one proposer at a
+//! time. An accepted value never changes.
 //!
-//! Spec: `spec/consensus.md`, "Scheme one". What it must never do: change a value that was accepted.
+//! Spec: `spec/consensus.md`.
 
 mod properties;
 
@@ -11,7 +12,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// Proposers that want values accepted, and the one acceptor.
+/// The configuration: the ids of the proposers and of the single acceptor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SchemeOne {
     proposers: Vec<Id>,
@@ -19,35 +20,35 @@ pub struct SchemeOne {
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// Only one has the access.
+    /// At most one proposer holds the lock.
     Exclusive,
-    /// A proposer takes over the value that is there.
-    TakesOver,
-    /// What the acceptor accepts is on disk before it says so.
+    /// A proposer adopts the value that the acceptor already has.
+    AdoptsValue,
+    /// An accepted value is durable before it is acknowledged.
     SavesValue,
-    /// A proposer proposes what it was asked for.
+    /// A proposer proposes only a value that a client requested.
     WaitsForRequest,
-    /// A proposer gives back access that it needs no more.
+    /// A proposer releases the lock when it no longer needs it.
     Releases,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
-    /// The client wants this value.
+    /// The client requests this value.
     Request(Value),
-    /// A proposer wants the access.
+    /// A proposer requests the lock.
     Prepare,
-    /// It has it; this value is there.
+    /// The acceptor grants the lock and reports its value.
     Granted(Option<Value>),
-    /// Accept this, and take the access back.
+    /// The holder proposes a value and releases the lock.
     Accept(Value),
     Accepted(Value),
-    /// Take the access back.
+    /// The holder releases the lock without a proposal.
     Release,
-    /// The client is told what is accepted.
+    /// The response to the client, with the accepted value.
     Decided(Value),
 }
 
@@ -60,21 +61,21 @@ pub enum State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proposer {
     Idle,
-    /// It waits for the access.
+    /// The proposer waits for the lock.
     Asking(Value),
-    /// It has the access and has proposed a value.
+    /// The proposer holds the lock and has proposed a value.
     Holding(Value),
     Decided(Value),
 }
 
-/// All of it is on disk.
+/// The state of the acceptor, all of which is durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acceptor {
     holder: Option<Id>,
     value: Option<Value>,
 }
 
-/// A proposer asks again.
+/// The timer after which a proposer retransmits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Retry;
 
@@ -119,7 +120,7 @@ impl Actor for SchemeOne {
                     out.save(*acceptor);
                 }
             }
-            // Not for this role, or for the client: nobody honest sends it here.
+            // No correct server sends these messages to this role.
             (
                 State::Proposer(_),
                 Msg::Prepare | Msg::Accept(_) | Msg::Release | Msg::Decided(_),
@@ -163,7 +164,7 @@ impl SchemeOne {
 
     fn on_granted(&self, proposer: &mut Proposer, value: Option<Value>, out: &mut Out<Self>) {
         match (*proposer, value) {
-            (Proposer::Asking(own), Some(_)) if self.broken == Some(Rule::TakesOver) => {
+            (Proposer::Asking(own), Some(_)) if self.broken == Some(Rule::AdoptsValue) => {
                 *proposer = Proposer::Holding(own);
                 out.send(self.acceptor, Msg::Accept(own));
             }
@@ -175,11 +176,12 @@ impl SchemeOne {
                 self.release(out);
                 self.decide(proposer, there, out);
             }
-            // An old Prepare has arrived again: it needs the access no more.
+            // A duplicate `Prepare` has acquired the lock, which the proposer no longer needs.
             (Proposer::Decided(_), _) => self.release(out),
-            (Proposer::Holding(_), _) => {} // It has proposed already.
-            // It has crashed since. If it gave back the access now, an Accept that it had sent could come later, when it
-            // has the access for the second time, and take the place of another proposer's value.
+            (Proposer::Holding(_), _) => {} // The proposer has already sent its value.
+            // The proposer has crashed since its request. It must not release the lock: an `Accept`
+            // from before the crash could arrive when it holds the lock again, and overwrite
+            // another value.
             (Proposer::Idle, _) => {}
         }
     }
@@ -212,5 +214,5 @@ impl SchemeOne {
     }
 }
 
-/// How long a proposer waits before it asks again, on a real network.
+/// The time after which a proposer retransmits on a real network.
 const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

@@ -1,6 +1,7 @@
-//! Scheme two of the notes: one acceptor, and a newer ballot takes the access away from an older one.
+//! Scheme two, a second step toward Paxos: a single acceptor whose lock a newer ballot can preempt.
+//! An accepted value never changes.
 //!
-//! Spec: `spec/consensus.md`, "Scheme two". What it must never do: change a value that was accepted.
+//! Spec: `spec/consensus.md`.
 
 mod properties;
 
@@ -11,7 +12,7 @@ use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// Proposers that want values accepted, and the one acceptor.
+/// The configuration: the ids of the proposers and of the single acceptor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SchemeTwo {
     proposers: Vec<Id>,
@@ -19,31 +20,31 @@ pub struct SchemeTwo {
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// The acceptor accepts nothing from a ballot that has lost the access.
+    /// The acceptor rejects a ballot that has been preempted.
     NewestOnly,
-    /// A proposer takes over the value that is there.
-    TakesOver,
-    /// What the acceptor accepts is on disk before it says so.
+    /// A proposer adopts the value that the acceptor already has.
+    AdoptsValue,
+    /// An accepted value is durable before it is acknowledged.
     SavesVote,
-    /// A proposer proposes what it was asked for.
+    /// A proposer proposes only a value that a client requested.
     WaitsForRequest,
-    /// A newer ballot takes the access away, whoever has it.
+    /// A newer ballot preempts the current holder of the lock.
     Preempts,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
-    /// The client wants this value.
+    /// The client requests this value.
     Request(Value),
     Prepare(Ballot),
-    /// The ballot has the access; this value is there.
+    /// The acceptor grants the lock to the ballot and reports its value.
     Granted(Ballot, Option<Value>),
     Accept(Vote),
     Accepted(Vote),
-    /// The client is told what is accepted.
+    /// The response to the client, with the accepted value.
     Decided(Value),
 }
 
@@ -55,7 +56,7 @@ pub enum State {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposer {
-    /// Of its last ballot; 0 is none. On disk before it is used.
+    /// The round of the proposer's last ballot, or 0. It is durable before the ballot is used.
     round: u8,
     stage: Stage,
 }
@@ -63,9 +64,9 @@ pub struct Proposer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stage {
     Idle,
-    /// It waits for the access, with a value of its own.
+    /// The proposer waits for the lock, with its own value.
     Asking(Value),
-    /// It had the access and has proposed a value.
+    /// The proposer was granted the lock and has proposed a value.
     Proposing(Value),
     Decided(Value),
 }
@@ -76,7 +77,7 @@ pub enum Disk {
     Acceptor(Acceptor),
 }
 
-/// A proposer has waited long enough for its ballot.
+/// The timer after which a proposer retries with a new ballot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Retry;
 
@@ -130,7 +131,7 @@ impl Actor for SchemeTwo {
                     decide(proposer, vote.value, out);
                 }
             }
-            // Not for this role, or for the client: nobody honest sends it here.
+            // No correct server sends these messages to this role.
             (State::Proposer(_), Msg::Prepare(_) | Msg::Accept(_) | Msg::Decided(_))
             | (
                 State::Acceptor(_),
@@ -149,7 +150,7 @@ impl Actor for SchemeTwo {
 }
 
 impl SchemeTwo {
-    /// Begins a new ballot.
+    /// Requests the lock with a new ballot.
     fn prepare(&self, id: Id, proposer: &mut Proposer, own: Value, out: &mut Out<Self>) {
         proposer.round += 1;
         proposer.stage = Stage::Asking(own);
@@ -183,14 +184,14 @@ impl SchemeTwo {
         out: &mut Out<Self>,
     ) {
         let Stage::Asking(own) = proposer.stage else {
-            return; // It has gone on.
+            return; // The proposer no longer waits for the lock.
         };
         if ballot.round != proposer.round {
-            return; // Of an attempt that was given up.
+            return; // The grant is for an abandoned ballot.
         }
         match there {
-            // What is there is there for ever: nobody could have accepted anything else.
-            Some(value) if self.broken != Some(Rule::TakesOver) => decide(proposer, value, out),
+            // An accepted value never changes, so the proposer can decide it immediately.
+            Some(value) if self.broken != Some(Rule::AdoptsValue) => decide(proposer, value, out),
             Some(_) | None => {
                 proposer.stage = Stage::Proposing(own);
                 let value = own;
@@ -203,7 +204,7 @@ impl SchemeTwo {
         if self.broken == Some(Rule::NewestOnly) {
             acceptor.accepted = Some(vote);
         } else if !acceptor.accept(vote) {
-            return; // A newer ballot has the access. The proposer will hear of it by its timer.
+            return; // A newer ballot holds the lock. The proposer will retry after its timeout.
         }
         if self.broken != Some(Rule::SavesVote) {
             out.save(Disk::Acceptor(*acceptor));
@@ -218,5 +219,5 @@ fn decide(proposer: &mut Proposer, value: Value, out: &mut Out<SchemeTwo>) {
     out.send(client(), Msg::Decided(value));
 }
 
-/// How long a proposer waits for its ballot, on a real network.
+/// The time after which a proposer retries on a real network.
 const WAIT: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(300);

@@ -1,8 +1,10 @@
-//! The actors of a protocol on a real network: UDP sockets of this machine, and a client that asks for one thing.
+//! Runs the actors of a protocol over UDP on the loopback interface, with a client that sends one
+//! request.
 //!
-//! The handlers are those that are explored. What it must never do: give an actor anything that the model does not.
+//! The handlers are the ones that the checker explores, and they receive the same kinds of input.
 
 use super::environment::client;
+use super::kind::Error;
 use super::protocol::Protocol;
 use console::outln;
 use display::unknown::unknown;
@@ -15,7 +17,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
 
-/// An actor that knows the others by number, as in the model, among sockets.
+/// An adapter that translates between the model's server numbers and socket addresses.
 #[derive(Clone, Debug)]
 struct OnUdp<P> {
     protocol: P,
@@ -25,8 +27,8 @@ struct OnUdp<P> {
 
 impl<P: Protocol> OnUdp<P> {
     fn number(&self, socket: Id) -> Id {
-        let place = self.servers.iter().position(|server| *server == socket);
-        place.map_or_else(client, Id::from)
+        let index = self.servers.iter().position(|server| *server == socket);
+        index.map_or_else(client, Id::from)
     }
 
     fn socket(&self, number: Id) -> Id {
@@ -34,7 +36,7 @@ impl<P: Protocol> OnUdp<P> {
         server.copied().unwrap_or(self.client)
     }
 
-    fn carry_out(&self, inner: Out<P>, out: &mut Out<Self>) {
+    fn apply_effect(&self, inner: Out<P>, out: &mut Out<Self>) {
         for command in inner {
             match command {
                 Command::Send(dst, message) => out.send(self.socket(dst), message),
@@ -42,7 +44,7 @@ impl<P: Protocol> OnUdp<P> {
                 Command::SetTimer(timer, duration) => out.set_timer(timer, duration),
                 Command::CancelTimer(timer) => out.cancel_timer(timer),
                 Command::ChooseRandom(..) => {
-                    unreachable!("chance is the order in which timers fire")
+                    unreachable!("the protocols use no random choices")
                 }
             }
         }
@@ -59,7 +61,7 @@ impl<P: Protocol> Actor for OnUdp<P> {
     fn on_start(&self, id: Id, disk: &Option<P::Storage>, out: &mut Out<Self>) -> P::State {
         let mut inner = Out::new();
         let state = self.protocol.on_start(self.number(id), disk, &mut inner);
-        self.carry_out(inner, out);
+        self.apply_effect(inner, out);
         state
     }
 
@@ -73,7 +75,7 @@ impl<P: Protocol> Actor for OnUdp<P> {
     ) {
         let (id, src, mut inner) = (self.number(id), self.number(src), Out::new());
         self.protocol.on_msg(id, state, src, message, &mut inner);
-        self.carry_out(inner, out);
+        self.apply_effect(inner, out);
     }
 
     fn on_timeout(
@@ -85,67 +87,72 @@ impl<P: Protocol> Actor for OnUdp<P> {
     ) {
         let (id, mut inner) = (self.number(id), Out::new());
         self.protocol.on_timeout(id, state, timer, &mut inner);
-        self.carry_out(inner, out);
+        self.apply_effect(inner, out);
     }
 }
 
-/// `check spawn`: asks the actors of the protocol with this name, and prints what came of it.
+/// Implements `check spawn`: runs the named protocol over UDP and prints the client's response.
 ///
 /// # Errors
-///
-/// There is no such protocol, or no answer.
-pub fn run(name: &str) -> Result<(), String> {
+/// Fails if the protocol does not exist, its temporary folder or sockets cannot be created, or no
+/// response arrives.
+pub fn run(name: &str) -> Result<(), Error> {
     let kind = super::find(name).ok_or_else(|| {
-        let known = super::ALL.iter().map(|kind| kind.card().name);
-        match name {
+        let known = super::ALL.iter().map(|kind| kind.info().name);
+        Error::UnknownName(match name {
             "zab" => "zab runs as a server: keepright cluster".to_owned(),
             _ => unknown("protocol", name, known),
-        }
+        })
     })?;
-    // The actors save where the program works: that is a folder of their own.
+    // The actors save their state in the working directory, so give them a temporary one.
     let folder = env::temp_dir().join(format!("keepright-spawn-{}", std::process::id()));
-    let failed = |error: io::Error| format!("{}: {error}", folder.display());
+    let failed = |error| Error::Io(folder.display().to_string(), error);
     fs::create_dir_all(&folder).map_err(failed)?;
     env::set_current_dir(&folder).map_err(failed)?;
-    let answer = kind.ask();
+    let response = kind.ask();
     env::set_current_dir(env::temp_dir()).map_err(failed)?;
     fs::remove_dir_all(&folder).map_err(failed)?;
-    outln!("{}", answer?);
+    outln!("{}", response?);
     Ok(())
 }
 
-/// What came of asking the actors of a protocol over UDP.
+/// The result of sending one request to a protocol's actors over UDP.
 #[derive(Debug)]
-pub struct Answer {
-    /// Each server with its address.
+pub struct Response {
+    /// The name and address of each server.
     pub servers: Vec<(String, SocketAddrV4)>,
-    /// What the client was told, in the words of the protocol, and by whom.
-    pub told: (String, String),
+    /// The name of the server that responded, and a description of its response.
+    pub response_text: (String, String),
+    /// The time from the first request to the response.
     pub after: Duration,
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, address) in &self.servers {
             writeln!(f, "{name:<14}{address}")?;
         }
-        let ((by, told), after) = (&self.told, self.after.as_millis());
-        write!(f, "{by} tells the client after {after} ms: {told}")
+        let ((by, response_text), after) = (&self.response_text, self.after.as_millis());
+        write!(
+            f,
+            "{by} responds to the client after {after} ms: {response_text}"
+        )
     }
 }
 
-/// Spawns the actors, which end with the program, and asks for one thing until somebody answers. What they save is in
-/// files of the working directory.
+/// Starts the actors and repeats one request until a server responds. The actors run until the
+/// process exits, and save their state in the working directory.
 ///
 /// # Errors
-///
-/// No sockets, or no answer in time.
-pub fn ask<P: Protocol>() -> Result<Answer, String> {
-    let bounds = P::CARD.bounds[0];
+/// Fails if no socket can be opened or no response arrives in time.
+pub fn ask<P: Protocol>() -> Result<Response, Error> {
+    let bounds = P::INFO.bounds[0];
     let protocol = P::new(&bounds, None);
-    let no_socket = |error: io::Error| format!("no UDP socket on {}: {error}", Ipv4Addr::LOCALHOST);
+    let no_socket = |error| Error::Io(format!("no UDP socket on {}", Ipv4Addr::LOCALHOST), error);
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).map_err(no_socket)?;
-    socket.set_read_timeout(Some(AGAIN)).map_err(no_socket)?;
+    socket
+        .set_read_timeout(Some(RETRY_INTERVAL))
+        .map_err(no_socket)?;
     let addresses = free_addresses(bounds.size()).map_err(no_socket)?;
     let servers: Vec<_> = addresses.iter().copied().map(Id::from).collect();
     let actor = OnUdp {
@@ -165,22 +172,21 @@ pub fn ask<P: Protocol>() -> Result<Answer, String> {
     });
 
     let began = Instant::now();
-    while !addresses.iter().all(|to| listens(*to)) && began.elapsed() < PATIENCE {
+    while !addresses.iter().all(|to| listens(*to)) && began.elapsed() < RESPONSE_TIMEOUT {
         std::thread::sleep(Duration::from_millis(1));
     }
     let began = Instant::now();
     let mut buffer = [0; 1 << 16];
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < RESPONSE_TIMEOUT {
         for (dst, request) in protocol.requests(1) {
             let to = addresses[usize::from(dst)];
-            let bytes = postcard::to_stdvec(&request).map_err(|error| error.to_string())?;
+            let bytes = postcard::to_stdvec(&request)?;
             socket.send_to(&bytes, to).map_err(no_socket)?;
         }
         let Ok((length, from)) = socket.recv_from(&mut buffer) else {
-            continue; // Nobody has answered yet: ask again.
+            continue; // No server has responded yet, so retry.
         };
-        let message = postcard::from_bytes(&buffer[..length]);
-        let message = message.map_err(|error| format!("{from} has sent nonsense: {error}"))?;
+        let message = postcard::from_bytes(&buffer[..length])?;
         let named = |(number, address): (usize, &SocketAddrV4)| {
             (protocol.name_of(Id::from(number)), *address)
         };
@@ -189,34 +195,30 @@ pub fn ask<P: Protocol>() -> Result<Answer, String> {
             .iter()
             .find(|(_, address)| from == (*address).into());
         let by = by.map_or_else(|| from.to_string(), |(name, _)| name.clone());
-        return Ok(Answer {
-            told: (by, protocol.message(&message)),
+        return Ok(Response {
+            response_text: (by, protocol.message(&message)),
             servers,
             after: began.elapsed(),
         });
     }
-    Err(format!(
-        "no answer of {} within {} s",
-        P::CARD.name,
-        PATIENCE.as_secs()
-    ))
+    Err(Error::Timeout(P::INFO.name, RESPONSE_TIMEOUT.as_secs()))
 }
 
-/// Addresses that nobody listens to at the moment.
+/// Returns loopback addresses that are currently unused.
 fn free_addresses(count: usize) -> io::Result<Vec<SocketAddrV4>> {
     let bind = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
     let sockets: Vec<_> = (0..count).map(bind).collect::<io::Result<_>>()?;
     sockets.iter().map(address).collect()
 }
 
-/// Whether an actor has its socket already: what comes before that is lost, and a coordinator may take it for a vote against.
-/// No bytes are no message, so the actor is told nothing.
+/// Returns whether an actor has bound its socket. Earlier messages would be lost, and a coordinator
+/// could then abort. The probes are empty datagrams, which the actor ignores.
 fn listens(actor: SocketAddrV4) -> bool {
     let probe = || {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
         socket.connect(actor)?;
         socket.send(&[])?;
-        socket.send(&[]) // That nobody took the first one is known by now.
+        socket.send(&[]) // This fails if the first datagram was refused.
     };
     probe().is_ok()
 }
@@ -226,8 +228,8 @@ fn address(socket: &UdpSocket) -> io::Result<SocketAddrV4> {
     Ok(SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
 }
 
-/// How long the client waits before it asks again.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The interval at which the client repeats its request.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long it asks.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The time after which the client stops waiting.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! The other protocols, checked: what holds, what the notes claim, and whether either could be noticed to be wrong.
+//! Tests the invariants and known weaknesses of the protocols, and that these checks can fail.
 
 use super::ALL;
 use super::acceptor::{Acceptor, Ballot, Value, Vote};
@@ -16,23 +16,25 @@ use super::scheme_one::{self, SchemeOne};
 use super::two_phase::{self, TwoPhase};
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
 use search::engine::{self, End, Limits, Progress};
 use stateright::actor::Id;
 use stateright::{Checker, Model};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-/// Whether a model takes seconds rather than moments.
+/// Returns whether the search of this protocol takes several seconds.
 fn is_large(kind: &dyn Kind) -> bool {
-    kind.card().name == Paxos::CARD.name
+    kind.info().name == Paxos::INFO.name
 }
 
-/// Explores the protocols whose models are large, or the others, within their default bounds.
+/// Explores either the large or the small protocols within their default bounds.
 fn assert_hold(large: bool) {
     let record = include_str!("../../spec/checked.txt");
     let mut unknown = Vec::new();
     for kind in ALL.iter().filter(|kind| is_large(**kind) == large) {
-        let name = kind.card().name;
+        let name = kind.info().name;
         let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
         let verdicts = summary::invariant_table(&runs);
         assert!(
@@ -62,7 +64,7 @@ fn every_invariant_of_paxos_holds_with_every_witness_and_the_counts_are_as_recor
 }
 
 #[test]
-fn every_claim_of_the_notes_is_found() {
+fn every_known_weakness_is_found() {
     for kind in ALL {
         let claims = kind.claims(None);
         for found in claims::try_all(&claims, LIMITS) {
@@ -71,13 +73,13 @@ fn every_claim_of_the_notes_is_found() {
     }
 }
 
-/// That each mutant violates its invariant is seen where its counterexample is told: `models/tests/traces.rs`.
+/// `models/tests/traces.rs` tests that each mutant violates its invariant.
 #[test]
 fn every_invariant_has_a_mutant() {
     for kind in ALL {
         let mutants = kind.mutants();
         for invariant in kind.invariants() {
-            let name = kind.card().name;
+            let name = kind.info().name;
             let mut cases = mutants.iter().map(|(_, case)| case.invariant());
             let id = invariant.id;
             assert!(cases.any(|broken| broken == id), "{name}: none for {id}");
@@ -85,7 +87,7 @@ fn every_invariant_has_a_mutant() {
     }
 }
 
-/// Whether a claim is found where a rule is left out.
+/// Returns whether the search finds a claim when a rule is disabled.
 fn is_found<P: Protocol>(id: &str, rule: P::Rule, bounds: impl Fn(Bounds) -> Bounds) -> bool {
     let claims: &[Claim<P>] = P::CLAIMS;
     let claim = claims.iter().find(|claim| claim.id == id).expect("a claim");
@@ -98,7 +100,7 @@ fn is_found<P: Protocol>(id: &str, rule: P::Rule, bounds: impl Fn(Bounds) -> Bou
 fn a_claim_that_is_not_true_is_not_found() {
     use {primary_backup::Rule as Backup, scheme_one::Rule as One, two_phase::Rule as Two};
     let as_it_is = |bounds| bounds;
-    // A primary that waits for one backup is not blocked by the other; and so on.
+    // Disabling the rule that causes a weakness must remove that weakness.
     assert!(is_found::<PrimaryBackup>(
         "one_backup_blocks",
         Backup::InOrder,
@@ -125,7 +127,7 @@ fn a_claim_that_is_not_true_is_not_found() {
 #[test]
 fn a_claim_that_is_not_found_fails_the_run() {
     let kind = super::find("paxos").expect("it is there");
-    // With one acceptor there is no duel, and within no crashes no majority is down.
+    // A single proposer cannot duel, and without crashes no majority is down.
     let claims: Vec<Claimed> = kind.claims(Some(Bounds::roles(1, 3)));
     let found = claims::try_all(&claims, LIMITS);
     assert!(found.iter().all(|found| !found.as_claimed()));
@@ -135,7 +137,7 @@ fn a_claim_that_is_not_found_fails_the_run() {
 }
 
 #[test]
-fn an_acceptor_gives_access_to_newer_ballots_alone() {
+fn acceptor_promises_only_newer_ballots() {
     let ballot = |round, proposer| Ballot {
         round,
         proposer: Id::from(proposer),
@@ -148,53 +150,45 @@ fn an_acceptor_gives_access_to_newer_ballots_alone() {
     assert!(acceptor.prepare(ballot(1, 1)));
     assert!(
         acceptor.prepare(ballot(1, 1)),
-        "the same again changes nothing"
+        "repeating a ballot is allowed"
     );
     assert!(!acceptor.prepare(ballot(1, 0)));
     assert!(!acceptor.accept(vote(ballot(1, 0))));
     assert!(
         acceptor.accept(vote(ballot(2, 0))),
-        "without having prepared it"
+        "a newer ballot needs no prepare"
     );
     assert_eq!(acceptor.promised, Some(ballot(2, 0)));
     assert!(
         !acceptor.accept(vote(ballot(1, 1))),
-        "it has lost the access"
+        "the ballot was preempted"
     );
 }
 
-/// One of some numbers, the same in every run.
-fn draw(seed: &mut u64, count: usize) -> usize {
-    *seed = seed
-        .wrapping_mul(6_364_136_223_846_793_005)
-        .wrapping_add(1_442_695_040_888_963_407);
-    (*seed >> 33) as usize % count
-}
-
 #[test]
-fn what_is_obsolete_has_no_effect_for_ever() {
+fn obsolete_messages_never_have_an_effect() {
     obsolete_for_ever::<Paxos>(Bounds::roles(2, 3).timeouts(3).crashes(2));
     let servers = Bounds::servers(3).writes(2).timeouts(4).crashes(2);
     obsolete_for_ever::<MultiPaxos>(servers);
     obsolete_for_ever::<Raft>(servers);
 }
 
-/// Delivers what was dropped as obsolete, in random walks.
+/// Checks in random walks that delivering a message that was dropped as obsolete has no effect.
 fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
-    let model = Ensemble::<P>::faithful(bounds);
-    let (mut seed, mut asked) = (1, 0);
+    let model = Ensemble::<P>::unmodified(bounds);
+    let (mut rng, mut asked) = (ChaCha8Rng::seed_from_u64(1), 0);
     for _ in 0..200 {
         let mut world = model.first();
         let mut obsolete = Vec::new();
         for _ in 0..60 {
             let mut steps: Vec<(Action<P>, World<P>)> = Vec::new();
-            for action in model.conceivable(&world) {
+            for action in model.candidate_actions(&world) {
                 steps.extend(model.step(&world, &action).map(|next| (action, next)));
             }
             if steps.is_empty() {
                 break;
             }
-            let (action, all) = steps.swap_remove(draw(&mut seed, steps.len()));
+            let (action, all) = steps.swap_remove(rng.next_u32() as usize % steps.len());
             let Some(next) = model.act(&world, &action) else {
                 continue;
             };
@@ -204,7 +198,7 @@ fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
                 .filter(|e| !next.network.contains(e));
             obsolete.extend(dropped);
             world = next;
-            // What is sent to somebody who is down waits for him, even if it is obsolete.
+            // The model keeps messages to a crashed server, even if they are obsolete.
             if world.down() > 0 {
                 continue;
             }
@@ -220,7 +214,7 @@ fn obsolete_for_ever<P: Protocol>(bounds: Bounds) {
 
 #[test]
 fn the_engine_counts_what_stateright_counts() {
-    let model = || Ensemble::<TwoPhase>::faithful(TwoPhase::CARD.bounds[0]);
+    let model = || Ensemble::<TwoPhase>::unmodified(TwoPhase::INFO.bounds[0]);
     let ours = engine::search(&model(), LIMITS, &Progress::default());
     let theirs = model().checker().spawn_bfs().join();
     assert_eq!(ours.distinct, theirs.unique_state_count());
@@ -238,20 +232,21 @@ fn the_costs_are_those_of_the_textbooks() {
     // Replicate and Stored, for each of two backups.
     let write = cost(4, 2, 3);
     assert_eq!(cost_of("primary_backup"), (write, Some(write)));
-    // Prepare, Vote, Decide for each of two participants; the client hears with the decision.
+    // Prepare, Vote and Decide for each of two participants. The response is sent with Decide.
     assert_eq!(cost_of("two_phase"), (cost(6, 2, 6), None));
     // CanCommit, Vote, PreCommit, Ack, Decide.
     assert_eq!(cost_of("three_phase"), (cost(10, 4, 8), None));
     // Prepare, Granted, Accept, Accepted.
     assert_eq!(cost_of("scheme_one"), (cost(4, 4, 2), None));
     assert_eq!(cost_of("scheme_two"), (cost(4, 4, 3), None));
-    // The same, three times.
+    // The same messages for each of three acceptors.
     assert_eq!(cost_of("paxos"), (cost(12, 4, 7), None));
     // Accept, Accepted, Chosen; before the first command Prepare and Promise, once for the leader.
     assert_eq!(
         cost_of("multi_paxos"),
         (cost(10, 2, 6), Some(cost(6, 2, 3)))
     );
-    // Append, Appended, Committed; before the first command RequestVote, Vote and the first Committed.
+    // Append, Appended, Committed; before the first command RequestVote, Vote and the first
+    // Committed.
     assert_eq!(cost_of("raft"), (cost(12, 2, 6), Some(cost(6, 2, 3))));
 }

@@ -1,18 +1,21 @@
-//! Three-phase commit, with the timeouts that the notes give it: whoever knows that all have voted for it commits at last.
+//! Three-phase commit without a termination protocol. A participant that times out commits if it
+//! knows that all have voted yes, and aborts otherwise.
 //!
-//! Spec: `spec/consensus.md`, "Three-phase commit". What it must never do, and does when messages are late: let one
-//! participant commit and another abort.
+//! The protocol does not block, but late messages can make one participant commit while another
+//! aborts.
+//!
+//! Spec: `spec/consensus.md`.
 
 mod properties;
 
 use super::environment::client;
-use super::transaction::{self, Outcome, Standing};
+use super::transaction::{self, Outcome, Phase};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// The first server coordinates, the others take part.
+/// The configuration. The first server is the coordinator, and the others are participants.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ThreePhase {
     coordinator: Id,
@@ -20,57 +23,57 @@ pub struct ThreePhase {
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// Only with every vote does it go on.
+    /// The coordinator proceeds only after all participants have voted yes.
     AllVotes,
-    /// A participant waits for nobody without end.
+    /// A participant times out in every phase.
     Timeouts,
-    /// A participant keeps on disk how it ended.
+    /// A participant makes its outcome durable.
     SavesOutcome,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
-    /// The client wants the transaction.
+    /// The client requests the transaction.
     Request,
-    /// Another client's write takes what the transaction needs.
+    /// A conflicting write forces the participant to abort if it has not voted.
     Conflict,
     CanCommit,
     Vote(bool),
-    /// All have voted for it.
+    /// All participants have voted yes.
     PreCommit,
     Ack,
     Decide(Outcome),
-    /// The client is told.
+    /// The response to the client.
     Ended(Outcome),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum State {
     Coordinator(Coordinator),
-    Participant(Standing),
+    Participant(Phase),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Coordinator {
     Idle,
-    /// Who has voted for it.
+    /// The participants that have voted yes.
     Collecting(BTreeSet<Id>),
-    /// Who knows that all have.
+    /// The participants that have acknowledged `PreCommit`.
     PreCommitting(BTreeSet<Id>),
     Decided(Outcome),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Disk {
-    /// It was begun, and perhaps decided.
+    /// The transaction has started, and this is its outcome if it is decided.
     Coordinator(Option<Outcome>),
-    Participant(Standing),
+    Participant(Phase),
 }
 
-/// Somebody waits for the next message no longer.
+/// The timer after which a server stops waiting for the next message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wait;
 
@@ -88,33 +91,33 @@ impl Actor for ThreePhase {
                 let outcome = decision.unwrap_or(Outcome::Abort);
                 State::Coordinator(self.decide(outcome, out))
             }
-            None => self.start(Standing::Working, out),
-            Some(Disk::Participant(standing)) => self.start(*standing, out),
+            None => self.start(Phase::Working, out),
+            Some(Disk::Participant(phase)) => self.start(*phase, out),
         }
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
         match (state.to_mut(), msg) {
             (State::Coordinator(coordinator), Msg::Request) => self.on_request(coordinator, out),
-            (State::Participant(standing), Msg::CanCommit) => {
-                self.on_can_commit(standing, src, out);
+            (State::Participant(phase), Msg::CanCommit) => {
+                self.on_can_commit(phase, src, out);
             }
             (State::Coordinator(coordinator), Msg::Vote(yes)) => {
                 self.on_vote(coordinator, src, yes, out);
             }
-            (State::Participant(standing), Msg::PreCommit) => {
-                self.on_pre_commit(standing, src, out);
+            (State::Participant(phase), Msg::PreCommit) => {
+                self.on_pre_commit(phase, src, out);
             }
             (State::Coordinator(coordinator), Msg::Ack) => self.on_ack(coordinator, src, out),
-            (State::Participant(standing), Msg::Decide(outcome)) => {
-                self.end(standing, outcome, out);
+            (State::Participant(phase), Msg::Decide(outcome)) => {
+                self.end(phase, outcome, out);
             }
-            (State::Participant(standing), Msg::Conflict) => {
-                if *standing == Standing::Working {
-                    self.end(standing, Outcome::Abort, out);
+            (State::Participant(phase), Msg::Conflict) => {
+                if *phase == Phase::Working {
+                    self.end(phase, Outcome::Abort, out);
                 }
             }
-            // Not for this role, or for the client: nobody honest sends it here.
+            // No correct server sends these messages to this role.
             (
                 State::Coordinator(_),
                 Msg::Conflict | Msg::CanCommit | Msg::PreCommit | Msg::Decide(_) | Msg::Ended(_),
@@ -128,35 +131,36 @@ impl Actor for ThreePhase {
             State::Coordinator(
                 coordinator @ (Coordinator::Collecting(_) | Coordinator::PreCommitting(_)),
             ) => *coordinator = self.decide(Outcome::Abort, out),
-            State::Participant(standing @ Standing::PreCommitted) => {
-                self.end(standing, Outcome::Commit, out);
+            State::Participant(phase @ Phase::PreCommitted) => {
+                self.end(phase, Outcome::Commit, out);
             }
-            State::Participant(standing @ (Standing::Working | Standing::Prepared)) => {
-                self.end(standing, Outcome::Abort, out);
+            State::Participant(phase @ (Phase::Working | Phase::Prepared)) => {
+                self.end(phase, Outcome::Abort, out);
             }
-            // It has ended before the timer fired.
+            // The transaction ended before the timer fired.
             State::Coordinator(Coordinator::Idle | Coordinator::Decided(_))
-            | State::Participant(Standing::Ended(_)) => {}
+            | State::Participant(Phase::Ended(_)) => {}
         }
     }
 }
 
 impl ThreePhase {
-    fn start(&self, standing: Standing, out: &mut Out<Self>) -> State {
-        self.wait(standing, out);
-        State::Participant(standing)
+    fn start(&self, phase: Phase, out: &mut Out<Self>) -> State {
+        self.wait(phase, out);
+        State::Participant(phase)
     }
 
-    /// A participant that has not ended waits, but not for ever.
-    fn wait(&self, standing: Standing, out: &mut Out<Self>) {
-        let waits = match standing {
-            Standing::Working => true,
-            Standing::Prepared | Standing::PreCommitted => self.broken != Some(Rule::Timeouts),
-            Standing::Ended(_) => false,
+    /// Sets the timer of a participant that has no outcome yet, and cancels it otherwise.
+    fn wait(&self, phase: Phase, out: &mut Out<Self>) {
+        let waits = match phase {
+            Phase::Working => true,
+            Phase::Prepared | Phase::PreCommitted => self.broken != Some(Rule::Timeouts),
+            Phase::Ended(_) => false,
         };
-        match waits {
-            true => out.set_timer(Wait, transaction::WAIT),
-            false => out.cancel_timer(Wait),
+        if waits {
+            out.set_timer(Wait, transaction::WAIT)
+        } else {
+            out.cancel_timer(Wait)
         }
     }
 
@@ -169,22 +173,22 @@ impl ThreePhase {
         }
     }
 
-    fn on_can_commit(&self, standing: &mut Standing, src: Id, out: &mut Out<Self>) {
-        match standing {
-            Standing::Working => {
-                self.go_on(standing, Standing::Prepared, out);
+    fn on_can_commit(&self, phase: &mut Phase, src: Id, out: &mut Out<Self>) {
+        match phase {
+            Phase::Working => {
+                self.advance(phase, Phase::Prepared, out);
                 out.send(src, Msg::Vote(true));
             }
-            Standing::Prepared => out.send(src, Msg::Vote(true)),
-            Standing::Ended(Outcome::Abort) => out.send(src, Msg::Vote(false)),
-            // The coordinator has its vote.
-            Standing::PreCommitted | Standing::Ended(Outcome::Commit) => {}
+            Phase::Prepared => out.send(src, Msg::Vote(true)),
+            Phase::Ended(Outcome::Abort) => out.send(src, Msg::Vote(false)),
+            // The coordinator has already received this participant's vote.
+            Phase::PreCommitted | Phase::Ended(Outcome::Commit) => {}
         }
     }
 
     fn on_vote(&self, coordinator: &mut Coordinator, src: Id, yes: bool, out: &mut Out<Self>) {
         let Coordinator::Collecting(votes) = coordinator else {
-            return; // It has gone on.
+            return; // The coordinator no longer collects votes.
         };
         if !yes {
             *coordinator = self.decide(Outcome::Abort, out);
@@ -201,20 +205,20 @@ impl ThreePhase {
         }
     }
 
-    fn on_pre_commit(&self, standing: &mut Standing, src: Id, out: &mut Out<Self>) {
-        match standing {
-            Standing::Working | Standing::Prepared => {
-                self.go_on(standing, Standing::PreCommitted, out);
+    fn on_pre_commit(&self, phase: &mut Phase, src: Id, out: &mut Out<Self>) {
+        match phase {
+            Phase::Working | Phase::Prepared => {
+                self.advance(phase, Phase::PreCommitted, out);
                 out.send(src, Msg::Ack);
             }
-            Standing::PreCommitted => out.send(src, Msg::Ack),
-            Standing::Ended(_) => {} // Its timer was faster.
+            Phase::PreCommitted => out.send(src, Msg::Ack),
+            Phase::Ended(_) => {} // The participant has already timed out.
         }
     }
 
     fn on_ack(&self, coordinator: &mut Coordinator, src: Id, out: &mut Out<Self>) {
         let Coordinator::PreCommitting(acks) = coordinator else {
-            return; // It has decided.
+            return; // The coordinator has already decided.
         };
         acks.insert(src);
         if acks.len() == self.participants.len() {
@@ -230,15 +234,15 @@ impl ThreePhase {
         Coordinator::Decided(outcome)
     }
 
-    fn end(&self, standing: &mut Standing, outcome: Outcome, out: &mut Out<Self>) {
-        if !matches!(standing, Standing::Ended(_)) {
-            self.go_on(standing, Standing::Ended(outcome), out);
+    fn end(&self, phase: &mut Phase, outcome: Outcome, out: &mut Out<Self>) {
+        if !matches!(phase, Phase::Ended(_)) {
+            self.advance(phase, Phase::Ended(outcome), out);
         }
     }
 
-    fn go_on(&self, standing: &mut Standing, next: Standing, out: &mut Out<Self>) {
-        *standing = next;
-        let forgets = self.broken == Some(Rule::SavesOutcome) && matches!(next, Standing::Ended(_));
+    fn advance(&self, phase: &mut Phase, next: Phase, out: &mut Out<Self>) {
+        *phase = next;
+        let forgets = self.broken == Some(Rule::SavesOutcome) && matches!(next, Phase::Ended(_));
         if !forgets {
             out.save(Disk::Participant(next));
         }

@@ -1,4 +1,4 @@
-//! What participants of two-phase and of three-phase commit have in common: how they stand, and what must hold of that.
+//! The participant states and invariants that two-phase and three-phase commit share.
 
 use super::environment::{Ensemble, Node, World};
 use super::protocol::Protocol;
@@ -10,83 +10,83 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How the transaction ends.
+/// The outcome of the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Outcome {
     Commit,
     Abort,
 }
 
-/// How far a participant is.
+/// The phase of a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Standing {
-    /// It has not voted.
+pub enum Phase {
+    /// The participant has not voted.
     Working,
-    /// It has voted for it, and holds what it has locked.
+    /// The participant has voted yes and holds its locks.
     Prepared,
-    /// In three phases: it knows that all have voted for it.
+    /// The participant knows that all have voted yes. Only three-phase commit has this phase.
     PreCommitted,
     Ended(Outcome),
 }
 
-/// How long somebody waits for a message, on a real network.
+/// The time that a server waits for a message on a real network.
 pub const WAIT: std::ops::Range<Duration> = Duration::from_millis(500)..Duration::from_millis(600);
 
-/// Notes how each participant ended first.
-pub fn note<P: Protocol>(
+/// Records the first outcome of each participant in the ghost state.
+pub fn update_ghost<P: Protocol>(
     nodes: &[Arc<Node<P>>],
-    past: &mut BTreeMap<Id, Outcome>,
-    standing: fn(&P::State) -> Option<Standing>,
+    ghost: &mut BTreeMap<Id, Outcome>,
+    phase: fn(&P::State) -> Option<Phase>,
 ) {
-    for (place, node) in nodes.iter().enumerate() {
-        if let Some(Standing::Ended(outcome)) = node.state.as_ref().and_then(standing) {
-            past.entry(Id::from(place)).or_insert(outcome);
+    for (index, node) in nodes.iter().enumerate() {
+        if let Some(Phase::Ended(outcome)) = node.state.as_ref().and_then(phase) {
+            ghost.entry(Id::from(index)).or_insert(outcome);
         }
     }
 }
 
-/// Who has committed while another one has aborted.
-pub fn split<P: Protocol>(protocol: &P, past: &BTreeMap<Id, Outcome>) -> Option<String> {
-    let one = |wanted| past.iter().find(|(_, outcome)| **outcome == wanted);
+/// Describes a violation if one participant has committed and another has aborted.
+pub fn split<P: Protocol>(protocol: &P, ghost: &BTreeMap<Id, Outcome>) -> Option<String> {
+    let one = |wanted| ghost.iter().find(|(_, outcome)| **outcome == wanted);
     let (committed, _) = one(Outcome::Commit)?;
     let (aborted, _) = one(Outcome::Abort)?;
     let (committed, aborted) = (protocol.name_of(*committed), protocol.name_of(*aborted));
     Some(format!("{committed} has committed, {aborted} has aborted"))
 }
 
-/// Who has not voted although another one has committed.
-pub fn too_early<P: Protocol<Past = BTreeMap<Id, Outcome>>>(
+/// Describes a violation if one participant has committed and another has not voted.
+pub fn too_early<P: Protocol<Ghost = BTreeMap<Id, Outcome>>>(
     model: &Ensemble<P>,
     world: &World<P>,
     participants: &[Id],
 ) -> Option<String> {
-    let committed = world.past.values().any(|o| *o == Outcome::Commit);
+    let committed = world.ghost.values().any(|o| *o == Outcome::Commit);
     let mut others = participants.iter();
     let early = others.find(|id| world.node(**id).disk.is_none())?;
     let name = model.protocol.name_of(*early);
     committed.then(|| format!("there is a commit, and {name} has not voted"))
 }
 
-/// Who is up and does not stand as it once ended.
+/// Describes a violation if a running participant no longer has its first outcome.
 pub fn changed<P: Protocol>(
     model: &Ensemble<P>,
     world: &World<P>,
-    past: &BTreeMap<Id, Outcome>,
-    standing: fn(&P::State) -> Option<Standing>,
+    ghost: &BTreeMap<Id, Outcome>,
+    phase: fn(&P::State) -> Option<Phase>,
 ) -> Option<String> {
-    past.iter().find_map(|(id, outcome)| {
-        let now = standing(world.state(*id)?)?;
+    ghost.iter().find_map(|(id, outcome)| {
+        let now = phase(world.state(*id)?)?;
         let name = model.protocol.name_of(*id);
-        (now != Standing::Ended(*outcome))
+        (now != Phase::Ended(*outcome))
             .then(|| format!("{name} had ended with {outcome}; now: {now}"))
     })
 }
 
-pub fn stand(standing: Standing, words: String) -> LaneState {
-    let kind = match standing {
-        Standing::Working => LaneRole::Idle,
-        Standing::Prepared | Standing::PreCommitted => LaneRole::Follows,
-        Standing::Ended(_) => LaneRole::Leads,
+pub fn lane(phase: Phase, words: String) -> LaneState {
+    let kind = match phase {
+        Phase::Working => LaneRole::Idle,
+        Phase::Prepared | Phase::PreCommitted => LaneRole::Follows,
+        Phase::Ended(_) => LaneRole::Leads,
     };
     LaneState { kind, label: words }
 }
@@ -100,7 +100,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for Phase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Working => write!(f, "has not voted"),

@@ -1,17 +1,17 @@
-//! Two-phase commit: all participants commit, or none does.
+//! Two-phase commit: either all participants commit, or none does.
 //!
-//! Spec: `spec/consensus.md`, "Two-phase commit". What it must never do: let one participant commit and another abort.
+//! Spec: `spec/consensus.md`.
 
 mod properties;
 
 use super::environment::client;
-use super::transaction::{self, Outcome, Standing};
+use super::transaction::{self, Outcome, Phase};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// The first server coordinates, the others take part.
+/// The configuration. The first server is the coordinator, and the others are participants.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TwoPhase {
     coordinator: Id,
@@ -19,66 +19,66 @@ pub struct TwoPhase {
     broken: Option<Rule>,
 }
 
-/// What a mutant leaves out.
+/// A rule of the protocol that a mutant can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// Only with every vote is there a commit.
+    /// The coordinator commits only after all participants have voted yes.
     AllVotes,
-    /// Who has voted for it waits for the decision.
+    /// A participant that has voted yes waits for the decision.
     WaitsForDecision,
-    /// A vote is on disk before it is sent.
+    /// A vote is durable before it is sent.
     SavesVote,
-    /// The decision is on disk before it is sent.
+    /// The decision is durable before it is sent.
     SavesDecision,
-    /// A participant keeps on disk how it ended.
+    /// A participant makes its outcome durable.
     SavesOutcome,
-    /// A coordinator that finds no decision on its disk aborts.
+    /// A restarted coordinator aborts if it finds no decision on its disk.
     Recovers,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Msg {
-    /// The client wants the transaction.
+    /// The client requests the transaction.
     Request,
-    /// Another client's write takes what the transaction needs.
+    /// A conflicting write forces the participant to abort if it has not voted.
     Conflict,
     Prepare,
-    /// Yes: it has done its part, and can still undo it.
+    /// A yes vote means that the participant can still either commit or abort.
     Vote(bool),
     Decide(Outcome),
-    /// The client is told.
+    /// The response to the client.
     Ended(Outcome),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum State {
     Coordinator(Coordinator),
-    Participant(Standing),
+    Participant(Phase),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Coordinator {
     Idle,
-    /// Who has voted for it.
+    /// The participants that have voted yes.
     Collecting(BTreeSet<Id>),
     Decided(Outcome),
-    /// Only in a mutant: it has restarted and does not know what to do.
+    /// The coordinator has restarted and never decides. Only a mutant reaches this state.
     Lost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Disk {
-    /// It was begun, and perhaps decided.
+    /// The transaction has started, and this is its outcome if it is decided.
     Coordinator(Option<Outcome>),
-    Participant(Standing),
+    Participant(Phase),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// The coordinator waits for votes no longer.
+    /// The coordinator stops waiting for votes.
     Votes,
-    /// A participant that was not asked yet gives up.
-    GiveUp,
+    /// A participant that has not received `Prepare` aborts.
+    Abort,
 }
 
 impl Actor for TwoPhase {
@@ -90,17 +90,17 @@ impl Actor for TwoPhase {
 
     fn on_start(&self, id: Id, disk: &Option<Disk>, out: &mut Out<Self>) -> State {
         match disk {
-            Some(Disk::Participant(standing)) => State::Participant(*standing),
+            Some(Disk::Participant(phase)) => State::Participant(*phase),
             None if id != self.coordinator => {
-                out.set_timer(Timer::GiveUp, transaction::WAIT);
-                State::Participant(Standing::Working)
+                out.set_timer(Timer::Abort, transaction::WAIT);
+                State::Participant(Phase::Working)
             }
             None => State::Coordinator(Coordinator::Idle),
             Some(Disk::Coordinator(None)) if self.broken == Some(Rule::Recovers) => {
                 State::Coordinator(Coordinator::Lost)
             }
             Some(Disk::Coordinator(decision)) => {
-                // Nobody can have heard of a commit that is not on disk.
+                // A commit is saved before it is sent, so aborting is safe if there is no decision.
                 let outcome = decision.unwrap_or(Outcome::Abort);
                 State::Coordinator(self.decide(outcome, out))
             }
@@ -110,21 +110,21 @@ impl Actor for TwoPhase {
     fn on_msg(&self, _: Id, state: &mut Cow<'_, State>, src: Id, msg: Msg, out: &mut Out<Self>) {
         match (state.to_mut(), msg) {
             (State::Coordinator(coordinator), Msg::Request) => self.on_request(coordinator, out),
-            (State::Participant(standing), Msg::Prepare) => {
-                self.on_prepare(standing, src, out);
+            (State::Participant(phase), Msg::Prepare) => {
+                self.on_prepare(phase, src, out);
             }
             (State::Coordinator(coordinator), Msg::Vote(yes)) => {
                 self.on_vote(coordinator, src, yes, out);
             }
-            (State::Participant(standing), Msg::Decide(outcome)) => {
-                self.on_decide(standing, outcome, out);
+            (State::Participant(phase), Msg::Decide(outcome)) => {
+                self.on_decide(phase, outcome, out);
             }
-            (State::Participant(standing), Msg::Conflict) => {
-                if *standing == Standing::Working {
-                    self.on_decide(standing, Outcome::Abort, out);
+            (State::Participant(phase), Msg::Conflict) => {
+                if *phase == Phase::Working {
+                    self.on_decide(phase, Outcome::Abort, out);
                 }
             }
-            // Not for this role, or for the client: nobody honest sends it here.
+            // No correct server sends these messages to this role.
             (
                 State::Coordinator(_),
                 Msg::Conflict | Msg::Prepare | Msg::Decide(_) | Msg::Ended(_),
@@ -138,16 +138,16 @@ impl Actor for TwoPhase {
             (State::Coordinator(coordinator @ Coordinator::Collecting(_)), Timer::Votes) => {
                 *coordinator = self.decide(Outcome::Abort, out);
             }
-            (State::Participant(standing @ Standing::Working), Timer::GiveUp) => {
-                self.on_decide(standing, Outcome::Abort, out);
+            (State::Participant(phase @ Phase::Working), Timer::Abort) => {
+                self.on_decide(phase, Outcome::Abort, out);
             }
-            (State::Participant(standing @ Standing::Prepared), Timer::GiveUp)
+            (State::Participant(phase @ Phase::Prepared), Timer::Abort)
                 if self.broken == Some(Rule::WaitsForDecision) =>
             {
-                self.on_decide(standing, Outcome::Abort, out);
+                self.on_decide(phase, Outcome::Abort, out);
             }
-            // It has gone on before the timer fired.
-            (State::Coordinator(_) | State::Participant(_), Timer::Votes | Timer::GiveUp) => {}
+            // The server left that phase before the timer fired.
+            (State::Coordinator(_) | State::Participant(_), Timer::Votes | Timer::Abort) => {}
         }
     }
 }
@@ -162,27 +162,27 @@ impl TwoPhase {
         }
     }
 
-    fn on_prepare(&self, standing: &mut Standing, src: Id, out: &mut Out<Self>) {
-        match *standing {
-            Standing::Working => {
-                *standing = Standing::Prepared;
+    fn on_prepare(&self, phase: &mut Phase, src: Id, out: &mut Out<Self>) {
+        match *phase {
+            Phase::Working => {
+                *phase = Phase::Prepared;
                 if self.broken != Some(Rule::SavesVote) {
-                    out.save(Disk::Participant(Standing::Prepared));
+                    out.save(Disk::Participant(Phase::Prepared));
                 }
                 if self.broken != Some(Rule::WaitsForDecision) {
-                    out.cancel_timer(Timer::GiveUp);
+                    out.cancel_timer(Timer::Abort);
                 }
                 out.send(src, Msg::Vote(true));
             }
-            Standing::Prepared => out.send(src, Msg::Vote(true)),
-            Standing::Ended(Outcome::Abort) => out.send(src, Msg::Vote(false)),
-            Standing::Ended(Outcome::Commit) | Standing::PreCommitted => {}
+            Phase::Prepared => out.send(src, Msg::Vote(true)),
+            Phase::Ended(Outcome::Abort) => out.send(src, Msg::Vote(false)),
+            Phase::Ended(Outcome::Commit) | Phase::PreCommitted => {}
         }
     }
 
     fn on_vote(&self, coordinator: &mut Coordinator, src: Id, yes: bool, out: &mut Out<Self>) {
         let Coordinator::Collecting(votes) = coordinator else {
-            return; // It is decided.
+            return; // The coordinator has already decided.
         };
         if !yes {
             *coordinator = self.decide(Outcome::Abort, out);
@@ -208,14 +208,14 @@ impl TwoPhase {
         Coordinator::Decided(outcome)
     }
 
-    fn on_decide(&self, standing: &mut Standing, outcome: Outcome, out: &mut Out<Self>) {
-        if matches!(standing, Standing::Ended(_)) {
-            return; // It has heard before.
+    fn on_decide(&self, phase: &mut Phase, outcome: Outcome, out: &mut Out<Self>) {
+        if matches!(phase, Phase::Ended(_)) {
+            return; // The participant already has an outcome.
         }
-        *standing = Standing::Ended(outcome);
+        *phase = Phase::Ended(outcome);
         if self.broken != Some(Rule::SavesOutcome) {
-            out.save(Disk::Participant(*standing));
+            out.save(Disk::Participant(*phase));
         }
-        out.cancel_timer(Timer::GiveUp);
+        out.cancel_timer(Timer::Abort);
     }
 }

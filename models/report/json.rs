@@ -230,7 +230,7 @@ pub fn list() -> Value {
         "scenarios": scenarios.collect::<Vec<_>>(),
     });
     let others = protocols::ALL.iter().map(|kind| {
-        let card = kind.card();
+        let card = kind.info();
         let bounds: Vec<_> = card.bounds.iter().map(ToString::to_string).collect();
         let ids: Vec<_> = kind
             .invariants()

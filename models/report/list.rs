@@ -29,7 +29,7 @@ pub fn text() -> String {
     let ids = service::invariants::ALL.iter().map(|i| i.id).collect();
     model(service::NAME, service::ABOUT, bounds, ids);
     for kind in protocols::ALL {
-        let card = kind.card();
+        let card = kind.info();
         let bounds = card.bounds.iter().map(ToString::to_string).collect();
         let ids = kind
             .invariants()

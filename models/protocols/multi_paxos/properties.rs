@@ -1,36 +1,38 @@
-//! What must hold of `models/protocols/multi_paxos.rs`, and what is claimed to go wrong.
+//! The invariants, known weaknesses and mutants of Multi-Paxos.
 //!
-//! Spec: `spec/consensus.md`, "Multi-Paxos". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
-use super::explain::{tell_value, tell_vote};
+use super::explain::{describe_value, describe_vote};
 use super::*;
 use crate::bounds::Bounds;
 use crate::environment::{Envelope, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
 use crate::replicas;
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
 impl Protocol for MultiPaxos {
     type Rule = Rule;
-    type Past = Past;
+    type Ghost = Ghost;
 
-    const ALIKE: bool = true;
-    const CARD: Card = Card {
+    const SYMMETRIC: bool = true;
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "multi_paxos",
-        about: "Multi-Paxos: a log, each slot decided by Paxos, the first phase once for each leader",
+        about: "Multi-Paxos: Paxos decides each slot of a log, with one first phase per leader",
         bounds: &[
             THREE.writes(1).timeouts(2).crashes(1),
             THREE.writes(2).timeouts(1).crashes(1),
             THREE.writes(2).timeouts(2),
         ],
-        durable: "every server: its promise and what it accepted in each slot, before it answers or sends",
+        durable: "every server: its promise and its vote in each slot, before it sends them",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "multi_agreement",
-            term: Term::Agreement,
+            term: PropertyKind::Agreement,
             prose: "No two values are chosen for a slot.",
             broken: |_, world| {
                 let all: Vec<_> = chosen(world).collect();
@@ -40,9 +42,9 @@ impl Protocol for MultiPaxos {
                 };
                 let ((slot, one), (_, other)) =
                     all.iter().find_map(|one| Some((one, other(one)?)))?;
-                let (one, other) = (tell_vote(one), tell_vote(other));
+                let (one, other) = (describe_vote(one), describe_vote(other));
                 Some(format!(
-                    "a majority accepted {one} for slot {}, and a majority {other}",
+                    "one majority accepted {one} for slot {}, and another accepted {other}",
                     slot.0
                 ))
             },
@@ -54,8 +56,8 @@ impl Protocol for MultiPaxos {
         },
         Invariant {
             id: "multi_known_is_chosen",
-            term: Term::Agreement,
-            prose: "What a server takes for chosen is chosen.",
+            term: PropertyKind::Agreement,
+            prose: "Every value that a server considers chosen is chosen.",
             broken: |model, world| {
                 let is_chosen = |slot, value| {
                     chosen(world).any(|(known, vote)| (known, vote.value) == (slot, value))
@@ -65,8 +67,8 @@ impl Protocol for MultiPaxos {
                     let (slot, value) = known.find(|(slot, value)| !is_chosen(**slot, **value))?;
                     let name = model.protocol.name_of(id);
                     Some(format!(
-                        "{name} takes {} for chosen in slot {}",
-                        tell_value(*value),
+                        "{name} wrongly considers {} chosen in slot {}",
+                        describe_value(*value),
                         slot.0
                     ))
                 };
@@ -83,10 +85,10 @@ impl Protocol for MultiPaxos {
         },
         Invariant {
             id: "multi_validity",
-            term: Term::Validity,
-            prose: "What is accepted was asked for, or fills a slot before one that is in use.",
+            term: PropertyKind::Validity,
+            prose: "Every accepted value is a client's command or a no-op that fills a gap.",
             broken: |model, world| {
-                let Past(slots) = &world.past;
+                let Ghost(slots) = &world.ghost;
                 let last = slots.keys().last()?;
                 let asked = |slot: &Slot, value: Value| match value {
                     NO_OP => slot < last,
@@ -97,9 +99,9 @@ impl Protocol for MultiPaxos {
                     .flat_map(|(slot, votes)| votes.keys().map(move |vote| (slot, vote)));
                 let (slot, vote) = all.find(|(slot, vote)| !asked(slot, vote.value))?;
                 Some(format!(
-                    "accepted for slot {} is {}, for which nobody asked",
+                    "slot {} accepted {}, which no client requested",
                     slot.0,
-                    tell_vote(vote)
+                    describe_vote(vote)
                 ))
             },
             witness_id: "gap_is_filled",
@@ -107,17 +109,17 @@ impl Protocol for MultiPaxos {
         },
         Invariant {
             id: "multi_chosen_stays",
-            term: Term::Stability,
+            term: PropertyKind::Stability,
             prose: "Once a value is chosen for a slot, every newer ballot proposes it there.",
             broken: |_, world| {
-                let Past(slots) = &world.past;
+                let Ghost(slots) = &world.ghost;
                 let changed = |(slot, was): (Slot, Vote)| {
                     let mut proposed = slots[&slot].keys();
                     let later = proposed
                         .find(|vote| vote.ballot > was.ballot && vote.value != was.value)?;
-                    let (was, later) = (tell_vote(&was), tell_vote(later));
+                    let (was, later) = (describe_vote(&was), describe_vote(later));
                     Some(format!(
-                        "{was} is chosen for slot {}, and then proposed is {later}",
+                        "{was} is chosen for slot {}, but a leader later proposes {later}",
                         slot.0
                     ))
                 };
@@ -125,15 +127,15 @@ impl Protocol for MultiPaxos {
             },
             witness_id: "slot_proposed_after_chosen",
             witness: |_, world| {
-                let Past(slots) = &world.past;
+                let Ghost(slots) = &world.ghost;
                 chosen(world)
                     .any(|(slot, was)| slots[&slot].keys().any(|vote| vote.ballot > was.ballot))
             },
         },
         Invariant {
             id: "multi_in_order",
-            term: Term::Stability,
-            prose: "When a client is told that its command is done, all slots before it are chosen.",
+            term: PropertyKind::Stability,
+            prose: "When a client receives the response to a command, all earlier slots are chosen.",
             broken: |_, world| {
                 let known: BTreeMap<_, _> = chosen(world)
                     .map(|(slot, vote)| (slot, vote.value))
@@ -141,12 +143,12 @@ impl Protocol for MultiPaxos {
                 let whole = known
                     .iter()
                     .zip(1..)
-                    .take_while(|((slot, _), place)| slot.0 == *place);
+                    .take_while(|((slot, _), index)| slot.0 == *index);
                 let whole: Vec<_> = whole.map(|((_, value), _)| *value).collect();
                 let early = done(world).find(|value| !whole.contains(value))?;
                 Some(format!(
-                    "{} is done, and before it there is a gap",
-                    tell_value(early)
+                    "{} is done, but an earlier slot is not chosen",
+                    describe_value(early)
                 ))
             },
             witness_id: "gap_before_chosen",
@@ -159,13 +161,13 @@ impl Protocol for MultiPaxos {
         },
         Invariant {
             id: "multi_no_gaps",
-            term: Term::Stability,
-            prose: "A leader has proposed something for every slot up to the last one.",
+            term: PropertyKind::Stability,
+            prose: "A leader has proposed a value for every slot up to its last one.",
             broken: |model, world| {
                 let gap = |state: &State| {
                     let mut slots = state.disk.votes.keys().zip(1..);
                     slots
-                        .find(|(slot, place)| slot.0 != *place)
+                        .find(|(slot, index)| slot.0 != *index)
                         .map(|(slot, _)| *slot)
                 };
                 let mut leaders = world
@@ -174,7 +176,7 @@ impl Protocol for MultiPaxos {
                 let (id, slot) = leaders.find_map(|(id, state)| Some((id, gap(state)?)))?;
                 let name = model.protocol.name_of(id);
                 Some(format!(
-                    "{name} leads, and before slot {} there is a gap",
+                    "{name} leads, but has a gap before slot {}",
                     slot.0
                 ))
             },
@@ -189,29 +191,29 @@ impl Protocol for MultiPaxos {
         },
         Invariant {
             id: "multi_one_value_a_ballot",
-            term: Term::Leadership,
-            prose: "In a ballot one value is proposed for a slot.",
+            term: PropertyKind::Leadership,
+            prose: "Each ballot proposes at most one value for a slot.",
             broken: |_, world| {
-                let Past(slots) = &world.past;
+                let Ghost(slots) = &world.ghost;
                 let twice = |(slot, votes): (&Slot, &BTreeMap<Vote, _>)| {
                     let mut pairs = votes.keys().zip(votes.keys().skip(1));
                     let (one, other) = pairs.find(|(one, other)| one.ballot == other.ballot)?;
                     Some(format!(
-                        "proposed for slot {} are {} and {}",
+                        "slot {} has the proposals {} and {}",
                         slot.0,
-                        tell_vote(one),
-                        tell_vote(other)
+                        describe_vote(one),
+                        describe_vote(other)
                     ))
                 };
                 slots.iter().find_map(twice)
             },
             witness_id: "slot_proposed_in_two_ballots",
-            witness: |_, world| world.past.0.values().any(|votes| votes.len() > 1),
+            witness: |_, world| world.ghost.0.values().any(|votes| votes.len() > 1),
         },
         Invariant {
             id: "multi_majority_goes_on",
-            term: Term::Progress,
-            prose: "With a minority of the servers down, every command can be done.",
+            term: PropertyKind::Progress,
+            prose: "With a minority of the servers down, every command can complete.",
             broken: replicas::minority_blocks,
             witness_id: "minority_down",
             witness: |_, world| world.down() == 1,
@@ -220,8 +222,8 @@ impl Protocol for MultiPaxos {
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "multi_majority_down",
-        term: Term::Progress,
-        prose: "Without a majority of the servers nothing is done any more",
+        term: PropertyKind::Progress,
+        prose: "No command completes while a majority of the servers is down",
         bounds: THREE.timeouts(1).crashes(2),
         found: replicas::majority_blocks,
     }];
@@ -229,13 +231,13 @@ impl Protocol for MultiPaxos {
     const MUTANTS: &'static [Mutant<Rule>] = &[
         mutant(
             "multi_own_value",
-            Rule::TakesOver,
+            Rule::AdoptsValue,
             TWO.timeouts(2),
             "multi_agreement",
         ),
         mutant(
             "multi_own_value",
-            Rule::TakesOver,
+            Rule::AdoptsValue,
             TWO.timeouts(2),
             "multi_chosen_stays",
         ),
@@ -276,7 +278,7 @@ impl Protocol for MultiPaxos {
             "multi_no_gaps",
         ),
         mutant(
-            "multi_answers_early",
+            "multi_responds_early",
             Rule::InOrder,
             TWO.timeouts(1),
             "multi_in_order",
@@ -332,19 +334,19 @@ impl Protocol for MultiPaxos {
                 }
                 Role::Follower | Role::Preparing(..) => disk.promised >= Some(*ballot),
             },
-            // Of the current ballot it may have to learn again, after a crash.
+            // After a crash, the server may need this message again for the current ballot.
             Msg::Chosen(_, vote) => disk.promised > Some(vote.ballot),
             Msg::Request(_) | Msg::Done(_) => false,
         }
     }
 
-    fn note(&self, world: &mut World<Self>) {
-        let Past(slots) = &mut world.past;
-        for (place, node) in world.nodes.iter().enumerate() {
+    fn update_ghost(&self, world: &mut World<Self>) {
+        let Ghost(slots) = &mut world.ghost;
+        for (index, node) in world.nodes.iter().enumerate() {
             let votes = node.state.iter().flat_map(|state| &state.disk.votes);
             for (slot, vote) in votes {
                 let accepted = slots.entry(*slot).or_default().entry(*vote).or_default();
-                accepted.insert(Id::from(place));
+                accepted.insert(Id::from(index));
             }
         }
     }
@@ -354,9 +356,9 @@ const THREE: Bounds = Bounds::servers(3);
 
 const TWO: Bounds = THREE.writes(2);
 
-/// What a majority has accepted in one ballot, by slot.
+/// Iterates over the votes that a majority has accepted, with their slots.
 fn chosen(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> {
-    let Past(slots) = &world.past;
+    let Ghost(slots) = &world.ghost;
     let votes = slots
         .iter()
         .flat_map(|(slot, votes)| votes.iter().map(move |(vote, ids)| (*slot, *vote, ids)));
@@ -364,9 +366,9 @@ fn chosen(world: &World<MultiPaxos>) -> impl Iterator<Item = (Slot, Vote)> {
     of_majority.map(|(slot, vote, _)| (slot, vote))
 }
 
-/// What clients were told to be done.
+/// Iterates over the commands for which the client has received a response.
 fn done(world: &World<MultiPaxos>) -> impl Iterator<Item = Value> {
-    world.answers().filter_map(|message| match message {
+    world.responses().filter_map(|message| match message {
         Msg::Done(value) => Some(*value),
         Msg::Request(_)
         | Msg::Prepare(_)

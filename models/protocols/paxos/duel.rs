@@ -1,8 +1,8 @@
-//! Two proposers that take the access away from each other for ever.
+//! Detects the livelock in which two proposers preempt each other forever.
 //!
-//! Spec: `spec/consensus.md`, "Paxos". What it must never do: take for a duel what ends.
+//! Spec: `spec/consensus.md`.
 
-use super::{Msg, Past, Paxos, Proposer, Stage, State};
+use super::{Ghost, Msg, Paxos, Proposer, Stage, State};
 use crate::acceptor::{Ballot, Vote};
 use crate::environment::{Ensemble, World};
 use crate::explain;
@@ -10,9 +10,9 @@ use crate::protocol::is_majority;
 use stateright::actor::Id;
 use std::sync::Arc;
 
-/// A proposer has been given access and lost it again before anything was accepted, and so it can go on for ever.
+/// Describes a livelock if a proposer was preempted before any vote and this can repeat forever.
 pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
-    if !world.past.votes.is_empty() || world.down() > 0 {
+    if !world.ghost.votes.is_empty() || world.down() > 0 {
         return None;
     }
     let lost = |vote: &Vote| {
@@ -31,22 +31,23 @@ pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
     if !world.up().any(has_lost) {
         return None;
     }
-    let way = model.comes_back(world, shape)?;
-    let steps: Vec<_> = way
+    let path = model.comes_back(world, shape)?;
+    let steps: Vec<_> = path
         .iter()
-        .map(|a| explain::sentence(&model.protocol, a))
+        .map(|a| explain::describe_action(&model.protocol, a))
         .collect();
     Some(format!(
-        "after {} steps more everything is as it is now, only that the ballots are newer, and nothing is accepted: {}",
+        "after {} more steps the state repeats with newer ballots, and no value is accepted: {}",
         steps.len(),
         steps.join("; ")
     ))
 }
 
-/// Ballots only compare, and older ones than their proposers are at have no effect: they may as well be lost.
-/// Once something is accepted, nothing is as it was.
+/// Normalizes a state by shifting all ballots down, because only their order matters. Messages of
+/// abandoned ballots are dropped. Returns `None` once a value is accepted, because no cycle can
+/// follow.
 fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
-    if !world.past.votes.is_empty() {
+    if !world.ghost.votes.is_empty() {
         return None;
     }
     let round_of = |id: Id| match world.state(id) {
@@ -61,7 +62,7 @@ fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
         ..ballot
     };
     let mut shape = World {
-        past: Past::default(),
+        ghost: Ghost::default(),
         ..world.clone()
     };
     shape

@@ -1,14 +1,16 @@
-//! What must hold of `models/protocols/paxos.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of Paxos, and the descriptions of its states.
 //!
-//! Spec: `spec/consensus.md`, "Paxos". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::duel::duel;
-use super::{Disk, Msg, Past, Paxos, Proposer, Retry, Rule, Stage, State};
+use super::{Disk, Ghost, Msg, Paxos, Proposer, Retry, Rule, Stage, State};
 use crate::acceptor::{Acceptor, Vote};
 use crate::bounds::Bounds;
 use crate::choice;
 use crate::environment::{Ensemble, Envelope, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, is_majority, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, is_majority, mutant,
+};
 use crate::reachability::all_done;
 use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
@@ -16,30 +18,30 @@ use std::collections::BTreeSet;
 
 impl Protocol for Paxos {
     type Rule = Rule;
-    type Past = Past;
+    type Ghost = Ghost;
 
     const LOG: bool = false;
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "paxos",
-        about: "Paxos: proposers with ballots, acceptors of which a majority chooses one value",
+        about: "Paxos: proposers use ballots, and a majority of the acceptors chooses one value",
         bounds: &[
             Bounds::roles(2, 3).timeouts(1),
             Bounds::roles(2, 3).crashes(1),
         ],
-        durable: "acceptor: promise and vote, before it answers; proposer: its round, before it prepares",
+        durable: "acceptor: its promise and vote, before it responds; proposer: its round, before it prepares",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "paxos_agreement",
-            term: Term::Agreement,
+            term: PropertyKind::Agreement,
             prose: "No two values are chosen.",
             broken: |model, world| {
                 let chosen = chosen(model, world);
                 let first = chosen.first()?;
                 let other = chosen.iter().find(|other| other.value != first.value)?;
                 Some(format!(
-                    "a majority accepted {first}, and a majority {other}"
+                    "one majority accepted {first}, and another accepted {other}"
                 ))
             },
             witness_id: "chosen_in_two_ballots",
@@ -47,23 +49,25 @@ impl Protocol for Paxos {
         },
         Invariant {
             id: "paxos_validity",
-            term: Term::Validity,
-            prose: "What is accepted was asked for.",
+            term: PropertyKind::Validity,
+            prose: "Every accepted value was requested by a client.",
             broken: |model, world| {
                 let asked = model.protocol.requests(model.bounds.writes);
                 let asked = |value| asked.iter().any(|(_, msg)| *msg == Msg::Request(value));
-                let vote = world.past.votes.keys().find(|vote| !asked(vote.value))?;
-                Some(format!("accepted is {vote}, for which nobody asked"))
+                let vote = world.ghost.votes.keys().find(|vote| !asked(vote.value))?;
+                Some(format!(
+                    "an acceptor accepted {vote}, which no client requested"
+                ))
             },
             witness_id: "two_values_accepted",
             witness: |_, world| {
-                let votes = world.past.votes.keys();
+                let votes = world.ghost.votes.keys();
                 votes.map(|vote| vote.value).collect::<BTreeSet<_>>().len() > 1
             },
         },
         Invariant {
             id: "paxos_chosen_stays",
-            term: Term::Stability,
+            term: PropertyKind::Stability,
             prose: "Once a value is chosen, every newer ballot proposes it.",
             broken: |model, world| {
                 let chosen = chosen(model, world);
@@ -71,30 +75,32 @@ impl Protocol for Paxos {
                     let earlier = |c: &&Vote| c.ballot < vote.ballot && c.value != vote.value;
                     chosen.iter().any(|c| earlier(&c))
                 };
-                let later = world.past.proposed.iter().find(changes)?;
+                let later = world.ghost.proposed.iter().find(changes)?;
                 let was = chosen.iter().find(|c| c.ballot < later.ballot)?;
-                Some(format!("{was} is chosen, and then proposed is {later}"))
+                Some(format!(
+                    "{was} is chosen, but a proposer later proposes {later}"
+                ))
             },
             witness_id: "proposed_after_chosen",
             witness: |model, world| {
                 let chosen = chosen(model, world);
-                let mut proposed = world.past.proposed.iter();
+                let mut proposed = world.ghost.proposed.iter();
                 proposed.any(|vote| chosen.iter().any(|c| c.ballot < vote.ballot))
             },
         },
         Invariant {
             id: "paxos_one_value_a_ballot",
-            term: Term::Leadership,
-            prose: "In a ballot only one value is proposed.",
+            term: PropertyKind::Leadership,
+            prose: "Each ballot proposes at most one value.",
             broken: |_, world| {
-                let all = &world.past.proposed;
+                let all = &world.ghost.proposed;
                 let twice = all.iter().zip(all.iter().skip(1));
                 let (one, other) = twice.into_iter().find(|(a, b)| a.ballot == b.ballot)?;
-                Some(format!("proposed are {one} and {other}"))
+                Some(format!("both {one} and {other} were proposed"))
             },
             witness_id: "two_ballots_propose",
             witness: |_, world| {
-                let proposed = world.past.proposed.iter();
+                let proposed = world.ghost.proposed.iter();
                 proposed
                     .map(|vote| vote.ballot)
                     .collect::<BTreeSet<_>>()
@@ -104,11 +110,11 @@ impl Protocol for Paxos {
         },
         Invariant {
             id: "paxos_minority_may_fail",
-            term: Term::Progress,
+            term: PropertyKind::Progress,
             prose: "With a majority of acceptors and one proposer up, a value can be decided.",
             broken: |model, world| {
                 let stuck = suffices(model, world) && !model.leads_to(world, all_done);
-                stuck.then(|| "no step leads to a decision".to_owned())
+                stuck.then(|| "no decision is reachable".to_owned())
             },
             witness_id: "acceptor_down",
             witness: |model, world| world.down() == 1 && suffices(model, world),
@@ -118,15 +124,15 @@ impl Protocol for Paxos {
     const CLAIMS: &'static [Claim<Self>] = &[
         Claim {
             id: "paxos_duel",
-            term: Term::Progress,
-            prose: "Two proposers may take the access away from each other for ever",
+            term: PropertyKind::Progress,
+            prose: "Two proposers may preempt each other forever",
             bounds: Bounds::roles(2, 3).timeouts(1),
             found: duel,
         },
         Claim {
             id: "paxos_majority_down",
-            term: Term::Progress,
-            prose: "Without a majority of the acceptors nothing is decided any more",
+            term: PropertyKind::Progress,
+            prose: "No value is decided while a majority of the acceptors is down",
             bounds: Bounds::roles(1, 3).crashes(2),
             found: |model, world| {
                 let asked = |(_, state): (Id, &State)| match state {
@@ -135,7 +141,7 @@ impl Protocol for Paxos {
                 };
                 let dead = world.up().any(asked) && !suffices(model, world);
                 let stuck = dead && !model.leads_to(world, all_done);
-                stuck.then(|| "no step leads to a decision while they are down".to_owned())
+                stuck.then(|| "no decision is reachable while a majority is down".to_owned())
             },
         },
     ];
@@ -143,13 +149,13 @@ impl Protocol for Paxos {
     const MUTANTS: &'static [Mutant<Rule>] = &[
         mutant(
             "paxos_own_value",
-            Rule::TakesOver,
+            Rule::AdoptsValue,
             Bounds::roles(2, 3),
             "paxos_agreement",
         ),
         mutant(
             "paxos_own_value",
-            Rule::TakesOver,
+            Rule::AdoptsValue,
             Bounds::roles(2, 3),
             "paxos_chosen_stays",
         ),
@@ -207,7 +213,7 @@ impl Protocol for Paxos {
 
     fn is_obsolete(&self, receiver: &State, envelope: &Envelope<Msg>) -> bool {
         if self.broken == Some(Rule::SavesRounds) {
-            return false; // What is old for others it may use again.
+            return false; // This mutant may reuse a ballot that would otherwise be obsolete.
         }
         match (receiver, &envelope.message) {
             (State::Acceptor(acceptor), Msg::Prepare(ballot)) => acceptor.promised >= Some(*ballot),
@@ -236,15 +242,15 @@ impl Protocol for Paxos {
         }
     }
 
-    fn note(&self, world: &mut World<Self>) {
-        let Past { votes, proposed } = &mut world.past;
-        for (place, node) in world.nodes.iter().enumerate() {
+    fn update_ghost(&self, world: &mut World<Self>) {
+        let Ghost { votes, proposed } = &mut world.ghost;
+        for (index, node) in world.nodes.iter().enumerate() {
             match &node.state {
                 Some(State::Acceptor(Acceptor {
                     accepted: Some(vote),
                     ..
                 })) => {
-                    votes.entry(*vote).or_default().insert(Id::from(place));
+                    votes.entry(*vote).or_default().insert(Id::from(index));
                 }
                 Some(State::Proposer(Proposer {
                     stage: Stage::Accepting(vote, _),
@@ -258,10 +264,10 @@ impl Protocol for Paxos {
     }
 }
 
-impl Told for Paxos {
+impl Describe for Paxos {
     fn name_of(&self, id: Id) -> String {
         match self.acceptors.iter().position(|acceptor| *acceptor == id) {
-            Some(place) => format!("acceptor {}", place + 1),
+            Some(index) => format!("acceptor {}", index + 1),
             None => format!("proposer {}", usize::from(id) + 1),
         }
     }
@@ -302,10 +308,10 @@ impl Told for Paxos {
     }
 
     fn timeout(&self, _: &Retry) -> &'static str {
-        "has waited long enough and begins a new ballot"
+        "times out and starts a new ballot"
     }
 
-    fn stand(&self, state: &State) -> LaneState {
+    fn lane(&self, state: &State) -> LaneState {
         let kind = match state {
             State::Acceptor(Acceptor { accepted: None, .. }) => LaneRole::Idle,
             State::Acceptor(_) => LaneRole::Follows,
@@ -332,15 +338,15 @@ impl Told for Paxos {
     }
 }
 
-/// What a majority of the acceptors has accepted, by ballot.
+/// Returns the votes that a majority of the acceptors has accepted, sorted by ballot.
 fn chosen(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Vec<Vote> {
     let size = model.protocol.acceptors.len();
-    let votes = world.past.votes.iter();
+    let votes = world.ghost.votes.iter();
     let of_majority = votes.filter(|(_, acceptors)| is_majority(acceptors.len(), size));
     of_majority.map(|(vote, _)| *vote).collect()
 }
 
-/// A majority of the acceptors is up, and a proposer.
+/// Returns whether a majority of the acceptors and at least one proposer are up.
 fn suffices(model: &Ensemble<Paxos>, world: &World<Paxos>) -> bool {
     let up = |ids: &[Id]| ids.iter().filter(|id| world.is_up(**id)).count();
     let Paxos {

@@ -1,11 +1,14 @@
-//! What must hold of `models/protocols/primary_backup.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of primary-backup replication, and the descriptions
+//! of its states.
 //!
-//! Spec: `spec/consensus.md`, "Wait for all". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::{Command, Length, Msg, PrimaryBackup, Resend, Rule, State};
 use crate::bounds::Bounds;
 use crate::environment::World;
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
 use crate::reachability::all_done;
 use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
@@ -13,30 +16,30 @@ use std::fmt::Write as _;
 
 impl Protocol for PrimaryBackup {
     type Rule = Rule;
-    type Past = ();
+    type Ghost = ();
 
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "primary_backup",
         about: "primary-backup replication: a write is done when every server has it",
         bounds: &[
             Bounds::servers(3).writes(2).crashes(1),
             Bounds::servers(3).writes(2).crashes(1).timely(),
         ],
-        durable: "every server: its log, before it says what it has",
+        durable: "every server: its log, before it sends or acknowledges an entry",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "backup_prefix",
-            term: Term::Agreement,
-            prose: "The log of each backup is a beginning of the primary's.",
+            term: PropertyKind::Agreement,
+            prose: "The log of each backup is a prefix of the primary's log.",
             broken: |model, world| {
                 let primary = log(world, model.protocol.primary());
                 let mut backups = model.protocol.backups().iter();
                 let other = backups.find(|id| !primary.starts_with(log(world, **id)))?;
-                let (has, lacks) = (tell(log(world, *other)), tell(primary));
+                let (has, lacks) = (describe(log(world, *other)), describe(primary));
                 let name = model.protocol.name_of(*other);
-                Some(format!("{name} has {has}, the primary {lacks}"))
+                Some(format!("{name} has {has}, but the primary has {lacks}"))
             },
             witness_id: "backup_behind",
             witness: |model, world| {
@@ -51,30 +54,31 @@ impl Protocol for PrimaryBackup {
         },
         Invariant {
             id: "request_once",
-            term: Term::Validity,
-            prose: "What is in the primary's log was asked for, and is there once.",
+            term: PropertyKind::Validity,
+            prose: "The primary's log contains only requested commands, each at most once.",
             broken: |model, world| {
                 let log = log(world, model.protocol.primary());
                 let asked = 1..=model.bounds.writes;
-                let wrong = log.iter().enumerate().find(|(place, command)| {
-                    !asked.contains(&command.0) || log[..*place].contains(command)
+                let wrong = log.iter().enumerate().find(|(index, command)| {
+                    !asked.contains(&command.0) || log[..*index].contains(command)
                 });
-                wrong.map(|(_, command)| format!("command {} is there twice", command.0))
+                wrong.map(|(_, command)| format!("command {} is in the log twice", command.0))
             },
             witness_id: "two_commands_logged",
             witness: |model, world| log(world, model.protocol.primary()).len() == 2,
         },
         Invariant {
             id: "done_everywhere",
-            term: Term::Stability,
-            prose: "What a client was told to be done is on every disk.",
+            term: PropertyKind::Stability,
+            prose: "Every acknowledged write is on every server's disk.",
             broken: |_, world| {
-                let mut told = world.answers().filter_map(|message| match message {
+                let mut received = world.responses().filter_map(|message| match message {
                     Msg::Done(command) => Some(command),
                     Msg::Request(_) | Msg::Replicate(..) | Msg::Stored(_) => None,
                 });
                 let lacks = |command| world.ids().find(|id| !log(world, *id).contains(command));
-                let (command, id) = told.find_map(|command| Some((command, lacks(command)?)))?;
+                let (command, id) =
+                    received.find_map(|command| Some((command, lacks(command)?)))?;
                 let (command, server) = (command.0, usize::from(id) + 1);
                 Some(format!(
                     "command {command} is done, and server {server} lacks it"
@@ -85,11 +89,11 @@ impl Protocol for PrimaryBackup {
         },
         Invariant {
             id: "all_up_goes_on",
-            term: Term::Progress,
-            prose: "With every server up, every write can be done.",
+            term: PropertyKind::Progress,
+            prose: "While all servers are up, every write can complete.",
             broken: |model, world| {
                 let stuck = world.down() == 0 && !model.leads_to(world, all_done);
-                stuck.then(|| "everybody is up, and no step leads on".to_owned())
+                stuck.then(|| "all servers are up, but a write cannot complete".to_owned())
             },
             witness_id: "all_up_after_crash",
             witness: |model, world| world.down() == 0 && world.left.crashes < model.bounds.crashes,
@@ -98,15 +102,15 @@ impl Protocol for PrimaryBackup {
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "one_backup_blocks",
-        term: Term::Progress,
-        prose: "One server that fails blocks the primary",
+        term: PropertyKind::Progress,
+        prose: "The failure of a single server blocks all writes",
         bounds: Bounds::servers(3).crashes(1),
         found: |model, world| {
             let primary = model.protocol.primary();
             let waits = world.state(primary)?.stored.len() + world.down() == 2;
             let stuck = waits && world.down() == 1 && !model.leads_to(world, all_done);
             stuck.then(|| {
-                "one backup is down, all others have the write, and no step leads to its end"
+                "one backup is down, and the write cannot complete although all other servers have it"
                     .to_owned()
             })
         },
@@ -119,7 +123,7 @@ impl Protocol for PrimaryBackup {
         mutant("pb_forgets", Rule::SavesLog, THREE, "done_everywhere"),
         mutant(
             "pb_silent",
-            Rule::AnswersAgain,
+            Rule::AcknowledgesAgain,
             THREE.crashes(1).timely(),
             "all_up_goes_on",
         ),
@@ -138,11 +142,12 @@ impl Protocol for PrimaryBackup {
     }
 }
 
-impl Told for PrimaryBackup {
+impl Describe for PrimaryBackup {
     fn name_of(&self, id: Id) -> String {
-        match id == self.primary() {
-            true => "the primary".to_owned(),
-            false => format!("backup {}", usize::from(id)),
+        if id == self.primary() {
+            "the primary".to_owned()
+        } else {
+            format!("backup {}", usize::from(id))
         }
     }
 
@@ -155,7 +160,7 @@ impl Told for PrimaryBackup {
     }
 
     fn disk(&self, log: &Vec<Command>) -> String {
-        format!("log: {}", tell(log))
+        format!("log: {}", describe(log))
     }
 
     fn message(&self, message: &Msg) -> String {
@@ -170,31 +175,33 @@ impl Told for PrimaryBackup {
     }
 
     fn timeout(&self, _: &Resend) -> &'static str {
-        "sends again what backups lack"
+        "retransmits the entries that backups lack"
     }
 
-    fn stand(&self, state: &State) -> LaneState {
+    fn lane(&self, state: &State) -> LaneState {
         LaneState {
-            kind: match state.log.is_empty() {
-                true => LaneRole::Idle,
-                false => LaneRole::Follows,
+            kind: if state.log.is_empty() {
+                LaneRole::Idle
+            } else {
+                LaneRole::Follows
             },
-            label: format!("log: {}", tell(&state.log)),
+            label: format!("log: {}", describe(&state.log)),
         }
     }
 }
 
 const THREE: Bounds = Bounds::servers(3);
 
-/// The log on a server's disk.
+/// Returns the log on a server's disk.
 fn log(world: &World<PrimaryBackup>, id: Id) -> &[Command] {
     world.node(id).disk.as_deref().unwrap_or_default()
 }
 
-fn tell(log: &[Command]) -> String {
+fn describe(log: &[Command]) -> String {
     let numbers: Vec<_> = log.iter().map(|command| command.0.to_string()).collect();
-    match numbers.is_empty() {
-        true => "empty".to_owned(),
-        false => numbers.join(", "),
+    if numbers.is_empty() {
+        "empty".to_owned()
+    } else {
+        numbers.join(", ")
     }
 }

@@ -1,16 +1,15 @@
-//! How `models/protocols/raft.rs` is told.
-//!
-//! What it must never do: leave out what makes two states different.
+//! Describes the states and messages of Raft in traces.
 
 use super::{
-    Command, Disk, Entry, Length, Msg, NO_OP, Place, Raft, Role, Spot, State, Term, Timer,
+    Command, Disk, Entry, IndexedEntry, Length, LogPosition, Msg, NO_OP, Raft, Role, State, Term,
+    Timer,
 };
-use crate::protocol::Told;
+use crate::protocol::Describe;
 use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
 use std::fmt;
 
-impl Told for Raft {
+impl Describe for Raft {
     fn name_of(&self, id: Id) -> String {
         format!("server {}", usize::from(id) + 1)
     }
@@ -18,7 +17,7 @@ impl Told for Raft {
     fn state(&self, state: &State) -> String {
         let role = match &state.role {
             Role::Follower => "follows".to_owned(),
-            Role::Candidate(votes) => format!("stands for election, votes: {}", votes.len()),
+            Role::Candidate(votes) => format!("is a candidate, votes: {}", votes.len()),
             Role::Leader(_) => "leads".to_owned(),
         };
         let Length(committed) = state.committed;
@@ -29,44 +28,45 @@ impl Told for Raft {
         let vote = vote.map_or(String::new(), |id| {
             format!(", vote for {}", usize::from(id) + 1)
         });
-        format!("{term}{vote}; log: {}", tell(log))
+        format!("{term}{vote}; log: {}", describe(log))
     }
 
     fn message(&self, message: &Msg) -> String {
         match message {
             Msg::Request(command) => format!("a request for {command}"),
-            Msg::RequestVote(term, last) => format!("RequestVote {term} (log ends {last})"),
+            Msg::RequestVote(term, last) => format!("RequestVote {term} (log ends at {last})"),
             Msg::Vote(term) => format!("Vote {term}"),
-            Msg::Append(term, before, entry) => format!("Append {term}: {entry} (behind {before})"),
-            Msg::Appended(term, length) => format!("Appended {term} as far as {}", length.0),
-            Msg::Committed(term, spot) => format!("Committed {term} as far as {spot}"),
+            Msg::Append(term, before, entry) => format!("Append {term}: {entry} (after {before})"),
+            Msg::Appended(term, length) => format!("Appended {term} up to {}", length.0),
+            Msg::Committed(term, position) => format!("Committed {term} up to {position}"),
             Msg::Done(command) => format!("Done {command}"),
         }
     }
 
     fn timeout(&self, timer: &Timer) -> &'static str {
         match timer {
-            Timer::Election => "has heard no leader for long enough and stands for election",
-            Timer::Heartbeat => "sends again what others may lack",
+            Timer::Election => "times out without a leader and starts an election",
+            Timer::Heartbeat => "retransmits unacknowledged entries",
         }
     }
 
-    fn stand(&self, state: &State) -> LaneState {
+    fn lane(&self, state: &State) -> LaneState {
         let kind = match state.role {
             Role::Follower => LaneRole::Follows,
             Role::Candidate(_) => LaneRole::Idle,
             Role::Leader(_) => LaneRole::Leads,
         };
-        let words = format!("{}: {}", state.disk.term, tell(&state.disk.log));
+        let words = format!("{}: {}", state.disk.term, describe(&state.disk.log));
         LaneState { kind, label: words }
     }
 }
 
-pub(super) fn tell(log: &[Entry]) -> String {
+pub(super) fn describe(log: &[Entry]) -> String {
     let entries: Vec<_> = log.iter().map(Entry::to_string).collect();
-    match entries.is_empty() {
-        true => "empty".to_owned(),
-        false => entries.join(", "),
+    if entries.is_empty() {
+        "empty".to_owned()
+    } else {
+        entries.join(", ")
     }
 }
 
@@ -91,7 +91,7 @@ impl fmt::Display for Entry {
     }
 }
 
-impl fmt::Display for Spot {
+impl fmt::Display for LogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.length {
             Length(0) => write!(f, "the beginning"),
@@ -100,7 +100,7 @@ impl fmt::Display for Spot {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for IndexedEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} as entry {}", self.entry, self.length.0)
     }

@@ -1,39 +1,41 @@
-//! What must hold of `models/protocols/raft.rs`, and what is claimed to go wrong.
+//! The invariants, known weaknesses and mutants of Raft.
 //!
-//! Spec: `spec/consensus.md`, "Raft". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
-use super::explain::tell;
+use super::explain::describe;
 use super::split_votes::split_votes;
 use super::*;
 use crate::bounds::Bounds;
 use crate::environment::{Envelope, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term as About, Told, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
 use crate::replicas;
 use stateright::actor::Id;
 
 impl Protocol for Raft {
     type Rule = Rule;
-    type Past = Past;
+    type Ghost = Ghost;
 
-    const ALIKE: bool = true;
-    const CARD: Card = Card {
+    const SYMMETRIC: bool = true;
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "raft",
-        about: "Raft: one leader a term by majority, a log that followers take over from it",
+        about: "Raft: a majority elects one leader per term, which replicates its log",
         bounds: &[
             THREE.writes(1).timeouts(2).crashes(1),
             THREE.writes(2).timeouts(1).crashes(1),
             THREE.writes(2).timeouts(2),
         ],
-        durable: "every server: its term and vote, and its log, before it answers or sends",
+        durable: "every server: its term, vote and log, before it sends a message that depends on them",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "raft_one_vote",
-            term: About::Leadership,
-            prose: "In a term a server votes for one candidate at most.",
+            term: PropertyKind::Leadership,
+            prose: "A server votes for at most one candidate in a term.",
             broken: |model, world| {
-                let mut votes = world.past.votes.iter();
+                let mut votes = world.ghost.votes.iter();
                 let (voter, votes) = votes.find(|(_, votes)| votes.candidates.len() > 1)?;
                 let name = model.protocol.name_of(*voter);
                 let (count, term) = (votes.candidates.len(), votes.term);
@@ -41,35 +43,35 @@ impl Protocol for Raft {
             },
             witness_id: "two_candidates_in_a_term",
             witness: |_, world| {
-                let standing = |state: &State| {
+                let candidate_term = |state: &State| {
                     matches!(state.role, Role::Candidate(_)).then_some(state.disk.term)
                 };
                 let terms: Vec<_> = world
                     .up()
-                    .filter_map(|(_, state)| standing(state))
+                    .filter_map(|(_, state)| candidate_term(state))
                     .collect();
                 terms
                     .iter()
                     .enumerate()
-                    .any(|(place, term)| terms[..place].contains(term))
+                    .any(|(index, term)| terms[..index].contains(term))
             },
         },
         Invariant {
             id: "raft_election_safety",
-            term: About::Leadership,
-            prose: "A term has one leader at most.",
+            term: PropertyKind::Leadership,
+            prose: "A term has at most one leader.",
             broken: |_, world| {
-                let mut leaders = world.past.leaders.iter();
+                let mut leaders = world.ghost.leaders.iter();
                 let (term, leaders) = leaders.find(|(_, leaders)| leaders.len() > 1)?;
                 Some(format!("{term} has {} leaders", leaders.len()))
             },
             witness_id: "leaders_of_two_terms",
-            witness: |_, world| world.past.leaders.len() > 1,
+            witness: |_, world| world.ghost.leaders.len() > 1,
         },
         Invariant {
             id: "raft_log_matching",
-            term: About::Agreement,
-            prose: "Two logs with an entry of one term in one place are alike as far as that.",
+            term: PropertyKind::Agreement,
+            prose: "If two logs have the same term at an index, they are identical up to that index.",
             broken: |model, world| {
                 let (one, other, length) = pairs(world).find(|(one, other, length)| {
                     let log = |id| log(world, id);
@@ -77,15 +79,18 @@ impl Protocol for Raft {
                     log(*one)[length - 1].term == log(*other)[length - 1].term
                         && log(*one)[..length] != log(*other)[..length]
                 })?;
-                let tell = |id| {
+                let describe = |id| {
                     format!(
                         "{} has {}",
                         model.protocol.name_of(id),
-                        tell(log(world, id))
+                        describe(log(world, id))
                     )
                 };
-                let both = [tell(one), tell(other)].join(", ");
-                Some(format!("the terms are the same at {}: {both}", length.0))
+                let both = [describe(one), describe(other)].join(", ");
+                Some(format!(
+                    "the terms are the same at index {}: {both}",
+                    length.0
+                ))
             },
             witness_id: "second_entry_in_common",
             witness: |_, world| {
@@ -97,36 +102,36 @@ impl Protocol for Raft {
         },
         Invariant {
             id: "raft_leader_completeness",
-            term: About::Stability,
-            prose: "What was committed in a term is in the log of every leader of a later one.",
+            term: PropertyKind::Stability,
+            prose: "A committed entry is in the log of every leader of a later term.",
             broken: |model, world| {
-                let committed = world.past.committed.iter();
+                let committed = world.ghost.committed.iter();
                 let mut pairs =
                     committed.flat_map(|c| later_leaders(world, *c.1).map(move |l| (c.0, l)));
-                let (place, (id, state)) = pairs.find(|(place, (_, state))| {
-                    state.disk.log.get(place.length.0 - 1) != Some(&place.entry)
+                let (index, (id, state)) = pairs.find(|(index, (_, state))| {
+                    state.disk.log.get(index.length.0 - 1) != Some(&index.entry)
                 })?;
-                let (name, has) = (model.protocol.name_of(id), tell(&state.disk.log));
+                let (name, has) = (model.protocol.name_of(id), describe(&state.disk.log));
                 Some(format!(
-                    "{place} is committed, and {name} leads {} with {has}",
+                    "{index} is committed, and {name} leads {} with {has}",
                     state.disk.term
                 ))
             },
             witness_id: "leader_after_commit",
             witness: |_, world| {
-                let mut terms = world.past.committed.values();
+                let mut terms = world.ghost.committed.values();
                 terms.any(|term| later_leaders(world, *term).next().is_some())
             },
         },
         Invariant {
             id: "raft_state_machine_safety",
-            term: About::Agreement,
-            prose: "No two servers commit different entries in one place.",
+            term: PropertyKind::Agreement,
+            prose: "No two servers commit different entries at the same index.",
             broken: |_, world| {
-                let all = &world.past.committed;
+                let all = &world.ghost.committed;
                 let mut twice = all.keys().zip(all.keys().skip(1));
                 let (one, other) = twice.find(|(one, other)| one.length == other.length)?;
-                Some(format!("committed are {one} and {other}"))
+                Some(format!("both {one} and {other} are committed"))
             },
             witness_id: "two_servers_commit",
             witness: |_, world| {
@@ -136,19 +141,19 @@ impl Protocol for Raft {
         },
         Invariant {
             id: "raft_validity",
-            term: About::Validity,
-            prose: "What is in a log was asked for, and is there once.",
+            term: PropertyKind::Validity,
+            prose: "A log contains only requested commands and no-ops, and each command at most once.",
             broken: |model, world| {
                 let asked = 0..=model.bounds.writes;
                 let wrong = |id| {
                     let commands: Vec<_> =
                         log(world, id).iter().map(|entry| entry.command).collect();
-                    let mut places = commands.iter().enumerate();
-                    let wrong = places.find(|(place, command)| {
-                        let again = **command != NO_OP && commands[..*place].contains(command);
+                    let mut indexed = commands.iter().enumerate();
+                    let wrong = indexed.find(|(index, command)| {
+                        let again = **command != NO_OP && commands[..*index].contains(command);
                         !asked.contains(&command.0) || again
                     });
-                    wrong.map(|_| tell(log(world, id)))
+                    wrong.map(|_| describe(log(world, id)))
                 };
                 let log = world.ids().find_map(wrong)?;
                 Some(format!("a log has {log}"))
@@ -158,8 +163,8 @@ impl Protocol for Raft {
         },
         Invariant {
             id: "raft_majority_goes_on",
-            term: About::Progress,
-            prose: "With a minority of the servers down, every command can be done.",
+            term: PropertyKind::Progress,
+            prose: "With a minority of the servers down, every command can complete.",
             broken: replicas::minority_blocks,
             witness_id: "server_down",
             witness: |_, world| world.down() == 1,
@@ -169,15 +174,15 @@ impl Protocol for Raft {
     const CLAIMS: &'static [Claim<Self>] = &[
         Claim {
             id: "raft_split_votes",
-            term: About::Progress,
-            prose: "Candidates that stand at the same time may take the votes from each other for ever",
+            term: PropertyKind::Progress,
+            prose: "Simultaneous candidates may split the vote forever",
             bounds: THREE.timeouts(3),
             found: split_votes,
         },
         Claim {
             id: "raft_majority_down",
-            term: About::Progress,
-            prose: "Without a majority of the servers nothing is done any more",
+            term: PropertyKind::Progress,
+            prose: "No command completes while a majority of the servers is down",
             bounds: THREE.timeouts(1).crashes(2),
             found: replicas::majority_blocks,
         },
@@ -263,7 +268,7 @@ impl Protocol for Raft {
     fn is_obsolete(&self, receiver: &State, envelope: &Envelope<Msg>) -> bool {
         let State { disk, role, .. } = receiver;
         match &envelope.message {
-            // It has voted; a vote that is not on disk may be given again.
+            // The server has already voted, unless a mutant lets it vote again.
             Msg::RequestVote(term, _) if *term == disk.term => {
                 disk.vote.is_some()
                     && !matches!(self.broken, Some(Rule::VotesOnce | Rule::SavesVotes))
@@ -272,7 +277,7 @@ impl Protocol for Raft {
                 Role::Candidate(votes) => *term < disk.term || votes.contains(&envelope.src),
                 Role::Follower | Role::Leader(_) => *term <= disk.term,
             },
-            // What is of this term it has from this leader, and has answered for it.
+            // The server has received this entry from the current leader and has acknowledged it.
             Msg::Append(term, before, entry) if *term == disk.term => {
                 let known = disk.log.get(before.length.0) == Some(entry);
                 known && entry.term == *term && self.broken != Some(Rule::SavesLog)
@@ -283,9 +288,9 @@ impl Protocol for Raft {
                 }
                 Role::Follower | Role::Candidate(_) => *term <= disk.term,
             },
-            // After a crash it learns again what is committed.
-            Msg::Committed(term, spot) if *term == disk.term => {
-                spot.length == Length(0) && !matches!(role, Role::Candidate(_))
+            // After a crash, the server needs the commit index again.
+            Msg::Committed(term, position) if *term == disk.term => {
+                position.length == Length(0) && !matches!(role, Role::Candidate(_))
             }
             Msg::RequestVote(term, _) | Msg::Append(term, ..) | Msg::Committed(term, _) => {
                 *term < disk.term
@@ -294,15 +299,15 @@ impl Protocol for Raft {
         }
     }
 
-    fn note(&self, world: &mut World<Self>) {
-        let Past {
+    fn update_ghost(&self, world: &mut World<Self>) {
+        let Ghost {
             votes,
             leaders,
             committed,
-        } = &mut world.past;
+        } = &mut world.ghost;
         let mut oldest = None;
-        for (place, node) in world.nodes.iter().enumerate() {
-            let id = Id::from(place);
+        for (index, node) in world.nodes.iter().enumerate() {
+            let id = Id::from(index);
             let term = node.disk.as_ref().map_or(Term(0), |disk| disk.term);
             oldest = Some(oldest.map_or(term, |oldest| term.min(oldest)));
             let Some(State {
@@ -325,29 +330,29 @@ impl Protocol for Raft {
                 leaders.entry(disk.term).or_default().insert(id);
             }
             for (before, entry) in disk.log.iter().enumerate().take(length.0) {
-                let place = Place {
+                let index = IndexedEntry {
                     length: Length(before + 1),
                     entry: *entry,
                 };
-                committed.entry(place).or_insert(disk.term);
+                committed.entry(index).or_insert(disk.term);
             }
         }
-        // Who is in a later term leads none of the earlier ones any more.
+        // No server can lead a term that all servers have left, so forget such terms.
         leaders.retain(|term, _| Some(*term) >= oldest);
     }
 }
 
 const THREE: Bounds = Bounds::servers(3);
 
-/// Elections alone.
+/// Bounds without writes, for mutants of the election.
 const IDLE: Bounds = THREE.writes(0);
 
-/// The log on a server's disk.
+/// Returns the log on a server's disk.
 fn log(world: &World<Raft>, id: Id) -> &[Entry] {
     world.node(id).disk.as_ref().map_or(&[], |disk| &disk.log)
 }
 
-/// Every two servers, with every length that both of their logs have.
+/// Iterates over each pair of servers and each index that both of their logs have.
 fn pairs(world: &World<Raft>) -> impl Iterator<Item = (Id, Id, Length)> {
     let others = |one: Id| {
         world

@@ -1,14 +1,14 @@
-//! An election that nobody wins, and that can go on for ever.
+//! Detects the livelock in which every election ends in a split vote.
 //!
-//! Spec: `spec/consensus.md`, "Raft". What it must never do: take for a cycle what ends.
+//! Spec: `spec/consensus.md`.
 
-use super::{Msg, Past, Raft, State};
+use super::{Ghost, Msg, Raft, State};
 use crate::environment::{Ensemble, World};
 use crate::explain;
 use stateright::actor::Id;
 use std::sync::Arc;
 
-/// Every server has voted for itself, and so it can go on for ever.
+/// Describes a livelock if every server has voted for itself and this can repeat forever.
 pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String> {
     shape(world)?;
     let split = |(id, state): (Id, &State)| {
@@ -20,26 +20,27 @@ pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String
     if !world.up().all(split) {
         return None;
     }
-    let way = model.comes_back(world, shape)?;
-    let steps: Vec<_> = way
+    let path = model.comes_back(world, shape)?;
+    let steps: Vec<_> = path
         .iter()
-        .map(|action| explain::sentence(&model.protocol, action))
+        .map(|action| explain::describe_action(&model.protocol, action))
         .collect();
     Some(format!(
-        "nobody can win this term, and after {} steps more everything is as it is now, only that the term is newer: {}",
+        "no candidate can win this term, and after {} more steps the state repeats with a newer term: {}",
         steps.len(),
         steps.join("; ")
     ))
 }
 
-/// Terms only compare, and messages of earlier ones have no effect. Once somebody leads or is down, nothing is as it was.
+/// Normalizes a state by shifting all terms down and dropping stale messages. Returns `None` once a
+/// server has led or is down, because no such cycle can follow.
 fn shape(world: &World<Raft>) -> Option<World<Raft>> {
-    if world.down() > 0 || world.past.leaders.keys().next().is_some() {
+    if world.down() > 0 || world.ghost.leaders.keys().next().is_some() {
         return None;
     }
     let first = world.up().map(|(_, state)| state.disk.term.0).min()?;
     let mut shape = World {
-        past: Past::default(),
+        ghost: Ghost::default(),
         ..world.clone()
     };
     shape

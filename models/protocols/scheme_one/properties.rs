@@ -1,13 +1,15 @@
-//! What must hold of `models/protocols/scheme_one.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of scheme one, and the descriptions of its states.
 //!
-//! Spec: `spec/consensus.md`, "Scheme one". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::{Acceptor, Msg, Proposer, Retry, Rule, SchemeOne, State};
 use crate::acceptor::Value;
 use crate::bounds::Bounds;
 use crate::choice;
 use crate::environment::{Ensemble, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
 use crate::reachability::all_done;
 use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
@@ -16,25 +18,25 @@ use std::collections::BTreeSet;
 impl Protocol for SchemeOne {
     type Rule = Rule;
     /// Every value that the acceptor ever had.
-    type Past = BTreeSet<Value>;
+    type Ghost = BTreeSet<Value>;
 
     const LOG: bool = false;
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "scheme_one",
-        about: "one acceptor gives access to one proposer at a time",
+        about: "a single acceptor grants a lock to one proposer at a time",
         bounds: &[
             Bounds::roles(2, 1).crashes(2),
             Bounds::roles(3, 1).crashes(1),
         ],
-        durable: "acceptor: who has the access, and the value, before it answers",
+        durable: "acceptor: the lock holder and the value, before it responds",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "lock_agreement",
-            term: Term::Agreement,
-            prose: "All clients are told the same value.",
-            broken: choice::told_differently,
+            term: PropertyKind::Agreement,
+            prose: "All clients receive the same value.",
+            broken: choice::conflicting_responses,
             witness_id: "two_proposers_decided",
             witness: |_, world| {
                 let decided = |(_, state): &(Id, &State)| {
@@ -45,16 +47,16 @@ impl Protocol for SchemeOne {
         },
         Invariant {
             id: "lock_validity",
-            term: Term::Validity,
-            prose: "What is accepted was asked for.",
-            broken: choice::unasked,
+            term: PropertyKind::Validity,
+            prose: "Every accepted value was requested by a client.",
+            broken: choice::unrequested,
             witness_id: "lock_value_accepted",
-            witness: |_, world| !world.past.is_empty(),
+            witness: |_, world| !world.ghost.is_empty(),
         },
         Invariant {
             id: "lock_value_stays",
-            term: Term::Stability,
-            prose: "What the acceptor has accepted never changes.",
+            term: PropertyKind::Stability,
+            prose: "The accepted value never changes.",
             broken: choice::changed,
             witness_id: "access_after_value",
             witness: |model, world| match world.state(model.protocol.acceptor) {
@@ -66,11 +68,12 @@ impl Protocol for SchemeOne {
         },
         Invariant {
             id: "alive_proposers_go_on",
-            term: Term::Progress,
-            prose: "While everybody is up, every proposer can get to know the value.",
+            term: PropertyKind::Progress,
+            prose: "While all servers are up, every proposer can learn the value.",
             broken: |model, world| {
                 let stuck = world.down() == 0 && !model.leads_to(world, all_know);
-                stuck.then(|| "everybody is up, and no step leads on".to_owned())
+                stuck
+                    .then(|| "all servers are up, but a proposer cannot learn the value".to_owned())
             },
             witness_id: "restarted_proposer",
             witness: |model, world| world.down() == 0 && world.left.crashes < model.bounds.crashes,
@@ -79,8 +82,8 @@ impl Protocol for SchemeOne {
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "dead_holder_deadlocks",
-        term: Term::Progress,
-        prose: "A proposer that dies while it has the access shuts out all others",
+        term: PropertyKind::Progress,
+        prose: "A proposer that fails while it holds the lock blocks all others",
         bounds: Bounds::roles(2, 1).crashes(1),
         found: |model, world| {
             let Some(State::Acceptor(acceptor)) = world.state(model.protocol.acceptor) else {
@@ -89,14 +92,14 @@ impl Protocol for SchemeOne {
             let holder = acceptor.holder.filter(|holder| !world.is_up(*holder))?;
             let stuck = !model.leads_to(world, all_done);
             let name = model.protocol.name_of(holder);
-            stuck.then(|| format!("{name} has the access and is down: no step leads to a value"))
+            stuck.then(|| format!("{name} holds the lock and is down, so no value can be decided"))
         },
     }];
 
     const MUTANTS: &'static [Mutant<Rule>] = &[
         mutant("lock_for_all", Rule::Exclusive, TWO, "lock_value_stays"),
-        mutant("lock_own_value", Rule::TakesOver, TWO, "lock_agreement"),
-        mutant("lock_own_value", Rule::TakesOver, TWO, "lock_value_stays"),
+        mutant("lock_own_value", Rule::AdoptsValue, TWO, "lock_agreement"),
+        mutant("lock_own_value", Rule::AdoptsValue, TWO, "lock_value_stays"),
         mutant(
             "lock_forgets_value",
             Rule::SavesValue,
@@ -125,19 +128,20 @@ impl Protocol for SchemeOne {
         choice::requests(&self.proposers, writes, Msg::Request)
     }
 
-    fn note(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &mut World<Self>) {
         if let Some(State::Acceptor(acceptor)) = world.state(self.acceptor) {
             let value = acceptor.value;
-            world.past.extend(value);
+            world.ghost.extend(value);
         }
     }
 }
 
-impl Told for SchemeOne {
+impl Describe for SchemeOne {
     fn name_of(&self, id: Id) -> String {
-        match id == self.acceptor {
-            true => "the acceptor".to_owned(),
-            false => format!("proposer {}", usize::from(id) + 1),
+        if id == self.acceptor {
+            "the acceptor".to_owned()
+        } else {
+            format!("proposer {}", usize::from(id) + 1)
         }
     }
 
@@ -145,16 +149,18 @@ impl Told for SchemeOne {
         match state {
             State::Acceptor(acceptor) => self.disk(acceptor),
             State::Proposer(Proposer::Idle) => "idle".to_owned(),
-            State::Proposer(Proposer::Asking(value)) => format!("wants access, for {value}"),
-            State::Proposer(Proposer::Holding(value)) => format!("has access, proposes {value}"),
-            State::Proposer(Proposer::Decided(value)) => format!("knows that it is {value}"),
+            State::Proposer(Proposer::Asking(value)) => format!("requests the lock for {value}"),
+            State::Proposer(Proposer::Holding(value)) => {
+                format!("holds the lock, proposes {value}")
+            }
+            State::Proposer(Proposer::Decided(value)) => format!("has learned {value}"),
         }
     }
 
     fn disk(&self, acceptor: &Acceptor) -> String {
         let holder = match acceptor.holder {
-            None => "access is free".to_owned(),
-            Some(holder) => format!("{} has the access", self.name_of(holder)),
+            None => "the lock is free".to_owned(),
+            Some(holder) => format!("{} holds the lock", self.name_of(holder)),
         };
         match acceptor.value {
             None => format!("{holder}, no value"),
@@ -176,10 +182,10 @@ impl Told for SchemeOne {
     }
 
     fn timeout(&self, _: &Retry) -> &'static str {
-        "asks again"
+        "times out and retransmits"
     }
 
-    fn stand(&self, state: &State) -> LaneState {
+    fn lane(&self, state: &State) -> LaneState {
         let kind = match state {
             State::Acceptor(Acceptor { value: None, .. })
             | State::Proposer(Proposer::Idle | Proposer::Asking(_)) => LaneRole::Idle,

@@ -1,13 +1,15 @@
-//! What must hold of `models/protocols/scheme_two.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of scheme two, and the descriptions of its states.
 //!
-//! Spec: `spec/consensus.md`, "Scheme two". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::{Disk, Msg, Proposer, Retry, Rule, SchemeTwo, Stage, State};
 use crate::acceptor::{Acceptor, Value};
 use crate::bounds::Bounds;
 use crate::choice;
 use crate::environment::{Ensemble, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
 use crate::reachability::all_done;
 use display::svg::{LaneRole, LaneState};
 use stateright::actor::Id;
@@ -16,25 +18,25 @@ use std::collections::BTreeSet;
 impl Protocol for SchemeTwo {
     type Rule = Rule;
     /// Every value that the acceptor ever had.
-    type Past = BTreeSet<Value>;
+    type Ghost = BTreeSet<Value>;
 
     const LOG: bool = false;
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "scheme_two",
-        about: "one acceptor, and a newer ballot takes the access away",
+        about: "a single acceptor whose lock a newer ballot can preempt",
         bounds: &[
             Bounds::roles(2, 1).timeouts(1).crashes(2),
             Bounds::roles(3, 1).crashes(1),
         ],
-        durable: "acceptor: promise and vote, before it answers; proposer: its round, before it prepares",
+        durable: "acceptor: its promise and vote, before it responds; proposer: its round, before it prepares",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "epoch_agreement",
-            term: Term::Agreement,
-            prose: "All clients are told the same value.",
-            broken: choice::told_differently,
+            term: PropertyKind::Agreement,
+            prose: "All clients receive the same value.",
+            broken: choice::conflicting_responses,
             witness_id: "two_have_decided",
             witness: |_, world| {
                 let decided = |(_, state): &(Id, &State)| {
@@ -51,16 +53,16 @@ impl Protocol for SchemeTwo {
         },
         Invariant {
             id: "epoch_validity",
-            term: Term::Validity,
-            prose: "What is accepted was asked for.",
-            broken: choice::unasked,
+            term: PropertyKind::Validity,
+            prose: "Every accepted value was requested by a client.",
+            broken: choice::unrequested,
             witness_id: "epoch_value_accepted",
-            witness: |_, world| !world.past.is_empty(),
+            witness: |_, world| !world.ghost.is_empty(),
         },
         Invariant {
             id: "epoch_value_stays",
-            term: Term::Stability,
-            prose: "What the acceptor has accepted never changes.",
+            term: PropertyKind::Stability,
+            prose: "The accepted value never changes.",
             broken: choice::changed,
             witness_id: "newer_ballot_after_value",
             witness: |model, world| match world.state(model.protocol.acceptor) {
@@ -72,11 +74,11 @@ impl Protocol for SchemeTwo {
         },
         Invariant {
             id: "dead_proposer_is_passed",
-            term: Term::Progress,
-            prose: "With the acceptor and one proposer up, a value can be decided, whoever had the access.",
+            term: PropertyKind::Progress,
+            prose: "With the acceptor and one proposer up, a value can be decided even if the lock holder has failed.",
             broken: |model, world| {
                 let stuck = suffices(model, world) && !model.leads_to(world, all_done);
-                stuck.then(|| "no step leads to a value".to_owned())
+                stuck.then(|| "no value can be decided".to_owned())
             },
             witness_id: "dead_proposer_had_access",
             witness: |model, world| match world.state(model.protocol.acceptor) {
@@ -91,7 +93,7 @@ impl Protocol for SchemeTwo {
 
     const CLAIMS: &'static [Claim<Self>] = &[Claim {
         id: "acceptor_down_blocks",
-        term: Term::Progress,
+        term: PropertyKind::Progress,
         prose: "The acceptor is a single point of failure",
         bounds: Bounds::roles(2, 1).crashes(1),
         found: |model, world| {
@@ -107,7 +109,7 @@ impl Protocol for SchemeTwo {
             let dead = !world.is_up(model.protocol.acceptor) && world.up().any(asks);
             let stuck = dead && !model.leads_to(world, all_done);
             stuck.then(|| {
-                "all proposers are up, and no step leads to a value while the acceptor is down"
+                "all proposers are up, but no value can be decided while the acceptor is down"
                     .to_owned()
             })
         },
@@ -120,8 +122,13 @@ impl Protocol for SchemeTwo {
             TWO,
             "epoch_value_stays",
         ),
-        mutant("epoch_own_value", Rule::TakesOver, TWO, "epoch_agreement"),
-        mutant("epoch_own_value", Rule::TakesOver, TWO, "epoch_value_stays"),
+        mutant("epoch_own_value", Rule::AdoptsValue, TWO, "epoch_agreement"),
+        mutant(
+            "epoch_own_value",
+            Rule::AdoptsValue,
+            TWO,
+            "epoch_value_stays",
+        ),
         mutant(
             "epoch_forgets_value",
             Rule::SavesVote,
@@ -155,19 +162,20 @@ impl Protocol for SchemeTwo {
         choice::requests(&self.proposers, writes, Msg::Request)
     }
 
-    fn note(&self, world: &mut World<Self>) {
+    fn update_ghost(&self, world: &mut World<Self>) {
         if let Some(State::Acceptor(acceptor)) = world.state(self.acceptor) {
             let value = acceptor.accepted.map(|vote| vote.value);
-            world.past.extend(value);
+            world.ghost.extend(value);
         }
     }
 }
 
-impl Told for SchemeTwo {
+impl Describe for SchemeTwo {
     fn name_of(&self, id: Id) -> String {
-        match id == self.acceptor {
-            true => "the acceptor".to_owned(),
-            false => format!("proposer {}", usize::from(id) + 1),
+        if id == self.acceptor {
+            "the acceptor".to_owned()
+        } else {
+            format!("proposer {}", usize::from(id) + 1)
         }
     }
 
@@ -178,7 +186,7 @@ impl Told for SchemeTwo {
                 Stage::Idle => format!("idle, last round {round}"),
                 Stage::Asking(value) => format!("prepares round {round}, for {value}"),
                 Stage::Proposing(value) => format!("proposes {value} in round {round}"),
-                Stage::Decided(value) => format!("knows that it is {value}"),
+                Stage::Decided(value) => format!("has learned {value}"),
             },
         }
     }
@@ -203,10 +211,10 @@ impl Told for SchemeTwo {
     }
 
     fn timeout(&self, _: &Retry) -> &'static str {
-        "has waited long enough and begins a new ballot"
+        "times out and starts a new ballot"
     }
 
-    fn stand(&self, state: &State) -> LaneState {
+    fn lane(&self, state: &State) -> LaneState {
         let kind = match state {
             State::Acceptor(Acceptor { accepted: None, .. }) => LaneRole::Idle,
             State::Acceptor(_) => LaneRole::Follows,
@@ -223,7 +231,7 @@ impl Told for SchemeTwo {
 
 const TWO: Bounds = Bounds::roles(2, 1);
 
-/// The acceptor is up, and a proposer.
+/// Returns whether the acceptor and at least one proposer are up.
 fn suffices(model: &Ensemble<SchemeTwo>, world: &World<SchemeTwo>) -> bool {
     let up = |id: &Id| world.is_up(*id);
     up(&model.protocol.acceptor) && model.protocol.proposers.iter().any(up)

@@ -1,85 +1,89 @@
-//! What must hold of `models/protocols/three_phase.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of three-phase commit, and the descriptions of its
+//! states.
 //!
-//! Spec: `spec/consensus.md`, "Three-phase commit". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::{Coordinator, Disk, Msg, Rule, State, ThreePhase, Wait};
 use crate::bounds::Bounds;
 use crate::environment::{Ensemble, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
-use crate::transaction::{self, Outcome, Standing};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
+use crate::transaction::{self, Outcome, Phase};
 use display::svg::LaneState;
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 
 impl Protocol for ThreePhase {
     type Rule = Rule;
-    /// How each participant ended first.
-    type Past = BTreeMap<Id, Outcome>;
+    /// The first outcome of each participant.
+    type Ghost = BTreeMap<Id, Outcome>;
 
     const LOG: bool = false;
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "three_phase",
-        about: "three-phase commit: before the commit everybody learns that all have voted for it",
+        about: "three-phase commit: all participants learn the result of the vote before any commits",
         bounds: &[
             THREE.writes(2).timeouts(3).timely(),
             THREE.writes(2).timeouts(3).crashes(1).timely(),
             THREE.writes(2).timeouts(2).crashes(1),
         ],
-        durable: "participant: its vote, its precommit and how it ended, before it says so; coordinator: that it \
-                  begins, and the decision",
+        durable: "participant: its vote, precommit and outcome, before it sends them; coordinator: the start \
+                  and the decision",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "timely_atomic",
-            term: Term::Agreement,
-            prose: "While nobody fails and no timer fires before a message that is on its way, no participant commits \
-                    while another one aborts.",
-            broken: |model, world| match model.bounds.timely && nobody_failed(model, world) {
-                true => transaction::split(&model.protocol, &world.past),
-                false => None,
+            term: PropertyKind::Agreement,
+            prose: "In a synchronous network without failures, no participant commits while another aborts.",
+            broken: |model, world| {
+                if model.bounds.timely && no_failures(model, world) {
+                    transaction::split(&model.protocol, &world.ghost)
+                } else {
+                    None
+                }
             },
             witness_id: "two_committed_in_time",
             witness: |model, world| {
-                let commits = world.past.values().filter(|o| **o == Outcome::Commit);
-                model.bounds.timely && nobody_failed(model, world) && commits.count() > 1
+                let commits = world.ghost.values().filter(|o| **o == Outcome::Commit);
+                model.bounds.timely && no_failures(model, world) && commits.count() > 1
             },
         },
         Invariant {
             id: "three_phase_voted",
-            term: Term::Validity,
-            prose: "Nobody commits before everybody has voted.",
+            term: PropertyKind::Validity,
+            prose: "No participant commits before all have voted.",
             broken: |model, world| {
                 transaction::too_early(model, world, &model.protocol.participants)
             },
             witness_id: "committed_by_one",
             witness: |_, world| {
-                let commits = world.past.values().filter(|o| **o == Outcome::Commit);
+                let commits = world.ghost.values().filter(|o| **o == Outcome::Commit);
                 commits.count() == 1
             },
         },
         Invariant {
             id: "three_phase_stays",
-            term: Term::Stability,
-            prose: "A participant that has ended has ended, and so it stays.",
-            broken: |model, world| transaction::changed(model, world, &world.past, standing),
+            term: PropertyKind::Stability,
+            prose: "The outcome of a participant never changes.",
+            broken: |model, world| transaction::changed(model, world, &world.ghost, phase),
             witness_id: "all_ended_after_restart",
             witness: |model, world| {
-                !nobody_failed(model, world) && world.down() == 0 && world.past.len() == 2
+                !no_failures(model, world) && world.down() == 0 && world.ghost.len() == 2
             },
         },
         Invariant {
-            id: "nobody_blocks",
-            term: Term::Progress,
-            prose: "Whoever is down, the participants that are up can end.",
+            id: "no_participant_blocks",
+            term: PropertyKind::Progress,
+            prose: "The running participants can reach an outcome, whichever servers are down.",
             broken: |model, world| {
                 let stuck = !model.leads_to(world, all_up_ended);
-                stuck.then(|| "no step leads to the end".to_owned())
+                stuck.then(|| "a participant cannot reach an outcome".to_owned())
             },
             witness_id: "coordinator_down_after_votes",
             witness: |model, world| {
-                let prepared =
-                    |(_, state): (Id, &State)| standing(state) == Some(Standing::Prepared);
+                let prepared = |(_, state): (Id, &State)| phase(state) == Some(Phase::Prepared);
                 !world.is_up(model.protocol.coordinator) && world.up().all(prepared)
             },
         },
@@ -88,33 +92,37 @@ impl Protocol for ThreePhase {
     const CLAIMS: &'static [Claim<Self>] = &[
         Claim {
             id: "partition_splits",
-            term: Term::Agreement,
-            prose: "If the network is divided, a participant commits by its timeout while others abort",
+            term: PropertyKind::Agreement,
+            prose: "During a partition, one participant commits on its timeout while another aborts",
             bounds: THREE.timeouts(3).partitions(1).timely(),
-            found: |model, world| transaction::split(&model.protocol, &world.past),
+            found: |model, world| transaction::split(&model.protocol, &world.ghost),
         },
         Claim {
             id: "late_abort_splits",
-            term: Term::Agreement,
-            prose: "If the coordinator's abort is late, a participant commits by its timeout while others abort",
+            term: PropertyKind::Agreement,
+            prose: "If the coordinator's abort is late, one participant commits on its timeout while another aborts",
             bounds: THREE.timeouts(2),
             found: |model, world| {
                 let coordinator = world.state(model.protocol.coordinator)?;
                 let aborts = State::Coordinator(Coordinator::Decided(Outcome::Abort));
-                match *coordinator == aborts {
-                    true => transaction::split(&model.protocol, &world.past),
-                    false => None,
+                if *coordinator == aborts {
+                    transaction::split(&model.protocol, &world.ghost)
+                } else {
+                    None
                 }
             },
         },
         Claim {
-            id: "half_told_splits",
-            term: Term::Agreement,
-            prose: "A coordinator that dies while it sends PreCommit suffices: who has it commits, who has not aborts",
+            id: "partial_precommit_splits",
+            term: PropertyKind::Agreement,
+            prose: "If the coordinator crashes while it sends PreCommit, the receivers commit and the others abort",
             bounds: THREE.timeouts(2).crashes(1).timely(),
-            found: |model, world| match world.is_up(model.protocol.coordinator) {
-                false => transaction::split(&model.protocol, &world.past),
-                true => None,
+            found: |model, world| {
+                if world.is_up(model.protocol.coordinator) {
+                    None
+                } else {
+                    transaction::split(&model.protocol, &world.ghost)
+                }
             },
         },
     ];
@@ -136,7 +144,7 @@ impl Protocol for ThreePhase {
             "three_phase_waits",
             Rule::Timeouts,
             THREE.crashes(1).timely(),
-            "nobody_blocks",
+            "no_participant_blocks",
         ),
         mutant(
             "three_phase_forgets",
@@ -154,23 +162,24 @@ impl Protocol for ThreePhase {
         }
     }
 
-    /// One transaction; the second write is another one, which takes what the last participant needs for the first.
+    /// Requests one transaction. The second write conflicts with it at the last participant.
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
         let last = self.participants[self.participants.len() - 1];
         let all = [(self.coordinator, Msg::Request), (last, Msg::Conflict)];
         all.into_iter().take(usize::from(writes)).collect()
     }
 
-    fn note(&self, world: &mut World<Self>) {
-        transaction::note(&world.nodes, &mut world.past, standing);
+    fn update_ghost(&self, world: &mut World<Self>) {
+        transaction::update_ghost(&world.nodes, &mut world.ghost, phase);
     }
 }
 
-impl Told for ThreePhase {
+impl Describe for ThreePhase {
     fn name_of(&self, id: Id) -> String {
-        match id == self.coordinator {
-            true => "the coordinator".to_owned(),
-            false => format!("participant {}", usize::from(id)),
+        if id == self.coordinator {
+            "the coordinator".to_owned()
+        } else {
+            format!("participant {}", usize::from(id))
         }
     }
 
@@ -178,28 +187,28 @@ impl Told for ThreePhase {
         match state {
             State::Coordinator(Coordinator::Idle) => "idle".to_owned(),
             State::Coordinator(Coordinator::Collecting(votes)) => {
-                format!("has asked; votes for it: {}", votes.len())
+                format!("collects votes; yes votes: {}", votes.len())
             }
             State::Coordinator(Coordinator::PreCommitting(acks)) => {
                 format!("has sent PreCommit; acknowledged: {}", acks.len())
             }
             State::Coordinator(Coordinator::Decided(outcome)) => format!("has decided: {outcome}"),
-            State::Participant(standing) => standing.to_string(),
+            State::Participant(phase) => phase.to_string(),
         }
     }
 
     fn disk(&self, disk: &Disk) -> String {
         match disk {
-            Disk::Coordinator(None) => "begun".to_owned(),
+            Disk::Coordinator(None) => "started".to_owned(),
             Disk::Coordinator(Some(outcome)) => outcome.to_string(),
-            Disk::Participant(standing) => standing.to_string(),
+            Disk::Participant(phase) => phase.to_string(),
         }
     }
 
     fn message(&self, message: &Msg) -> String {
         match message {
             Msg::Request => "a request for the transaction".to_owned(),
-            Msg::Conflict => "another write, which takes what the transaction needs,".to_owned(),
+            Msg::Conflict => "a conflicting write".to_owned(),
             Msg::CanCommit => "CanCommit".to_owned(),
             Msg::Vote(true) => "Vote yes".to_owned(),
             Msg::Vote(false) => "Vote no".to_owned(),
@@ -211,32 +220,32 @@ impl Told for ThreePhase {
     }
 
     fn timeout(&self, _: &Wait) -> &'static str {
-        "waits for the next message no longer"
+        "times out"
     }
 
-    fn stand(&self, state: &State) -> LaneState {
-        let standing = match state {
-            State::Participant(standing) => *standing,
-            State::Coordinator(Coordinator::Idle) => Standing::Working,
-            State::Coordinator(Coordinator::Collecting(_)) => Standing::Prepared,
-            State::Coordinator(Coordinator::PreCommitting(_)) => Standing::PreCommitted,
-            State::Coordinator(Coordinator::Decided(outcome)) => Standing::Ended(*outcome),
+    fn lane(&self, state: &State) -> LaneState {
+        let phase = match state {
+            State::Participant(phase) => *phase,
+            State::Coordinator(Coordinator::Idle) => Phase::Working,
+            State::Coordinator(Coordinator::Collecting(_)) => Phase::Prepared,
+            State::Coordinator(Coordinator::PreCommitting(_)) => Phase::PreCommitted,
+            State::Coordinator(Coordinator::Decided(outcome)) => Phase::Ended(*outcome),
         };
-        transaction::stand(standing, self.state(state))
+        transaction::lane(phase, self.state(state))
     }
 }
 
 const THREE: Bounds = Bounds::servers(3);
 
-fn standing(state: &State) -> Option<Standing> {
+fn phase(state: &State) -> Option<Phase> {
     match state {
-        State::Participant(standing) => Some(*standing),
+        State::Participant(phase) => Some(*phase),
         State::Coordinator(_) => None,
     }
 }
 
-/// Nobody has crashed so far, and nobody was cut off.
-fn nobody_failed(model: &Ensemble<ThreePhase>, world: &World<ThreePhase>) -> bool {
+/// Returns whether there has been no crash and no partition so far.
+fn no_failures(model: &Ensemble<ThreePhase>, world: &World<ThreePhase>) -> bool {
     let Bounds {
         crashes,
         partitions,
@@ -246,8 +255,8 @@ fn nobody_failed(model: &Ensemble<ThreePhase>, world: &World<ThreePhase>) -> boo
 }
 
 fn all_up_ended(_: &Ensemble<ThreePhase>, world: &World<ThreePhase>) -> bool {
-    let ended = |(_, state): (Id, &State)| match standing(state) {
-        Some(standing) => matches!(standing, Standing::Ended(_)),
+    let ended = |(_, state): (Id, &State)| match phase(state) {
+        Some(phase) => matches!(phase, Phase::Ended(_)),
         None => true,
     };
     world.up().all(ended)

@@ -1,44 +1,47 @@
-//! What must hold of `models/protocols/two_phase.rs`, what is claimed to go wrong, and how it is told.
+//! The invariants, known weaknesses and mutants of two-phase commit, and the descriptions of its
+//! states.
 //!
-//! Spec: `spec/consensus.md`, "Two-phase commit". What it must never do: change what the actor does.
+//! Spec: `spec/consensus.md`.
 
 use super::{Coordinator, Disk, Msg, Rule, State, Timer, TwoPhase};
 use crate::bounds::Bounds;
 use crate::environment::{Ensemble, World};
-use crate::protocol::{Card, Claim, Invariant, Mutant, Protocol, Term, Told, mutant};
-use crate::transaction::{self, Outcome, Standing};
+use crate::protocol::{
+    Claim, Describe, Invariant, Mutant, PropertyKind, Protocol, ProtocolInfo, mutant,
+};
+use crate::transaction::{self, Outcome, Phase};
 use display::svg::LaneState;
 use stateright::actor::Id;
 use std::collections::BTreeMap;
 
 impl Protocol for TwoPhase {
     type Rule = Rule;
-    /// How each participant ended first.
-    type Past = BTreeMap<Id, Outcome>;
+    /// The first outcome of each participant.
+    type Ghost = BTreeMap<Id, Outcome>;
 
     const LOG: bool = false;
-    const CARD: Card = Card {
+    const INFO: ProtocolInfo = ProtocolInfo {
         name: "two_phase",
-        about: "two-phase commit: a coordinator asks all participants, and then tells all",
+        about: "two-phase commit: a coordinator collects all votes, and then announces the decision",
         bounds: &[
             THREE.writes(2).timeouts(2).crashes(1),
             THREE.timeouts(1).crashes(2),
             THREE.writes(2).timeouts(2).crashes(1).timely(),
         ],
-        durable: "participant: its vote and how it ended, before it says so; coordinator: that it begins, and the \
-                  decision, before it tells",
+        durable: "participant: its vote and outcome, before it sends them; coordinator: the start, and the \
+                  decision before it sends it",
     };
 
     const INVARIANTS: &'static [Invariant<Self>] = &[
         Invariant {
             id: "commit_atomic",
-            term: Term::Agreement,
+            term: PropertyKind::Agreement,
             prose: "No participant commits while another one aborts.",
-            broken: |model, world| transaction::split(&model.protocol, &world.past),
+            broken: |model, world| transaction::split(&model.protocol, &world.ghost),
             witness_id: "two_committed",
             witness: |_, world| {
                 world
-                    .past
+                    .ghost
                     .values()
                     .filter(|o| **o == Outcome::Commit)
                     .count()
@@ -47,42 +50,44 @@ impl Protocol for TwoPhase {
         },
         Invariant {
             id: "commit_voted",
-            term: Term::Validity,
-            prose: "Nobody commits before everybody has voted for it.",
+            term: PropertyKind::Validity,
+            prose: "No participant commits before all have voted yes.",
             broken: |model, world| {
                 transaction::too_early(model, world, &model.protocol.participants)
             },
             witness_id: "committed_and_prepared",
             witness: |model, world| {
-                let standings = standings(model, world);
-                standings.contains(&Some(Standing::Prepared))
-                    && standings.contains(&Some(Standing::Ended(Outcome::Commit)))
+                let phases = phases(model, world);
+                phases.contains(&Some(Phase::Prepared))
+                    && phases.contains(&Some(Phase::Ended(Outcome::Commit)))
             },
         },
         Invariant {
             id: "outcome_stays",
-            term: Term::Stability,
-            prose: "A participant that has ended has ended, and so it stays.",
-            broken: |model, world| transaction::changed(model, world, &world.past, standing),
+            term: PropertyKind::Stability,
+            prose: "The outcome of a participant never changes.",
+            broken: |model, world| transaction::changed(model, world, &world.ghost, phase),
             witness_id: "ended_after_restart",
             witness: |model, world| {
-                let ended = |s: &Option<Standing>| matches!(s, Some(Standing::Ended(_)));
+                let ended = |s: &Option<Phase>| matches!(s, Some(Phase::Ended(_)));
                 let restarted = world.down() == 0 && world.left.crashes < model.bounds.crashes;
-                restarted && standings(model, world).iter().all(ended)
+                restarted && phases(model, world).iter().all(ended)
             },
         },
         Invariant {
             id: "all_up_ends",
-            term: Term::Progress,
-            prose: "With everybody up, the transaction can end everywhere.",
+            term: PropertyKind::Progress,
+            prose: "While all servers are up, every participant can reach an outcome.",
             broken: |model, world| {
                 let stuck = world.down() == 0 && !model.leads_to(world, all_ended);
-                stuck.then(|| "everybody is up, and no step leads to the end".to_owned())
+                stuck.then(|| {
+                    "all servers are up, but a participant cannot reach an outcome".to_owned()
+                })
             },
             witness_id: "all_up_again",
             witness: |model, world| {
                 let restarted = world.down() == 0 && world.left.crashes < model.bounds.crashes;
-                restarted && standings(model, world).contains(&Some(Standing::Prepared))
+                restarted && phases(model, world).contains(&Some(Phase::Prepared))
             },
         },
     ];
@@ -90,32 +95,32 @@ impl Protocol for TwoPhase {
     const CLAIMS: &'static [Claim<Self>] = &[
         Claim {
             id: "coordinator_blocks",
-            term: Term::Progress,
-            prose: "If the coordinator dies after the votes, the participants hold what they have locked, without end",
+            term: PropertyKind::Progress,
+            prose: "If the coordinator crashes after the votes, the participants hold their locks until it returns",
             bounds: THREE.crashes(1),
             found: |model, world| {
-                let all = standings(model, world);
-                let prepared = all.iter().all(|s| *s == Some(Standing::Prepared));
+                let all = phases(model, world);
+                let prepared = all.iter().all(|s| *s == Some(Phase::Prepared));
                 let stuck = coordinator_down(model, world) && prepared;
-                let stuck = stuck && !model.leads_to(world, anybody_ended);
+                let stuck = stuck && !model.leads_to(world, any_ended);
                 stuck.then(|| {
-                    "all have voted yes and hold their locks; while the coordinator is down no step leads on".to_owned()
+                    "all participants have voted yes and hold their locks, and none can finish while the coordinator is down".to_owned()
                 })
             },
         },
         Claim {
             id: "some_commit",
-            term: Term::Agreement,
-            prose: "If the coordinator dies while it sends the commit, some commit and the others do not",
+            term: PropertyKind::Progress,
+            prose: "If the coordinator crashes while it sends the commit, some participants commit and the others block",
             bounds: THREE.crashes(1).timely(),
             found: |model, world| {
-                let all = standings(model, world);
-                let mixed = all.contains(&Some(Standing::Prepared))
-                    && all.contains(&Some(Standing::Ended(Outcome::Commit)));
+                let all = phases(model, world);
+                let mixed = all.contains(&Some(Phase::Prepared))
+                    && all.contains(&Some(Phase::Ended(Outcome::Commit)));
                 let stuck = coordinator_down(model, world) && mixed;
                 let stuck = stuck && !model.leads_to(world, all_ended);
                 stuck.then(|| {
-                    "one has committed, the other one cannot while the coordinator is down"
+                    "one participant has committed, and the other is blocked while the coordinator is down"
                         .to_owned()
                 })
             },
@@ -125,7 +130,7 @@ impl Protocol for TwoPhase {
     const MUTANTS: &'static [Mutant<Rule>] = &[
         mutant("tpc_one_vote", Rule::AllVotes, THREE, "commit_voted"),
         mutant(
-            "tpc_gives_up",
+            "tpc_aborts_after_vote",
             Rule::WaitsForDecision,
             THREE.timeouts(1),
             "commit_atomic",
@@ -164,23 +169,24 @@ impl Protocol for TwoPhase {
         }
     }
 
-    /// One transaction; the second write is another one, which takes what the last participant needs for the first.
+    /// Requests one transaction. The second write conflicts with it at the last participant.
     fn requests(&self, writes: u8) -> Vec<(Id, Msg)> {
         let last = self.participants[self.participants.len() - 1];
         let all = [(self.coordinator, Msg::Request), (last, Msg::Conflict)];
         all.into_iter().take(usize::from(writes)).collect()
     }
 
-    fn note(&self, world: &mut World<Self>) {
-        transaction::note(&world.nodes, &mut world.past, standing);
+    fn update_ghost(&self, world: &mut World<Self>) {
+        transaction::update_ghost(&world.nodes, &mut world.ghost, phase);
     }
 }
 
-impl Told for TwoPhase {
+impl Describe for TwoPhase {
     fn name_of(&self, id: Id) -> String {
-        match id == self.coordinator {
-            true => "the coordinator".to_owned(),
-            false => format!("participant {}", usize::from(id)),
+        if id == self.coordinator {
+            "the coordinator".to_owned()
+        } else {
+            format!("participant {}", usize::from(id))
         }
     }
 
@@ -188,26 +194,26 @@ impl Told for TwoPhase {
         match state {
             State::Coordinator(Coordinator::Idle) => "idle".to_owned(),
             State::Coordinator(Coordinator::Collecting(votes)) => {
-                format!("has asked; votes for it: {}", votes.len())
+                format!("collects votes; yes votes: {}", votes.len())
             }
             State::Coordinator(Coordinator::Decided(outcome)) => format!("has decided: {outcome}"),
-            State::Coordinator(Coordinator::Lost) => "does not know what to do".to_owned(),
-            State::Participant(standing) => standing.to_string(),
+            State::Coordinator(Coordinator::Lost) => "has restarted without a decision".to_owned(),
+            State::Participant(phase) => phase.to_string(),
         }
     }
 
     fn disk(&self, disk: &Disk) -> String {
         match disk {
-            Disk::Coordinator(None) => "begun".to_owned(),
+            Disk::Coordinator(None) => "started".to_owned(),
             Disk::Coordinator(Some(outcome)) => outcome.to_string(),
-            Disk::Participant(standing) => standing.to_string(),
+            Disk::Participant(phase) => phase.to_string(),
         }
     }
 
     fn message(&self, message: &Msg) -> String {
         match message {
             Msg::Request => "a request for the transaction".to_owned(),
-            Msg::Conflict => "another write, which takes what the transaction needs,".to_owned(),
+            Msg::Conflict => "a conflicting write".to_owned(),
             Msg::Prepare => "Prepare".to_owned(),
             Msg::Vote(true) => "Vote yes".to_owned(),
             Msg::Vote(false) => "Vote no".to_owned(),
@@ -218,35 +224,35 @@ impl Told for TwoPhase {
 
     fn timeout(&self, timer: &Timer) -> &'static str {
         match timer {
-            Timer::Votes => "waits for votes no longer and aborts",
-            Timer::GiveUp => "waits to be asked no longer and aborts",
+            Timer::Votes => "times out waiting for votes and aborts",
+            Timer::Abort => "times out waiting for Prepare and aborts",
         }
     }
 
-    fn stand(&self, state: &State) -> LaneState {
-        let standing = match state {
-            State::Participant(standing) => *standing,
-            State::Coordinator(Coordinator::Idle | Coordinator::Lost) => Standing::Working,
-            State::Coordinator(Coordinator::Collecting(_)) => Standing::Prepared,
-            State::Coordinator(Coordinator::Decided(outcome)) => Standing::Ended(*outcome),
+    fn lane(&self, state: &State) -> LaneState {
+        let phase = match state {
+            State::Participant(phase) => *phase,
+            State::Coordinator(Coordinator::Idle | Coordinator::Lost) => Phase::Working,
+            State::Coordinator(Coordinator::Collecting(_)) => Phase::Prepared,
+            State::Coordinator(Coordinator::Decided(outcome)) => Phase::Ended(*outcome),
         };
-        transaction::stand(standing, self.state(state))
+        transaction::lane(phase, self.state(state))
     }
 }
 
 const THREE: Bounds = Bounds::servers(3);
 
-fn standing(state: &State) -> Option<Standing> {
+fn phase(state: &State) -> Option<Phase> {
     match state {
-        State::Participant(standing) => Some(*standing),
+        State::Participant(phase) => Some(*phase),
         State::Coordinator(_) => None,
     }
 }
 
-/// How each participant stands; `None` if it is down.
-fn standings(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> Vec<Option<Standing>> {
+/// Returns the phase of each participant, or `None` if it is down.
+fn phases(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> Vec<Option<Phase>> {
     let all = model.protocol.participants.iter();
-    all.map(|id| world.state(*id).and_then(standing)).collect()
+    all.map(|id| world.state(*id).and_then(phase)).collect()
 }
 
 fn coordinator_down(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> bool {
@@ -254,11 +260,11 @@ fn coordinator_down(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> bool
 }
 
 fn all_ended(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> bool {
-    let ended = |s: &Option<Standing>| matches!(s, Some(Standing::Ended(_)));
-    standings(model, world).iter().all(ended)
+    let ended = |s: &Option<Phase>| matches!(s, Some(Phase::Ended(_)));
+    phases(model, world).iter().all(ended)
 }
 
-fn anybody_ended(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> bool {
-    let ended = |s: &Option<Standing>| matches!(s, Some(Standing::Ended(_)));
-    standings(model, world).iter().any(ended)
+fn any_ended(model: &Ensemble<TwoPhase>, world: &World<TwoPhase>) -> bool {
+    let ended = |s: &Option<Phase>| matches!(s, Some(Phase::Ended(_)));
+    phases(model, world).iter().any(ended)
 }
