@@ -1,6 +1,6 @@
-//! `keepright fsck` and `keepright dump` as programs: what they print, and their exit codes.
+//! Tests of the output and the exit codes of `keepright fsck` and `keepright dump`.
 //!
-//! Spec: `spec/6-server.md`, "Tools".
+//! Spec: `spec/6-server.md`.
 
 use service::ZooKeeper;
 use std::fs;
@@ -26,7 +26,8 @@ fn set_root(data: &[u8], version: i32) -> Txn {
     }
 }
 
-/// A data directory with a session, a snapshot at the third transaction, and five transactions.
+/// Creates a data directory with five transactions and a snapshot at the third. Returns it with the
+/// paths of the snapshot and the last log.
 fn directory() -> (TempDir, PathBuf, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout {
@@ -103,7 +104,7 @@ fn flip(file: &Path, at: usize) {
 }
 
 #[test]
-fn fsck_finds_a_sound_directory_sound_and_changes_nothing() {
+fn fsck_accepts_a_valid_directory_and_changes_nothing() {
     let (dir, ..) = directory();
     let list = || {
         let entries = fs::read_dir(dir.path().join("version-2")).unwrap();
@@ -122,12 +123,12 @@ fn fsck_finds_a_sound_directory_sound_and_changes_nothing() {
     assert!(out.contains("acceptedEpoch: sound, epoch 1"));
     assert!(out.contains("a server starts here: history up to zxid 0x100000005"));
     assert_eq!(list(), before);
-    // The directory of the files themselves is understood too.
+    // The path of the version-2 subdirectory is accepted too.
     assert_eq!(on("fsck", &dir.path().join("version-2")).1, out);
 }
 
 #[test]
-fn fsck_names_every_damaged_file_with_offset_and_remedy() {
+fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
     let (dir, snapshot, log) = directory();
     flip(&log, 40);
     flip(&snapshot, 30);
@@ -137,28 +138,28 @@ fn fsck_names_every_damaged_file_with_offset_and_remedy() {
     assert_eq!(code, 1, "{out}");
     let log = log.display();
     assert!(out.contains(&format!(
-        "{log}: DAMAGED at offset 16: there is no sound record here"
+        "{log}: DAMAGED at offset 16: the record is invalid"
     )));
     assert!(out.contains(&format!("`truncate -s 16 {log}`")));
     assert!(out.contains(&format!("{}: DAMAGED: ", snapshot.display())));
     assert!(out.contains("currentEpoch: DAMAGED: "));
-    assert!(out.contains("log.9.tmp: is left of an interrupted write"));
+    assert!(out.contains("log.9.tmp: was left by an interrupted write"));
     assert!(out.contains("A SERVER REFUSES TO START HERE: "));
     assert_eq!(out.matches("to mend it: ").count(), 3);
 }
 
 #[test]
-fn fsck_calls_an_interrupted_write_no_damage_and_a_running_server_by_its_name() {
+fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     let (dir, _, log) = directory();
     let bytes = fs::read(&log).unwrap();
-    // The last record never was durable: otherwise `keepright.reached` would name it.
+    // Simulate a last record that was never durable, so no high-water mark may cover it.
     fs::write(&log, &bytes[..bytes.len() - 3]).unwrap();
     fs::remove_file(dir.path().join("version-2/keepright.reached")).unwrap();
     let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
     lock.try_lock().unwrap();
     let (code, out, _) = on("fsck", dir.path());
     assert_eq!(code, 0, "{out}");
-    assert!(out.contains("left of an interrupted write: the next start drops it"));
+    assert!(out.contains("left by an interrupted write; the next startup drops it"));
     assert!(out.contains("history up to zxid 0x100000004"));
     assert!(out.contains("a server runs on this directory"));
 }
@@ -168,7 +169,7 @@ fn a_directory_that_cannot_be_examined_is_exit_code_2() {
     let (code, _, error) = on("fsck", Path::new("/nonexistent"));
     assert_eq!(code, 2);
     assert!(
-        error.contains("/nonexistent does not exist; name the dataDir"),
+        error.contains("/nonexistent does not exist; specify the dataDir"),
         "{error}"
     );
     assert_eq!(on("dump", Path::new("/nonexistent")).0, 2);
@@ -219,14 +220,14 @@ fn dump_selects_by_zxid_and_prints_json() {
 }
 
 #[test]
-fn dump_shows_what_is_sound_before_the_damage_and_fails() {
+fn dump_prints_the_records_before_a_corruption_and_fails() {
     let (dir, snapshot, log) = directory();
     let length = fs::metadata(&log).unwrap().len() as usize;
     flip(&log, length - 4);
     let (code, out, error) = on("dump", dir.path());
     assert_eq!(code, 1);
     assert!(out.lines().last().unwrap().starts_with("0x100000004 "));
-    assert!(error.contains("is damaged at offset 79"), "{error}");
+    assert!(error.contains("is corrupt at offset 79"), "{error}");
     flip(&snapshot, 40);
     let (_, out, _) = on("dump", dir.path());
     assert!(out.starts_with("snapshot 0x0 "), "{out}");

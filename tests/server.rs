@@ -688,7 +688,7 @@ fn a_corrupt_log_prevents_startup_and_the_error_names_file_and_offset() {
     assert_eq!(server.process.wait().unwrap().code(), Some(1));
     let log = server.log();
     assert!(
-        log.contains(&format!("{} is damaged at offset 16", file.display())),
+        log.contains(&format!("{} is corrupt at offset 16", file.display())),
         "{log}"
     );
 }

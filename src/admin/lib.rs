@@ -11,7 +11,7 @@ mod rates;
 mod status_page;
 mod template;
 
-use config::{AdminServer, HttpPlace, MetricsServer, Monitoring};
+use config::{AdminServer, HttpAddress, MetricsServer, Monitoring};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
@@ -25,7 +25,7 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::FreshAcceptor;
+use tls::ReloadingAcceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -51,8 +51,8 @@ enum Site {
 
 /// The TLS settings of a port.
 struct Secure {
-    acceptor: Arc<FreshAcceptor>,
-    also_clear: bool,
+    acceptor: Arc<ReloadingAcceptor>,
+    allow_plaintext: bool,
 }
 
 /// Loads the AdminServer's TLS settings, if TLS is configured.
@@ -60,12 +60,12 @@ fn secure(admin: &AdminServer) -> Result<Option<Secure>, String> {
     let Some(tls) = &admin.tls else {
         return Ok(None);
     };
-    let acceptor = FreshAcceptor::new(tls)?;
-    acceptor.follow();
-    let also_clear = admin.also_clear;
+    let acceptor = ReloadingAcceptor::new(tls).map_err(|error| error.to_string())?;
+    acceptor.watch_files();
+    let allow_plaintext = admin.allow_plaintext;
     Ok(Some(Secure {
         acceptor,
-        also_clear,
+        allow_plaintext,
     }))
 }
 
@@ -77,7 +77,7 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
         Ok(secure) => {
             let page = Rc::new(StatusPage::default());
             page.start(&port);
-            let (place, protocol) = (admin.place.clone(), admin.protocol());
+            let (place, protocol) = (admin.address.clone(), admin.protocol());
             let site = Site::Admin(admin, page);
             Some((place, "AdminServer", protocol, site, secure))
         }
@@ -87,7 +87,7 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
         }
     });
     let metrics = metrics.map(|metrics| {
-        let place = metrics.place.clone();
+        let place = metrics.address.clone();
         (place, "Prometheus", "HTTP", Site::Metrics(metrics), None)
     });
     for (place, name, protocol, site, secure) in admin.into_iter().chain(metrics) {
@@ -107,9 +107,9 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
     }
 }
 
-fn log_bind_error(name: &str, place: &HttpPlace, error: &std::io::Error) {
-    let HttpPlace { port, key, .. } = place;
-    if place.is_named {
+fn log_bind_error(name: &str, place: &HttpAddress, error: &std::io::Error) {
+    let HttpAddress { port, key, .. } = place;
+    if place.is_explicit {
         tracing::warn!(server = %name, port, %error, %key, "cannot start HTTP server; configure another port");
     } else {
         // The operator did not ask for this port, and another server on this machine probably has it.
@@ -160,7 +160,7 @@ async fn serve_connection(
                     return tracing::debug!(%error, "HTTPS handshake failed");
                 }
             },
-            Ok(1) if secure.also_clear => {
+            Ok(1) if secure.allow_plaintext => {
                 port.on_plaintext_admin();
                 serve(port, stream, site).await
             }

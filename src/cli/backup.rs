@@ -6,7 +6,7 @@ use console::outln;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use storage::Layout;
-use storage::backup::{self, BackupError, Start};
+use storage::backup::{self, BackupError, RestorePoint};
 use types::{Epoch, Zxid};
 
 pub const BACKUP_HELP: &str = "\
@@ -78,7 +78,7 @@ pub fn backup(options: &BackupOptions) -> ExitCode {
 pub fn restore(options: &RestoreOptions) -> ExitCode {
     let log_dir = options.log_dir.as_ref().unwrap_or(&options.dir);
     let layout = Layout::new(&options.dir, log_dir);
-    let start = Start {
+    let start = RestorePoint {
         to: options.to,
         epoch: options.epoch.map(Epoch),
     };

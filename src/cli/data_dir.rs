@@ -94,12 +94,12 @@ pub fn fsck(directory: &Directory) -> ExitCode {
         Err(error) => return fail(EXIT_UNREADABLE, error),
     };
     console::exit_on_write_error(print_report(&report));
-    ExitCode::from(if report.is_sound() { 0 } else { EXIT_CORRUPT })
+    ExitCode::from(if report.is_valid() { 0 } else { EXIT_CORRUPT })
 }
 
 /// Renames a server's data, so that the server starts with an empty directory.
 pub fn reset_data(directory: &Directory) -> ExitCode {
-    match directory.layout().and_then(|layout| layout.put_aside()) {
+    match directory.layout().and_then(|layout| layout.move_aside()) {
         Ok(moved) => {
             for (from, to) in moved {
                 outln!("renamed {} to {}", from.display(), to.display());
@@ -122,12 +122,12 @@ fn print_report(report: &Report) -> io::Result<()> {
     for finding in &report.findings {
         let file = finding.file.display();
         match &finding.state {
-            FileState::Sound(content) => writeln!(out, "{file}: valid, {content}")?,
-            FileState::Note(note) => writeln!(out, "{file}: {note}")?,
-            FileState::Damaged {
+            FileState::Valid(content) => writeln!(out, "{file}: valid, {content}")?,
+            FileState::Repairable(note) => writeln!(out, "{file}: {note}")?,
+            FileState::Corrupt {
                 offset,
                 problem,
-                remedy,
+                hint,
             } => {
                 let location = offset.map(|offset| format!(" at offset {offset}"));
                 writeln!(
@@ -135,7 +135,7 @@ fn print_report(report: &Report) -> io::Result<()> {
                     "{file}: CORRUPT{}: {problem}",
                     location.unwrap_or_default()
                 )?;
-                writeln!(out, "    to repair: {remedy}")?;
+                writeln!(out, "    to repair: {hint}")?;
             }
         }
         if let Some(theirs) = &finding.zookeeper {
@@ -169,7 +169,7 @@ pub fn dump(options: &DumpOptions) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(DumpError::Storage(
-            error @ (StorageError::Damaged { .. } | StorageError::Unreadable { .. }),
+            error @ (StorageError::Corrupt { .. } | StorageError::Unreadable { .. }),
         )) => {
             // Print the valid records before the error.
             let _ = out.flush();

@@ -1,15 +1,15 @@
-//! The file that `java.security.auth.login.config` names: users and passwords of SASL.
+//! Parses the JAAS file (`java.security.auth.login.config`), which lists SASL users and passwords.
 //!
-//! Spec: `spec/6-server.md`, "Authentication". What it must never do: panic on what a file says, or
-//! show a password.
+//! The file consists of sections of the form `Name { module flag option="value" ...; ... };`. Only
+//! the server's section is used. Its `user_NAME="password"` options define the users, as for
+//! ZooKeeper's `DigestLoginModule`. No error message or debug output contains a password.
 //!
-//! A file holds sections `Name { module flag option="value" ...; ... };`. The section of the server
-//! counts, and in it the options `user_NAME="password"`, as for ZooKeeper's DigestLoginModule.
+//! Spec: `spec/6-server.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A password; it is never shown.
+/// A password that is omitted from debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(pub String);
 
@@ -19,11 +19,21 @@ impl fmt::Debug for Password {
     }
 }
 
-/// The users of one section; `None` if the file has no such section.
+/// A syntax error in a JAAS file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
+pub struct SyntaxError {
+    /// The line number, starting at 1.
+    pub line: usize,
+    /// A description of the error.
+    pub problem: &'static str,
+}
+
+/// Returns the users in `section`, or `None` if the file has no such section.
 ///
 /// # Errors
-/// If the text is not of the form above: the line (from 1) and what is wrong there.
-pub fn users(text: &str, section: &str) -> Result<Option<Users>, (usize, String)> {
+/// Fails if any part of `text` has invalid syntax.
+pub fn users(text: &str, section: &str) -> Result<Option<Users>, SyntaxError> {
     let mut reader = Reader::new(text);
     let mut found = None;
     while let Some(name) = reader.next()? {
@@ -35,19 +45,19 @@ pub fn users(text: &str, section: &str) -> Result<Option<Users>, (usize, String)
     Ok(found)
 }
 
-/// Passwords by the names of their users.
+/// Maps user names to passwords.
 pub type Users = BTreeMap<String, Password>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Token {
     text: String,
-    /// One of the four signs, and not a word or a text in quotation marks.
-    is_sign: bool,
+    /// Whether the token is one of `{`, `}`, `;` and `=`, rather than a word or a quoted string.
+    is_punctuation: bool,
 }
 
 impl Token {
     fn is(&self, sign: char) -> bool {
-        self.is_sign && self.text.starts_with(sign)
+        self.is_punctuation && self.text.starts_with(sign)
     }
 }
 
@@ -64,8 +74,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn fail<T>(&self, problem: &str) -> Result<T, (usize, String)> {
-        Err((self.line, problem.to_owned()))
+    fn fail<T>(&self, problem: &'static str) -> Result<T, SyntaxError> {
+        let line = self.line;
+        Err(SyntaxError { line, problem })
     }
 
     fn char(&mut self) -> Option<char> {
@@ -74,8 +85,8 @@ impl<'a> Reader<'a> {
         next
     }
 
-    /// What stands between a section's braces, up to the semicolon after them.
-    fn section(&mut self) -> Result<Users, (usize, String)> {
+    /// Parses a section from its opening brace to the semicolon after its closing brace.
+    fn section(&mut self) -> Result<Users, SyntaxError> {
         let mut users = Users::new();
         if !self.next()?.is_some_and(|token| token.is('{')) {
             return self.fail("the name of a section must be followed by {");
@@ -83,18 +94,18 @@ impl<'a> Reader<'a> {
         let mut last: Option<String> = None;
         loop {
             match self.next()? {
-                None => return self.fail("the section has no end"),
+                None => return self.fail("the section is not closed"),
                 Some(token) if token.is('}') => break,
                 Some(token) if token.is('=') => {
                     let (Some(key), Some(value)) = (last.take(), self.next()?) else {
-                        return self.fail("= must stand between an option and its value");
+                        return self.fail("= must be between an option and its value");
                     };
                     if let Some(user) = key.strip_prefix("user_") {
                         users.insert(user.to_owned(), Password(value.text));
                     }
                 }
-                // The module, its flag, the semicolon after it: they are read for their place only.
-                Some(token) => last = (!token.is_sign).then_some(token.text),
+                // Remember a word in case it is an option name. Modules and flags are ignored.
+                Some(token) => last = (!token.is_punctuation).then_some(token.text),
             }
         }
         match self.next()? {
@@ -103,8 +114,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next word, quoted text or sign.
-    fn next(&mut self) -> Result<Option<Token>, (usize, String)> {
+    /// Returns the next word, quoted string or punctuation character.
+    fn next(&mut self) -> Result<Option<Token>, SyntaxError> {
         loop {
             let Some(first) = self.char() else {
                 return Ok(None);
@@ -126,7 +137,7 @@ impl<'a> Reader<'a> {
                 '{' | '}' | ';' | '=' => {
                     return Ok(Some(Token {
                         text: first.into(),
-                        is_sign: true,
+                        is_punctuation: true,
                     }));
                 }
                 '"' | '\'' => self.quoted(first)?,
@@ -134,7 +145,7 @@ impl<'a> Reader<'a> {
             };
             return Ok(Some(Token {
                 text,
-                is_sign: false,
+                is_punctuation: false,
             }));
         }
     }
@@ -143,7 +154,7 @@ impl<'a> Reader<'a> {
         while self.char().is_some_and(|c| c != '\n') {}
     }
 
-    fn skip_comment(&mut self) -> Result<(), (usize, String)> {
+    fn skip_comment(&mut self) -> Result<(), SyntaxError> {
         self.char();
         loop {
             match self.char() {
@@ -152,18 +163,18 @@ impl<'a> Reader<'a> {
                     return Ok(());
                 }
                 Some(_) => {}
-                None => return self.fail("a comment has no end"),
+                None => return self.fail("a comment is not closed"),
             }
         }
     }
 
-    fn quoted(&mut self, end: char) -> Result<String, (usize, String)> {
+    fn quoted(&mut self, end: char) -> Result<String, SyntaxError> {
         let mut text = String::new();
         loop {
             match self.char() {
                 Some('\\') => text.extend(self.char()),
                 Some(c) if c == end => return Ok(text),
-                Some('\n') | None => return self.fail("a text in quotation marks has no end"),
+                Some('\n') | None => return self.fail("a quoted string is not closed"),
                 Some(c) => text.push(c),
             }
         }
@@ -194,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_of_the_servers_section_are_found_among_comments_and_others() {
+    fn users_are_found_among_comments_and_other_sections() {
         let text = r#"
             // one
             Client { a.B required username="c" password="p"; };
@@ -211,30 +222,33 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_named_with_its_line() {
+    fn syntax_error_has_its_line_number() {
         let cases = [
-            ("Server\n{ a required", 2, "has no end"),
+            ("Server\n{ a required", 2, "is not closed"),
             ("Server x {};", 1, "followed by {"),
-            ("Server {\n a=\"b\n\"; };", 3, "quotation marks"),
-            ("Server {\n = x; };", 2, "= must stand"),
+            ("Server {\n a=\"b\n\"; };", 3, "quoted string"),
+            ("Server {\n = x; };", 2, "= must be between"),
             ("Server { a b; }", 1, "end with };"),
             ("/* x", 1, "comment"),
         ];
         for (text, line, problem) in cases {
-            let (at, said) = users(text, "Server").unwrap_err();
-            assert!(at == line && said.contains(problem), "{text}: {at} {said}");
+            let error = users(text, "Server").unwrap_err();
+            assert!(
+                error.line == line && error.problem.contains(problem),
+                "{text}: {error}"
+            );
         }
     }
 
     #[test]
-    fn a_password_is_not_shown() {
+    fn debug_output_omits_passwords() {
         let users = users("Server { m required user_a=\"secret\"; };", "Server");
         assert!(!format!("{users:?}").contains("secret"));
     }
 
     proptest! {
         #[test]
-        fn no_text_makes_the_reader_panic(text in r#"([Sserv ]|[{};="'/*#\\\n]|user_a|Server \{)*"#) {
+        fn parser_never_panics(text in r#"([Sserv ]|[{};="'/*#\\\n]|user_a|Server \{)*"#) {
             let _ = users(&text, "Server");
         }
     }

@@ -1,18 +1,22 @@
-//! The keys of what watches over a server: the AdminServer and Prometheus.
+//! The keys for the AdminServer, the Prometheus endpoint and the log level.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". Names and defaults are ZooKeeper's. What this must never do: open a port in the clear that the file
-//! wants to be seen by few.
+//! The names and defaults are ZooKeeper's. If the configuration restricts access to a port, the
+//! port is never opened in plaintext.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::peers::{KEY_STORE, RESTRICTIONS, TRUST_STORE};
-use super::security::{ClientAuth, Tls};
-use super::{ConfigError, Parser, values};
+use crate::error::ConfigError;
+use crate::parser::Parser;
+use crate::peers::{KEY_STORE, RESTRICTIONS, TRUST_STORE};
+use crate::security::{ClientAuth, Tls};
+use crate::values;
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
-/// Where ZooKeeper's AdminServer listens, and what its commands begin with.
+/// The default port and URL prefix of ZooKeeper's AdminServer.
 const ADMIN_PORT: u16 = 8080;
 const COMMANDS: &str = "/commands";
-/// Where its metrics are.
+/// The default port of ZooKeeper's Prometheus endpoint.
 const METRICS_PORT: u16 = 7000;
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
@@ -24,15 +28,16 @@ const PROVIDER: &str = "metricsProvider.className";
 const METRICS_HOST: &str = "metricsProvider.httpHost";
 const METRICS_HTTP_PORT: &str = "metricsProvider.httpPort";
 const PROCESS: &str = "metricsProvider.exportJvmInfo";
-/// TLS for the AdminServer: alone, or beside what is in the clear; and whether clients must show a certificate.
+/// The AdminServer's TLS keys: TLS only, TLS and plaintext on one port, and mandatory client
+/// certificates.
 const FORCE_TLS: &str = "admin.forceHttps";
 const ALSO_TLS: &str = "admin.portUnification";
 const CLIENT_CERTIFICATES: &str = "admin.needClientAuth";
-/// What the log says, in the form of `RUST_LOG`.
+/// The log filter, in the syntax of `RUST_LOG`.
 const LOG_LEVEL: &str = "logLevel";
 
-/// The keys of this file, for who has misspelt one.
-pub(super) const KEYS: [&str; 12] = [
+/// The keys of this module, for spelling suggestions.
+pub(crate) const KEYS: [&str; 12] = [
     ADMIN_ENABLED,
     ADMIN_HOST,
     ADMIN_SERVER_PORT,
@@ -47,30 +52,34 @@ pub(super) const KEYS: [&str; 12] = [
     PROCESS,
 ];
 
-/// What is served over HTTP, and what the log says.
+/// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Monitoring {
+    /// The AdminServer, unless it is disabled.
     pub admin: Option<AdminServer>,
+    /// The Prometheus endpoint, if it is enabled.
     pub metrics: Option<MetricsServer>,
-    /// It counts more than `RUST_LOG`.
+    /// The log filter (`logLevel`). It overrides `RUST_LOG`.
     pub log_level: Option<String>,
 }
 
-/// ZooKeeper's AdminServer.
+/// The settings of the AdminServer, ZooKeeper's HTTP interface for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminServer {
-    pub place: HttpPlace,
-    /// What the paths of commands begin with.
+    /// The address to listen on.
+    pub address: HttpAddress,
+    /// The URL prefix of the commands (`admin.commandURL`).
     pub commands: String,
-    /// The key and the certificates of its TLS, if it speaks that; and whether it also speaks in the clear then.
+    /// The TLS settings, if TLS is enabled.
     pub tls: Option<Tls>,
-    pub also_clear: bool,
+    /// Whether the port accepts plaintext HTTP even if TLS is enabled.
+    pub allow_plaintext: bool,
 }
 
 impl AdminServer {
-    /// What it speaks, for whoever wants to connect.
+    /// Returns the accepted protocols, for display.
     pub fn protocol(&self) -> &'static str {
-        match (&self.tls, self.also_clear) {
+        match (&self.tls, self.allow_plaintext) {
             (None, _) => "HTTP",
             (Some(_), true) => "HTTP and HTTPS",
             (Some(_), false) => "HTTPS",
@@ -78,46 +87,31 @@ impl AdminServer {
     }
 }
 
-/// Metrics for Prometheus.
+/// The settings of the Prometheus endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsServer {
-    pub place: HttpPlace,
-    /// Whether the figures of the process are told, too.
+    /// The address to listen on.
+    pub address: HttpAddress,
+    /// Whether process metrics are exported too (`metricsProvider.exportJvmInfo`).
     pub process: bool,
 }
 
-/// Where HTTP is served.
+/// The listen address of an HTTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HttpPlace {
-    /// All addresses if `None`.
+pub struct HttpAddress {
+    /// The host to bind to. `None` means all addresses.
     pub host: Option<String>,
+    /// The TCP port.
     pub port: u16,
-    /// Whether the configuration names the port: somebody counts on it then.
-    pub is_named: bool,
-    /// The key that chooses the port.
+    /// Whether the configuration sets the port explicitly, which suggests that a tool depends on it.
+    pub is_explicit: bool,
+    /// The configuration key that sets the port.
     pub key: &'static str,
 }
 
-/// What the file has said.
-#[derive(Default)]
-pub(super) struct Values {
-    without_admin: bool,
-    admin_host: Option<String>,
-    admin_port: Option<u16>,
-    commands: Option<String>,
-    forces_tls: bool,
-    also_tls: bool,
-    client_certificates: bool,
-    log_level: Option<String>,
-    for_prometheus: bool,
-    metrics_host: Option<String>,
-    metrics_port: Option<u16>,
-    without_process: bool,
-}
-
 impl Parser {
-    /// Takes a key of this file. Says whether it is one.
-    pub(super) fn on_monitoring(
+    /// Records a monitoring key. Returns `false` if `key` is not one.
+    pub(crate) fn on_monitoring(
         &mut self,
         line: Option<usize>,
         key: &str,
@@ -130,8 +124,8 @@ impl Parser {
             ADMIN_SERVER_PORT => self.monitoring.admin_port = port(self)?,
             ADMIN_URL => {
                 if !value.starts_with('/') || value.len() < 2 {
-                    let problem = format!("{key}: `{value}` is no path");
-                    return Err(self.error(line, problem, "write one like /commands"));
+                    let problem = format!("{key}: `{value}` is not a URL path");
+                    return Err(self.error(line, problem, "write a path such as /commands"));
                 }
                 self.monitoring.commands = Some(value.trim_end_matches('/').to_owned());
             }
@@ -142,7 +136,7 @@ impl Parser {
             }
             LOG_LEVEL => {
                 if let Err(error) = EnvFilter::try_new(value) {
-                    let problem = format!("{key}: `{value}` cannot be used: {error}");
+                    let problem = format!("{key}: `{value}` is invalid: {error}");
                     return Err(self.error(
                         line,
                         problem,
@@ -160,34 +154,31 @@ impl Parser {
         Ok(true)
     }
 
-    /// What all of it comes to.
-    ///
-    /// # Errors
-    /// If what is said of the AdminServer's TLS cannot be.
-    pub(super) fn finish_monitoring(&self) -> Result<Monitoring, ConfigError> {
+    /// Builds the monitoring settings. Fails if the AdminServer's TLS keys are inconsistent.
+    pub(crate) fn finish_monitoring(&self) -> Result<Monitoring, ConfigError> {
         let values = &self.monitoring;
-        let place = |host: &Option<String>, port: Option<u16>, default, key| HttpPlace {
+        let address = |host: &Option<String>, port: Option<u16>, default, key| HttpAddress {
             host: host.clone(),
             port: port.unwrap_or(default),
-            is_named: port.is_some(),
+            is_explicit: port.is_some(),
             key,
         };
-        let admin = |place: HttpPlace| -> Result<_, ConfigError> {
+        let admin = |address: HttpAddress| -> Result<_, ConfigError> {
             Ok(AdminServer {
-                tls: self.admin_tls(&place)?,
-                also_clear: !values.forces_tls,
-                place,
+                tls: self.admin_tls(&address)?,
+                allow_plaintext: !values.forces_tls,
+                address,
                 commands: values.commands.clone().unwrap_or_else(|| COMMANDS.into()),
             })
         };
-        let admin_place = place(
+        let admin_address = address(
             &values.admin_host,
             values.admin_port,
             ADMIN_PORT,
             ADMIN_SERVER_PORT,
         );
         let metrics = || MetricsServer {
-            place: place(
+            address: address(
                 &values.metrics_host,
                 values.metrics_port,
                 METRICS_PORT,
@@ -196,47 +187,49 @@ impl Parser {
             process: !values.without_process,
         };
         Ok(Monitoring {
-            admin: match values.without_admin {
-                true => None,
-                false => Some(admin(admin_place)?),
+            admin: if values.without_admin {
+                None
+            } else {
+                Some(admin(admin_address)?)
             },
             metrics: values.for_prometheus.then(metrics),
             log_level: values.log_level.clone(),
         })
     }
 
-    /// As in ZooKeeper the AdminServer shows what the server shows to others of its ensemble.
-    fn admin_tls(&self, place: &HttpPlace) -> Result<Option<Tls>, ConfigError> {
+    /// Returns the AdminServer's TLS settings. As in ZooKeeper, it uses the `ssl.quorum`
+    /// certificate.
+    fn admin_tls(&self, address: &HttpAddress) -> Result<Option<Tls>, ConfigError> {
         let values = &self.monitoring;
         if values.client_certificates && !values.forces_tls {
-            let problem =
-                format!("{CLIENT_CERTIFICATES} is true, and who speaks in the clear shows none");
-            let remedy = format!("write {FORCE_TLS}=true, or remove the line");
-            return Err(self.error(None, problem, &remedy));
+            let problem = format!(
+                "{CLIENT_CERTIFICATES} is true, but plaintext clients cannot present a certificate"
+            );
+            let hint = format!("write {FORCE_TLS}=true, or remove the line");
+            return Err(self.error(None, problem, &hint));
         }
         if !values.forces_tls && !values.also_tls {
             return Ok(None);
         }
         let file = |key: &str, what: &str| {
             let named = self.text(key).map(PathBuf::from);
-            let problem = || format!("the AdminServer is to speak TLS, and {key} is not set");
-            named
-                .ok_or_else(|| self.error(None, problem(), &format!("name a PEM file with {what}")))
+            let problem = || format!("TLS is enabled for the AdminServer, but {key} is not set");
+            named.ok_or_else(|| {
+                self.error(None, problem(), &format!("specify a PEM file with {what}"))
+            })
         };
         let key_store = file(KEY_STORE, "a private key and its certificates")?;
-        let (trust_store, client_auth) = match values.client_certificates {
-            true => {
-                let trust_store =
-                    file(TRUST_STORE, "the certificates by which clients are trusted")?;
-                (Some(trust_store), ClientAuth::Need)
-            }
-            false => (None, ClientAuth::None),
+        let (trust_store, client_auth) = if values.client_certificates {
+            let trust_store = file(TRUST_STORE, "the CA certificates for verifying clients")?;
+            (Some(trust_store), ClientAuth::Need)
+        } else {
+            (None, ClientAuth::None)
         };
         let [(protocol, _), (enabled, _), (suites, _)] = RESTRICTIONS;
         Ok(Some(Tls {
-            port: place.port,
-            address: place.host.clone(),
-            family: "ssl.quorum",
+            port: address.port,
+            address: address.host.clone(),
+            key_prefix: "ssl.quorum",
             key_store,
             trust_store,
             client_auth,
@@ -245,7 +238,7 @@ impl Parser {
     }
 }
 
-/// The host that a key names, or `None` for all addresses.
+/// Parses a listen host. Returns `None` for the wildcard address.
 fn address(value: &str) -> Option<String> {
     let host = values::host(value);
     (!values::is_same_host(&host, "")).then_some(host)
@@ -253,8 +246,8 @@ fn address(value: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
     use super::*;
+    use crate::Config;
 
     fn load(more: &str) -> Result<Monitoring, String> {
         let dir = tempfile::tempdir().unwrap();
@@ -268,23 +261,23 @@ mod tests {
     }
 
     #[test]
-    fn the_admin_server_is_there_unless_it_is_switched_off_and_prometheus_if_it_is_asked_for() {
+    fn admin_server_is_on_and_prometheus_is_off_by_default() {
         let Monitoring { admin, metrics, .. } = load("").unwrap();
         let admin = admin.unwrap();
-        assert_eq!((admin.place.port, admin.place.host), (8080, None));
+        assert_eq!((admin.address.port, admin.address.host), (8080, None));
         assert_eq!((admin.commands.as_str(), metrics), ("/commands", None));
         let text =
             format!("admin.enableServer=false\n{PROVIDER}={PROMETHEUS}\n{METRICS_HOST}=::1\n");
         let Monitoring { admin, metrics, .. } = load(&text).unwrap();
-        let place = metrics.unwrap().place;
+        let address = metrics.unwrap().address;
         assert_eq!(
-            (admin, place.port, place.host),
+            (admin, address.port, address.host),
             (None, 7000, Some("::1".to_owned()))
         );
     }
 
     #[test]
-    fn what_only_few_may_see_is_not_served_in_the_clear() {
+    fn restricted_admin_server_is_not_served_in_plaintext() {
         let error = load("admin.needClientAuth=true\n").unwrap_err();
         assert!(error.contains("admin.needClientAuth is true"), "{error}");
         let error = load("admin.forceHttps=true\n").unwrap_err();
@@ -295,7 +288,7 @@ mod tests {
         let files = format!("{KEY_STORE}=own.pem\n{TRUST_STORE}=trusted.pem\n");
         let tls = |more: &str| {
             let admin = load(&format!("{files}{more}")).unwrap().admin.unwrap();
-            (admin.tls.map(|tls| tls.client_auth), admin.also_clear)
+            (admin.tls.map(|tls| tls.client_auth), admin.allow_plaintext)
         };
         assert_eq!(tls(""), (None, true));
         assert_eq!(
@@ -315,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_of_the_log_is_what_rust_log_may_be() {
+    fn log_level_uses_the_syntax_of_rust_log() {
         let level = |text: &str| load(&format!("logLevel={text}\n")).map(|found| found.log_level);
         assert_eq!(level("debug"), Ok(Some("debug".to_owned())));
         assert_eq!(

@@ -1,9 +1,12 @@
-//! The keys that say how servers prove to each other that they belong together, and keep others from reading what they say.
+//! The keys for authentication and encryption between servers.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: start a server that speaks in clear, or believes more than its
-//! configuration allows.
+//! A server never uses plaintext, and never trusts a peer, beyond what its configuration allows. A
+//! key that asks for an unsupported protection is an error.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::{ConfigError, Parser};
+use crate::error::ConfigError;
+use crate::parser::Parser;
 use members::Members;
 use std::fs;
 use std::net::IpAddr;
@@ -11,41 +14,46 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use types::ServerId;
 
-/// How this server speaks with the others.
+/// The settings for traffic between servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
-    /// `None` if everything is said in clear, to anybody at the right address.
-    pub proof: Option<Proof>,
-    /// Whether who proves nothing may speak in clear, as long as not all servers have their keys (`portUnification`).
-    pub also_clear: bool,
-    /// Whether others than these servers may read and forge what they say to each other.
-    pub are_exposed: bool,
-    /// Whether this server listens at all addresses of the machine, whatever its line says (`quorumListenOnAllIPs`).
-    pub everywhere: bool,
+    /// The credentials for encrypted channels. With `None`, traffic is plaintext and a peer is
+    /// identified only by its address.
+    pub credentials: Option<Credentials>,
+    /// Whether unauthenticated plaintext is still accepted while keys are being rolled out
+    /// (`portUnification`).
+    pub allow_plaintext: bool,
+    /// Whether other hosts can read and forge peer traffic: plaintext is allowed, and some peer is
+    /// not on a loopback address.
+    pub is_exposed: bool,
+    /// Whether this server listens on all addresses, regardless of its server line
+    /// (`quorumListenOnAllIPs`).
+    pub listen_on_all_ips: bool,
 }
 
-/// What a server proves itself by, and whom it believes.
+/// The credentials with which servers authenticate each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// A file with secret keys that all servers have (`ensembleKeyFile`).
+pub enum Credentials {
+    /// A file with secret keys that all servers share (`ensembleKeyFile`).
     Secret(PathBuf),
-    /// As for ZooKeeper's `sslQuorum`.
+    /// X.509 certificates, as with ZooKeeper's `sslQuorum`.
     Certificates(Certificates),
 }
 
-/// PEM files.
+/// The PEM files for authenticating peers with certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
-    /// The private key of this server, and its certificates.
+    /// The private key and the certificate chain of this server.
     pub key_store: PathBuf,
-    /// By whom the others are trusted.
+    /// The CA certificates for verifying peers.
     pub trust_store: PathBuf,
-    /// Whether a certificate must name the host of the server that it comes from: of who has begun, and of who answers.
-    pub names: [bool; 2],
+    /// Whether a peer's certificate must match its host name. The first value applies to a peer
+    /// that initiates the handshake, the second to a peer that responds.
+    pub verify_hostnames: [bool; 2],
 }
 
-impl Proof {
-    /// When each of its files was written, as far as that can be seen.
+impl Credentials {
+    /// Returns the modification time of each credential file, or `None` for an inaccessible file.
     pub fn modified(&self) -> Vec<Option<SystemTime>> {
         let files = match self {
             Self::Secret(file) => vec![file],
@@ -55,7 +63,7 @@ impl Proof {
     }
 }
 
-/// When each of these files was written, as far as that can be seen.
+/// Returns the modification time of each file, or `None` for an inaccessible file.
 pub fn modified<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Vec<Option<SystemTime>> {
     let modified = |file: &PathBuf| fs::metadata(file).and_then(|file| file.modified()).ok();
     files.into_iter().map(modified).collect()
@@ -63,11 +71,11 @@ pub fn modified<'a>(files: impl IntoIterator<Item = &'a PathBuf>) -> Vec<Option<
 
 const SECRET: &str = "ensembleKeyFile";
 const TLS: &str = "sslQuorum";
-const ALSO_CLEAR: &str = "portUnification";
-const EVERYWHERE: &str = "quorumListenOnAllIPs";
-const SEVERAL: &str = "multiAddress.enabled";
-pub(super) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
-pub(super) const TRUST_STORE: &str = "ssl.quorum.trustStore.location";
+const ALLOW_PLAINTEXT: &str = "portUnification";
+const LISTEN_ON_ALL_IPS: &str = "quorumListenOnAllIPs";
+const MULTI_ADDRESS: &str = "multiAddress.enabled";
+pub(crate) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
+pub(crate) const TRUST_STORE: &str = "ssl.quorum.trustStore.location";
 const NAMES: &str = "ssl.quorum.hostnameVerification";
 const CLIENT_NAMES: &str = "ssl.quorum.clientHostnameVerification";
 const SASL: [&str; 3] = [
@@ -75,22 +83,22 @@ const SASL: [&str; 3] = [
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",
 ];
-/// Revocation of certificates, by list and by asking.
+/// The keys for certificate revocation checks with CRLs and OCSP.
 const REVOCATION: [&str; 2] = ["ssl.quorum.crl", "ssl.quorum.ocsp"];
-/// What must be among the versions and the ciphers, if some are named.
-pub(super) const RESTRICTIONS: [(&str, &str); 3] = [
+/// The keys that restrict TLS versions and cipher suites, each with the value that it must include.
+pub(crate) const RESTRICTIONS: [(&str, &str); 3] = [
     ("ssl.quorum.protocol", "TLSv1.3"),
     ("ssl.quorum.enabledProtocols", "TLSv1.3"),
     ("ssl.quorum.ciphersuites", "TLS_AES_256_GCM_SHA384"),
 ];
 const CLIENT_AUTH: &str = "ssl.quorum.clientAuth";
 
-pub(super) const KEYS: [&str; 18] = [
-    EVERYWHERE,
-    SEVERAL,
+pub(crate) const KEYS: [&str; 18] = [
+    LISTEN_ON_ALL_IPS,
+    MULTI_ADDRESS,
     SECRET,
     TLS,
-    ALSO_CLEAR,
+    ALLOW_PLAINTEXT,
     KEY_STORE,
     TRUST_STORE,
     NAMES,
@@ -106,8 +114,9 @@ pub(super) const KEYS: [&str; 18] = [
     CLIENT_AUTH,
 ];
 
-/// Keys that nothing is lost without: PEM files have no type and no password, and are read again when they change.
-pub(super) const NOT_NEEDED: [&str; 15] = [
+/// Keys that are safe to ignore. For example, PEM files have no type or password, and are always
+/// reloaded when they change.
+pub(crate) const IGNORED: [&str; 15] = [
     "multiAddress.reachabilityCheckEnabled",
     "multiAddress.reachabilityCheckTimeoutMs",
     "ssl.quorum.keyStore.type",
@@ -125,106 +134,111 @@ pub(super) const NOT_NEEDED: [&str; 15] = [
     "quorum.cnxn.threads.size",
 ];
 
-const MAKE_KEY: &str =
-    "make a key with `keepright keygen FILE`, copy it to all servers, and set ensembleKeyFile=FILE";
+const MAKE_KEY: &str = "create a key with `keepright keygen FILE`, copy it to all servers, and set ensembleKeyFile=FILE";
 
 impl Parser {
-    /// Makes of the keys what they mean together.
-    pub(super) fn finish_peers(
+    /// Builds and validates the peer settings.
+    pub(crate) fn finish_peers(
         &mut self,
         me: ServerId,
         members: Option<&Members>,
     ) -> Result<Peers, ConfigError> {
         for key in SASL {
             if self.flag(key)? {
-                let problem = "SASL between servers is not served".to_owned();
-                let remedy = format!("remove the lines quorum.auth, and {MAKE_KEY}");
-                return Err(self.fault(key, problem, &remedy));
+                let problem = "SASL between servers is not supported".to_owned();
+                let hint = format!("remove the quorum.auth lines, and {MAKE_KEY}");
+                return Err(self.key_error(key, problem, &hint));
             }
         }
-        self.refuse_revocation(REVOCATION)?;
+        self.reject_revocation(REVOCATION)?;
         let has_several = |members: &Members| {
             let mut servers = members.servers().values();
             servers.any(|server| server.addresses.len() > 1)
         };
-        // Several addresses need not be allowed, but may be forbidden.
-        if self.text(SEVERAL).is_some() && !self.flag(SEVERAL)? && members.is_some_and(has_several)
+        // Multiple addresses are allowed by default, but the key can forbid them.
+        if self.text(MULTI_ADDRESS).is_some()
+            && !self.flag(MULTI_ADDRESS)?
+            && members.is_some_and(has_several)
         {
-            let problem = "a server has several addresses, and this forbids it".to_owned();
-            return Err(self.fault(SEVERAL, problem, "remove this line, or the addresses"));
+            let problem = "multiple addresses are disabled, but a server has several".to_owned();
+            return Err(self.key_error(
+                MULTI_ADDRESS,
+                problem,
+                "remove this line, or the extra addresses",
+            ));
         }
-        let (proof, also_clear) = (self.proof()?, self.flag(ALSO_CLEAR)?);
-        let in_clear = match &proof {
+        let (credentials, allow_plaintext) = (self.credentials()?, self.flag(ALLOW_PLAINTEXT)?);
+        let plaintext_warning = match &credentials {
             None => Some((
-                "this server speaks with the others in clear, and believes whoever has their address",
+                "peer traffic is sent in plaintext, and peers are identified only by their addresses",
                 MAKE_KEY,
             )),
-            Some(_) if also_clear => Some((
-                "who proves nothing may speak in clear with this server (portUnification)",
+            Some(_) if allow_plaintext => Some((
+                "unauthenticated peers may connect in plaintext (portUnification)",
                 "remove that line when all servers have their keys",
             )),
             Some(_) => None,
         };
         let others = members.map(Members::servers).into_iter().flatten();
         let mut others = others.filter(|(id, _)| **id != me);
-        let in_clear = in_clear.filter(|_| others.any(|(_, at)| !is_loopback(&at.peer().host)));
-        if let Some((what, remedy)) = in_clear {
-            self.warnings.push(format!("{what}; {remedy}"));
+        let plaintext_warning =
+            plaintext_warning.filter(|_| others.any(|(_, at)| !is_loopback(&at.peer().host)));
+        if let Some((what, hint)) = plaintext_warning {
+            self.warnings.push(format!("{what}; {hint}"));
         }
         Ok(Peers {
-            proof,
-            also_clear,
-            are_exposed: in_clear.is_some(),
-            everywhere: self.flag(EVERYWHERE)?,
+            credentials,
+            allow_plaintext,
+            is_exposed: plaintext_warning.is_some(),
+            listen_on_all_ips: self.flag(LISTEN_ON_ALL_IPS)?,
         })
     }
 
-    fn proof(&self) -> Result<Option<Proof>, ConfigError> {
+    fn credentials(&self) -> Result<Option<Credentials>, ConfigError> {
         let secret = self.text(SECRET).map(PathBuf::from);
         if !self.flag(TLS)? {
-            return Ok(secret.map(Proof::Secret));
+            return Ok(secret.map(Credentials::Secret));
         }
         if secret.is_some() {
-            let problem = "servers prove themselves either by a key or by certificates".to_owned();
-            let remedy = format!("remove this line or {TLS}=true");
-            return Err(self.fault(SECRET, problem, &remedy));
+            let problem =
+                "servers authenticate either with a key or with certificates, not both".to_owned();
+            let hint = format!("remove this line or {TLS}=true");
+            return Err(self.key_error(SECRET, problem, &hint));
         }
         let file = |key: &str, what: &str| {
             let named = self.text(key).map(PathBuf::from);
             named.ok_or_else(|| {
                 let problem = format!("{key} is not set");
-                self.fault(TLS, problem, &format!("name a PEM file with {what}"))
+                self.key_error(TLS, problem, &format!("specify a PEM file with {what}"))
             })
         };
         let key_store = file(
             KEY_STORE,
             "the private key of this server and its certificates",
         )?;
-        let trust_store = file(
-            TRUST_STORE,
-            "the certificates by which the others are trusted",
-        )?;
+        let trust_store = file(TRUST_STORE, "the CA certificates for verifying peers")?;
         for (key, needed) in RESTRICTIONS {
             if let Some(text) = self.text(key)
                 && !text.split(',').any(|one| one.trim() == needed)
             {
-                let problem = format!("servers speak {needed} with each other, which is not there");
-                return Err(self.fault(key, problem, "add it, or remove the line"));
+                let problem =
+                    format!("the list lacks {needed}, which servers use between each other");
+                return Err(self.key_error(key, problem, "add it, or remove the line"));
             }
         }
         if let Some(asked) = self.text(CLIENT_AUTH)
             && !asked.eq_ignore_ascii_case("need")
         {
-            let problem = format!("`{asked}`: a server has to prove who it is");
-            return Err(self.fault(CLIENT_AUTH, problem, "write need, or remove the line"));
+            let problem = format!("`{asked}` is not supported, because peers must authenticate");
+            return Err(self.key_error(CLIENT_AUTH, problem, "write need, or remove the line"));
         }
-        // Both are true unless it is said otherwise.
+        // Both keys default to true.
         let is_on = |key: &str| Ok(self.text(key).is_none() || self.flag(key)?);
-        let names = is_on(NAMES)?;
-        Ok(Some(Proof::Certificates(Certificates {
+        let verify_hostnames = is_on(NAMES)?;
+        Ok(Some(Credentials::Certificates(Certificates {
             key_store,
             trust_store,
-            names: [names && is_on(CLIENT_NAMES)?, names],
+            verify_hostnames: [verify_hostnames && is_on(CLIENT_NAMES)?, verify_hostnames],
         })))
     }
 }

@@ -1,21 +1,25 @@
-//! The syntax of a configuration file: `java.util.Properties`, as ZooKeeper reads `zoo.cfg`.
+//! Parses the `java.util.Properties` syntax, in which ZooKeeper reads `zoo.cfg`.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". What it must never do: fail. Every text is a list of
-//! properties; what they mean is for the caller to judge.
+//! Parsing never fails, because every text is a valid list of properties. The caller validates the
+//! keys and values.
+//!
+//! Spec: `spec/6-server.md`.
 
-/// One property and the line (from 1) on which it starts.
+/// One key and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
+    /// The line on which the property starts, counted from 1.
     pub line: usize,
+    /// The unescaped key.
     pub key: String,
-    /// Without the white space around it.
+    /// The unescaped value, without surrounding whitespace.
     pub value: String,
 }
 
-/// The properties of a text, in order.
+/// Returns the properties in `text`, in order.
 pub fn parse(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
-    // A carriage return ends a line as well, alone or before a newline.
+    // A carriage return also ends a line, alone or before a newline.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.lines().enumerate();
     while let Some((index, first)) = lines.next() {
@@ -96,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_blank_lines_are_no_properties() {
+    fn comments_and_blank_lines_are_skipped() {
         assert_eq!(pairs("# a=1\n\n   ! b=2\n \t\n"), []);
     }
 
@@ -134,12 +138,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_is_a_list_of_properties(text in "\\PC*|[a-z=: \\\\\n#!\t]*") {
+        fn parser_never_panics(text in "\\PC*|[a-z=: \\\\\n#!\t]*") {
             parse(&text);
         }
 
         #[test]
-        fn what_is_written_plainly_is_read_back(
+        fn simple_properties_round_trip(
             entries in prop::collection::vec(("[a-zA-Z0-9._]{1,12}", "[a-zA-Z0-9/.;:-]{0,20}"), 0..10),
         ) {
             let text: String = entries.iter().map(|(k, v)| format!("  {k} = {v}  \n# {v}\n\n")).collect();

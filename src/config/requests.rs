@@ -1,15 +1,18 @@
-//! The keys that concern the service: what clients may ask for, and how much.
+//! The keys that enable features of the service and limit client requests.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". Most of them are Java system properties in ZooKeeper; here they
-//! stand in the file as well. What this must never do: take a value for another one than ZooKeeper does.
+//! In ZooKeeper, most of them are Java system properties. keepright also accepts them in the file,
+//! and gives each value the same meaning as ZooKeeper does.
+//!
+//! Spec: `spec/6-server.md`.
 
 use jute::Dialect;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The keys that are `true` or `false`; all but [`STANDALONE_ENABLED`] and [`DIGESTS`] are false if nothing is said.
-pub(super) const SWITCHES: [&str; 11] = [
+/// The boolean keys. [`STANDALONE_ENABLED`] and [`DIGESTS`] default to true, and the others to
+/// false.
+pub(crate) const SWITCHES: [&str; 11] = [
     AUDIT,
     "extendedTypesEnabled",
     "enforceQuota",
@@ -23,72 +26,82 @@ pub(super) const SWITCHES: [&str; 11] = [
     KEEPER_OPERATIONS,
 ];
 
-/// The key that is `true` if clients of ClickHouse Keeper are served as such.
+/// If `true`, clients may use ClickHouse Keeper's extensions.
 const KEEPER_OPERATIONS: &str = "keeper.operations";
 
-/// The key that is `true` if it is to be recorded who changes what.
-pub(super) const AUDIT: &str = "audit.enable";
+/// If `true`, the server writes an audit log of changes.
+pub(crate) const AUDIT: &str = "audit.enable";
 
-/// The key that is `false` if digests of the tree are neither written nor compared.
+/// If `false`, tree digests are neither written nor verified.
 const DIGESTS: &str = "digest.enabled";
 
-/// The key that is `false` if a server without peers is still one of an ensemble, to which others may be added.
+/// If `false`, a server without peers runs as a one-member ensemble that others can join.
 const STANDALONE_ENABLED: &str = "standaloneEnabled";
 
-/// The key that is `no` if a leader is to serve no clients.
-pub(super) const LEADER_SERVES: &str = "leaderServes";
+/// If `no`, the leader serves no clients.
+pub(crate) const LEADER_SERVES: &str = "leaderServes";
 
-/// The key that is `yes` if access control lists do not count.
+/// The key that disables ACL checks if its value is `yes_or_no`.
 pub const SKIP_ACL: &str = "skipACL";
 
-/// How long a client may take to ask for a session, in milliseconds.
-const SILENCE: &str = "nio.sessionlessCnxnTimeout";
+/// The time in milliseconds within which a new connection must request a session.
+const SESSIONLESS_TIMEOUT: &str = "nio.sessionlessCnxnTimeout";
 
-/// The keys that hold a number, and the range that makes sense.
-pub(super) const NUMBERS: [(&str, u64, u64); 4] = [
-    (SILENCE, 1, i32::MAX as u64),
+/// The numeric keys, each with its minimum and maximum.
+pub(crate) const NUMBERS: [(&str, u64, u64); 4] = [
+    (SESSIONLESS_TIMEOUT, 1, i32::MAX as u64),
     ("znode.container.checkIntervalMs", 1, i32::MAX as u64),
     ("znode.container.maxPerMinute", 1, u32::MAX as u64),
     ("znode.container.maxNeverUsedIntervalMs", 0, i64::MAX as u64),
 ];
 
-/// The key that says how large a request may be, and the range that makes sense.
-pub(super) const MAX_REQUEST: &str = "jute.maxbuffer";
-pub(super) const REQUEST_BYTES: RangeInclusive<u64> = 1 << 10..=i32::MAX as u64;
+/// The key for the maximum request size, and its valid range.
+pub(crate) const MAX_REQUEST: &str = "jute.maxbuffer";
+pub(crate) const REQUEST_BYTES: RangeInclusive<u64> = 1 << 10..=i32::MAX as u64;
 
-/// What the service is told; the names are those of [`service::Config`].
+/// The features and limits of the service. Most fields correspond to those of [`service::Config`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceOptions {
+    /// Whether clients may create TTL znodes (`extendedTypesEnabled`).
     pub extended_types: bool,
+    /// The interval between checks for expired container and TTL znodes
+    /// (`znode.container.checkIntervalMs`).
     pub container_check_ms: i64,
+    /// The maximum number of such znodes to delete per minute (`znode.container.maxPerMinute`).
     pub containers_per_minute: u32,
+    /// The age at which a container that never had a child is deleted. 0 means never.
     pub container_never_used_ms: i64,
+    /// Whether writes that exceed a hard quota are rejected (`enforceQuota`).
     pub enforce_quota: bool,
+    /// Whether reads are ordered through the quorum, which makes them linearizable
+    /// (`readsThroughQuorum`).
     pub reads_through_quorum: bool,
-    /// Whether clients are served by a server that leads others.
+    /// Whether the leader of an ensemble serves clients (`leaderServes`).
     pub leader_serves: bool,
-    /// Whether sessions are one server's alone, and whether they may become the ensemble's.
+    /// Whether new sessions are known only to the server that creates them (`localSessionsEnabled`).
     pub local_sessions: bool,
+    /// Whether a local session may be upgraded to a global one (`localSessionsUpgradingEnabled`).
     pub local_sessions_upgrading: bool,
-    /// Whether every client may do everything, whatever the access control lists say (`skipACL`).
+    /// Whether ACL checks are disabled (`skipACL`).
     pub skip_acl: bool,
-    /// Whether clients may replace the members of the ensemble.
+    /// Whether clients may change the members of the ensemble (`reconfigEnabled`).
     pub reconfig: bool,
-    /// Whether an ensemble of one server is none.
+    /// Whether a single server runs standalone instead of as a one-member ensemble
+    /// (`standaloneEnabled`).
     pub standalone: bool,
-    /// Whether digests of the tree are written and compared (`digest.enabled`).
+    /// Whether tree digests are written and verified (`digest.enabled`).
     pub digests: bool,
-    /// Whether clients may ask for ClickHouse Keeper's operations (`keeper.operations`).
+    /// Whether clients may use ClickHouse Keeper's operations (`keeper.operations`).
     pub keeper_operations: bool,
-    /// The largest request that is taken, in bytes (`jute.maxbuffer`).
+    /// The maximum size of a request, in bytes (`jute.maxbuffer`).
     pub max_request: usize,
-    /// How long a connection may last without a session.
-    pub silence: Duration,
+    /// The time within which a new connection must request a session (`nio.sessionlessCnxnTimeout`).
+    pub sessionless_timeout: Duration,
 }
 
 impl ServiceOptions {
-    /// What the file says, by key.
-    pub(super) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
+    /// Builds the options from the parsed values, with defaults for missing keys.
+    pub(crate) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
         let value = |key: &str, default: u64| values.get(key).copied().unwrap_or(default);
         let switch = |key| value(key, 0) == 1;
         Self {
@@ -104,25 +117,26 @@ impl ServiceOptions {
             standalone: standalone_enabled(values),
             digests: value(DIGESTS, 1) == 1,
             keeper_operations: switch(KEEPER_OPERATIONS),
-            // As in ZooKeeper, any other word than `no` is yes.
+            // As in ZooKeeper, the leader serves clients unless the value is `no`.
             leader_serves: value(LEADER_SERVES, 1) == 1,
             skip_acl: switch(SKIP_ACL),
             max_request: value(MAX_REQUEST, 0xf_ffff) as usize,
-            silence: Duration::from_millis(value(SILENCE, 10_000)),
+            sessionless_timeout: Duration::from_millis(value(SESSIONLESS_TIMEOUT, 10_000)),
         }
     }
 
-    /// Which opcodes clients may use.
+    /// Returns the set of opcodes that clients may use.
     pub fn dialect(&self) -> Dialect {
-        match self.keeper_operations {
-            false => Dialect::ZooKeeper,
-            true => Dialect::Keeper,
+        if self.keeper_operations {
+            Dialect::Keeper
+        } else {
+            Dialect::ZooKeeper
         }
     }
 
-    /// Tells the service.
-    pub fn tell(&self, config: service::Config) -> service::Config {
-        let stands_alone = config.members.is_none();
+    /// Returns `config` with these options applied.
+    pub fn apply_to(&self, config: service::Config) -> service::Config {
+        let is_standalone = config.members.is_none();
         service::Config {
             extended_types: self.extended_types,
             container_check_ms: self.container_check_ms,
@@ -130,9 +144,9 @@ impl ServiceOptions {
             container_never_used_ms: self.container_never_used_ms,
             enforce_quota: self.enforce_quota,
             reads_through_quorum: self.reads_through_quorum,
-            // To a server that stands alone these mean nothing, as in ZooKeeper.
-            leader_serves: self.leader_serves || stands_alone,
-            local_sessions: self.local_sessions && !stands_alone,
+            // As in ZooKeeper, a standalone server ignores these two options.
+            leader_serves: self.leader_serves || is_standalone,
+            local_sessions: self.local_sessions && !is_standalone,
             local_sessions_upgrading: self.local_sessions_upgrading,
             reconfig: self.reconfig,
             standalone: self.standalone,
@@ -143,8 +157,8 @@ impl ServiceOptions {
     }
 }
 
-/// Whether a server whose file names no peers stands alone.
-pub(super) fn standalone_enabled(values: &BTreeMap<&'static str, u64>) -> bool {
+/// Returns the value of `standaloneEnabled`, which defaults to true.
+pub(crate) fn standalone_enabled(values: &BTreeMap<&'static str, u64>) -> bool {
     values
         .get(STANDALONE_ENABLED)
         .is_none_or(|value| *value == 1)

@@ -1,15 +1,18 @@
-//! Keys of ZooKeeper that forbid or record something, and that this server does not serve: if they ask for anything, it does not start.
+//! ZooKeeper keys that restrict or record something and that keepright does not support.
 //!
-//! Spec: `spec/6-server.md`, "Configuration"; the list of all such keys is `docs/src/reference/restrictions.md`. What it must never do:
-//! let a server start that allows what its file forbids.
+//! If such a key is in effect, loading fails. Ignoring it would start a server that allows what its
+//! configuration forbids.
+//!
+//! Spec: `spec/6-server.md`. `docs/src/reference/restrictions.md` lists all restricting keys.
 
-use super::{ConfigError, Parser};
+use crate::error::ConfigError;
+use crate::parser::Parser;
 
-/// A key, and the values that ask for nothing.
+/// An unsupported key, and the values with which it has no effect.
 struct Restriction {
     key: &'static str,
     harmless: &'static [&'static str],
-    /// What does the same here, or what is left to do.
+    /// The advice in the error message.
     instead: &'static str,
 }
 
@@ -25,35 +28,36 @@ const fn restriction(
     }
 }
 
-const NO_SUPPLIER: &str = "remove the line, and name files in ssl.keyStore.location and the like";
+const NO_SUPPLIER: &str =
+    "remove the line, and specify PEM files in ssl.keyStore.location and the related keys";
 
 const RESTRICTIONS: [Restriction; 9] = [
     restriction(
         "audit.impl.class",
         &["org.apache.zookeeper.audit.Slf4jAuditLogger"],
-        "remove the line: the records are in the log of this process",
+        "remove the line: audit records are written to the server's log",
     ),
     restriction(
         "fips-mode",
         &["false"],
-        "remove the line: no module here has been validated for FIPS 140",
+        "remove the line: keepright has no FIPS 140 validated module",
     ),
     restriction(
         "netty.server.outstandingHandshake.limit",
         &["-1"],
-        "remove the line: connection_throttle_tokens limits how many clients connect at a time",
+        "remove the line, and use connection_throttle_tokens to limit the rate of new connections",
     ),
     restriction("ssl.context.supplier.class", &[], NO_SUPPLIER),
     restriction("ssl.quorum.context.supplier.class", &[], NO_SUPPLIER),
     restriction(
         "ssl.authProvider",
         &["x509"],
-        "remove the line: certificates prove identities of the scheme x509",
+        "remove the line: client certificates always use the scheme x509",
     ),
     restriction(
         "ssl.clientHostnameVerification",
         &["false"],
-        "remove the line: the names in clients' certificates are not compared with their addresses here",
+        "remove the line: keepright does not compare client certificates with client addresses",
     ),
     restriction(
         "messageTracker.Enabled",
@@ -63,16 +67,14 @@ const RESTRICTIONS: [Restriction; 9] = [
     restriction(
         "pathStats.enabled",
         &["false"],
-        "remove the line: requests are not counted by path here",
+        "remove the line: keepright does not count requests by path",
     ),
 ];
 
 impl Parser {
-    /// Says whether a key is one of this file.
-    ///
-    /// # Errors
-    /// If it asks for what is not done here.
-    pub(super) fn on_restriction(
+    /// Checks a restricting key. Returns `false` if `key` is not one, and fails if its value asks
+    /// for an unsupported feature.
+    pub(crate) fn on_restriction(
         &self,
         line: Option<usize>,
         key: &str,
@@ -85,7 +87,7 @@ impl Parser {
         if value.is_empty() || harmless.any(|word| word.eq_ignore_ascii_case(value)) {
             return Ok(true);
         }
-        let problem = format!("{key}: `{value}` is not served");
+        let problem = format!("{key}: `{value}` is not supported");
         Err(self.error(line, problem, known.instead))
     }
 }

@@ -1,82 +1,83 @@
-//! The keys that say who clients may be, how they prove it, and how their connections are encrypted.
+//! The keys for client authentication and client TLS.
 //!
-//! Spec: `spec/6-server.md`, "Authentication" and "TLS". What it must never do: start a server that
-//! protects less than its configuration asks for.
+//! A server never starts with less protection than its configuration asks for.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::jaas::{self, Users};
-use super::{ConfigError, Parser, peers, values};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::error::ConfigError;
+use crate::jaas::{self, Users};
+use crate::parser::{Parser, RawValue};
+use crate::{peers, values};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-/// How clients are told apart, and what they must have proved.
+/// The authentication and TLS settings for clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
-    /// The digest id `user:hash` whose owner may do everything.
+    /// The digest id (`user:hash`) of the superuser, who bypasses ACLs.
     pub super_digest: Option<String>,
-    /// The subject of the certificate whose owner may do everything.
+    /// The certificate subject of the superuser.
     pub super_subject: Option<String>,
-    /// The user of SASL who may do everything.
+    /// The SASL user name of the superuser.
     pub super_user: Option<String>,
-    /// Who may authenticate by SASL; empty if nobody can.
+    /// The users who can authenticate with SASL. Empty if SASL authentication is not configured.
     pub sasl_users: Users,
-    /// Whether access control lists may name SASL users.
+    /// Whether ACLs may use the scheme `sasl`.
     pub sasl: bool,
-    /// Whether the scheme `digest` is switched off.
+    /// Whether the scheme `digest` is disabled.
     pub no_digest: bool,
-    /// What the ensemble is called, for clients that say which one they look for; none if no client can say that.
+    /// The names of the ensemble, against which a client can check that it reached the right one
+    /// (`ensembleAuthName`). `None` if the scheme `ensemble` is disabled.
     pub ensemble: Option<BTreeSet<String>>,
-    /// Whether a client may stay whom SASL has refused.
+    /// Whether a client stays connected after its SASL authentication fails
+    /// (`allowSaslFailedClients`).
     pub allow_sasl_failed: bool,
-    /// A client must have proved an identity of one of these schemes; all are served if it is empty.
+    /// A client must authenticate with one of these schemes. If the set is empty, authentication is
+    /// optional.
     pub enforced: BTreeSet<String>,
-    /// The port for TLS, if there is one.
+    /// The secure client port, if there is one.
     pub tls: Option<Tls>,
 }
 
-/// A port that speaks TLS: that of clients, or the AdminServer's.
+/// The settings of a TLS port: the secure client port or the AdminServer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
+    /// The TCP port.
     pub port: u16,
-    /// The address to which it is bound; all if `None`.
+    /// The address to bind to. `None` means all addresses.
     pub address: Option<String>,
-    /// What the keys begin with that say the rest: `ssl`, or `ssl.quorum`.
-    pub family: &'static str,
-    /// The private key and the chain of certificates, as PEM.
+    /// The prefix of the configuration keys for this port, `ssl` or `ssl.quorum`. Used in errors.
+    pub key_prefix: &'static str,
+    /// The PEM file with the private key and the certificate chain.
     pub key_store: PathBuf,
-    /// The certificates of the authorities that clients are trusted by, as PEM.
+    /// The PEM file with the CA certificates for verifying clients.
     pub trust_store: Option<PathBuf>,
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
-    pub offered: Offered,
+    /// The enabled protocol versions and cipher suites.
+    pub offered: TlsProtocols,
 }
 
-/// The versions and the cipher suites of TLS that clients may use, by Java's names; all that are served if none is named.
+/// The enabled TLS versions and cipher suites, by their Java names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Offered {
+pub struct TlsProtocols {
+    /// The protocol versions, such as `TLSv1.3`. An empty list enables all supported versions.
     pub versions: Vec<String>,
+    /// The cipher suites. An empty list enables all supported suites.
     pub suites: Vec<String>,
 }
 
-/// Whether clients must show a certificate.
+/// The policy for client certificates (`ssl.clientAuth`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked.
+    /// The server does not request a certificate.
     None,
-    /// They are asked, and what they show must be trusted.
+    /// A certificate is optional. If a client presents one, it must be trusted.
     Want,
+    /// Every client must present a trusted certificate.
     Need,
 }
-
-/// A value as it stands in the configuration.
-#[derive(Clone, Debug)]
-pub(super) struct Value {
-    file: PathBuf,
-    line: Option<usize>,
-    text: String,
-}
-
-/// The values of the keys of this file.
-pub(super) type Values = BTreeMap<String, Value>;
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
@@ -96,15 +97,15 @@ const SECURE_ADDRESS: &str = "secureClientPortAddress";
 const KEY_STORE: &str = "ssl.keyStore.location";
 const TRUST_STORE: &str = "ssl.trustStore.location";
 const CLIENT_AUTH: &str = "ssl.clientAuth";
-/// The versions that clients may use; the second counts if the first is not there.
+/// The keys for the enabled TLS versions. The second applies only if the first is not set.
 const VERSIONS: [&str; 2] = ["ssl.enabledProtocols", "ssl.protocol"];
 const SUITES: &str = "ssl.ciphersuites";
-/// What a server without a leader does for clients.
-pub(super) const READ_ONLY_MODE: &str = "readonlymode.enabled";
-/// Revocation of certificates, by list and by asking.
+/// If `true`, a server without a leader serves reads.
+pub(crate) const READ_ONLY_MODE: &str = "readonlymode.enabled";
+/// The keys for certificate revocation checks with CRLs and OCSP.
 const REVOCATION: [&str; 2] = ["ssl.crl", "ssl.ocsp"];
 
-pub(super) const KEYS: [&str; 24] = [
+pub(crate) const KEYS: [&str; 24] = [
     READ_ONLY_MODE,
     SUPER_DIGEST,
     DIGEST_ALGORITHM,
@@ -131,10 +132,11 @@ pub(super) const KEYS: [&str; 24] = [
     REVOCATION[1],
 ];
 
-/// Keys that a PEM file has no use for: nothing is lost without them.
-const NOT_NEEDED: [&str; 11] = [
+/// Keys that are safe to ignore, for example because PEM files have no type or password.
+const IGNORED: [&str; 11] = [
     "serverCnxnFactory",
-    // No name is looked up for an address, names are compared by clients, and no client speaks in clear where TLS is spoken.
+    // The server does no reverse DNS lookups, host names are verified by clients, and a TLS port
+    // never accepts plaintext.
     "ssl.allowReverseDnsLookup",
     "ssl.hostnameVerification",
     "ssl.handshakeDetectionTimeoutMillis",
@@ -150,7 +152,7 @@ const NOT_NEEDED: [&str; 11] = [
 const PROVIDER: &str = "authProvider.";
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 const ENSEMBLE_PROVIDER: &str = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
-/// Classes that are served without being asked for.
+/// The providers that are always enabled.
 const BUILT_IN: [&str; 3] = [
     "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
     "org.apache.zookeeper.server.auth.IPAuthenticationProvider",
@@ -158,24 +160,24 @@ const BUILT_IN: [&str; 3] = [
 ];
 
 impl Parser {
-    /// Takes a key of this file; says whether it is one.
-    pub(super) fn on_security(&mut self, line: Option<usize>, key: &str, text: &str) -> bool {
+    /// Records a client or peer security key. Returns `false` if `key` is not one.
+    pub(crate) fn on_security(&mut self, line: Option<usize>, key: &str, text: &str) -> bool {
         let is_ours =
             KEYS.contains(&key) || peers::KEYS.contains(&key) || key.starts_with(PROVIDER);
         if is_ours {
-            let value = Value {
+            let value = RawValue {
                 file: self.file.clone(),
                 line,
                 text: text.trim().to_owned(),
             };
             self.security.insert(key.to_owned(), value);
         }
-        is_ours || NOT_NEEDED.contains(&key) || peers::NOT_NEEDED.contains(&key)
+        is_ours || IGNORED.contains(&key) || peers::IGNORED.contains(&key)
     }
 
-    /// Makes of the keys what they mean together.
-    pub(super) fn finish_security(&mut self) -> Result<Security, ConfigError> {
-        self.refuse_revocation(REVOCATION)?;
+    /// Builds and validates the client security settings.
+    pub(crate) fn finish_security(&mut self) -> Result<Security, ConfigError> {
+        self.reject_revocation(REVOCATION)?;
         let mut security = Security {
             super_digest: self.text(SUPER_DIGEST),
             super_subject: self.text(SUPER_SUBJECT),
@@ -191,33 +193,38 @@ impl Parser {
         if let Some(value) = self.security.get(DIGEST_ALGORITHM)
             && !matches!(value.text.to_ascii_uppercase().as_str(), "SHA1" | "SHA-1")
         {
-            let problem = format!("`{}` is not served", value.text);
-            return Err(self.fault(DIGEST_ALGORITHM, problem, "write SHA1, or remove the line"));
+            let problem = format!("`{}` is not supported", value.text);
+            return Err(self.key_error(
+                DIGEST_ALGORITHM,
+                problem,
+                "write SHA1, or remove the line",
+            ));
         }
         security.sasl = self.sasl_provider()? || !security.sasl_users.is_empty();
         security.enforced = self.enforced(&security)?;
         Ok(security)
     }
 
-    /// Whether the provider of SASL is named. A provider that is not known here would have to check
-    /// something that nobody checks.
+    /// Returns whether the SASL provider is configured. Fails on an unknown provider, because the
+    /// checks that it performs would be skipped.
     fn sasl_provider(&self) -> Result<bool, ConfigError> {
         let mut named = false;
         let providers = self.security.iter();
         for (key, value) in providers.filter(|(key, _)| key.starts_with(PROVIDER)) {
             named |= value.text == SASL_PROVIDER;
-            // A template that was given nothing leaves an empty value, which asks for nobody.
+            // A template with an unset variable leaves an empty value, which selects no provider.
             let asked = [SASL_PROVIDER, ENSEMBLE_PROVIDER, ""];
             if ![&asked[..], &BUILT_IN].concat().contains(&&*value.text) {
-                let problem = format!("there is no provider `{}` here", value.text);
-                let remedy = "remove the line; world, digest, ip, x509 and sasl are served";
-                return Err(self.fault(key, problem, remedy));
+                let problem = format!("the provider `{}` is not supported", value.text);
+                let hint =
+                    "remove the line; the supported schemes are world, digest, ip, x509 and sasl";
+                return Err(self.key_error(key, problem, hint));
             }
         }
         Ok(named)
     }
 
-    /// A name counts without the provider, too: whoever writes one wants it to be looked at.
+    /// Returns the ensemble's names. Setting a name enables the check even without the provider.
     fn ensemble_names(&self) -> Option<BTreeSet<String>> {
         let mut values = self.security.iter();
         let is_asked =
@@ -237,9 +244,9 @@ impl Parser {
             (REQUIRE_SASL, "sasl".to_owned())
         } else if self.flag(ENFORCE)? {
             let schemes = self.text(ENFORCE_SCHEMES).ok_or_else(|| {
-                let problem = "it is true, and no scheme is named".to_owned();
-                let remedy = format!("add a line {ENFORCE_SCHEMES}=sasl,x509 or the like");
-                self.fault(ENFORCE, problem, &remedy)
+                let problem = "authentication is enforced, but no scheme is specified".to_owned();
+                let hint = format!("add a line such as {ENFORCE_SCHEMES}=sasl,x509");
+                self.key_error(ENFORCE, problem, &hint)
             })?;
             (ENFORCE_SCHEMES, schemes)
         } else {
@@ -247,20 +254,18 @@ impl Parser {
         };
         let schemes: BTreeSet<String> = schemes.split(',').map(|s| s.trim().to_owned()).collect();
         for scheme in &schemes {
-            let remedy = match scheme.as_str() {
+            let hint = match scheme.as_str() {
                 "ip" => continue,
                 "digest" if !security.no_digest => continue,
-                "digest" => "do not switch it off by DigestAuthenticationProvider.enabled",
+                "digest" => "do not disable it with DigestAuthenticationProvider.enabled",
                 "sasl" if !security.sasl_users.is_empty() => continue,
-                "sasl" => {
-                    "name a file with users in java.security.auth.login.config, or nobody could connect"
-                }
+                "sasl" => "set java.security.auth.login.config to a file with users",
                 "x509" if security.asks_certificates() => continue,
                 "x509" => "set secureClientPort, and ssl.clientAuth to want or need",
-                _ => "name some of digest, ip, sasl and x509",
+                _ => "choose from digest, ip, sasl and x509",
             };
-            let problem = format!("nobody can prove an identity of the scheme `{scheme}`");
-            return Err(self.fault(key, problem, remedy));
+            let problem = format!("no client can authenticate with the scheme `{scheme}`");
+            return Err(self.key_error(key, problem, hint));
         }
         Ok(schemes)
     }
@@ -271,26 +276,26 @@ impl Parser {
         };
         let text = fs::read_to_string(&file).map_err(|error| {
             let problem = format!("{file} cannot be read: {error}");
-            self.fault(JAAS_FILE, problem, "name a file that can be read")
+            self.key_error(JAAS_FILE, problem, "specify a readable file")
         })?;
         let section = self.text(JAAS_SECTION).unwrap_or("Server".into());
-        let users = jaas::users(&text, &section).map_err(|(line, problem)| ConfigError {
+        let users = jaas::users(&text, &section).map_err(|error| ConfigError {
             file: file.clone().into(),
-            line: Some(line),
-            problem,
-            remedy: format!(
+            line: Some(error.line),
+            problem: error.problem.to_owned(),
+            hint: format!(
                 "write {section} {{ org.apache.zookeeper.server.auth.DigestLoginModule required \
                  user_NAME=\"password\"; }};"
             ),
         })?;
-        // As in ZooKeeper: a file without the section is a server without SASL.
+        // As in ZooKeeper, SASL is disabled if the file has no server section.
         let Some(mut users) = users else {
             return Ok(Users::new());
         };
         if users.is_empty() {
             let problem = format!("section {section} of {file} has no user_NAME=\"password\"");
-            let remedy = "use DigestLoginModule: Kerberos is not served";
-            return Err(self.fault(JAAS_FILE, problem, remedy));
+            let hint = "use DigestLoginModule; Kerberos is not supported";
+            return Err(self.key_error(JAAS_FILE, problem, hint));
         }
         if let Some(password) = self.text(SUPER_PASSWORD)
             && let Some(user) = users.get_mut("super")
@@ -306,20 +311,20 @@ impl Parser {
                 None => Ok(None),
                 Some(_) => {
                     let problem =
-                        "there is an address for clients with TLS, and no port".to_owned();
-                    let remedy = format!("add a line {SECURE_PORT}=2281, or remove this one");
-                    Err(self.fault(SECURE_ADDRESS, problem, &remedy))
+                        "the secure client port has an address but no port number".to_owned();
+                    let hint = format!("add a line {SECURE_PORT}=2281, or remove this one");
+                    Err(self.key_error(SECURE_ADDRESS, problem, &hint))
                 }
             };
         };
         let port = value.text.parse::<u16>().map_err(|_| {
             let problem = format!("`{}` is not a port", value.text);
-            self.fault(SECURE_PORT, problem, "write a number from 1 to 65535")
+            self.key_error(SECURE_PORT, problem, "write a number from 1 to 65535")
         })?;
         let key_store = self.text(KEY_STORE).ok_or_else(|| {
-            let problem = "there is no key for it".to_owned();
-            let remedy = format!("name a PEM file with key and certificates in {KEY_STORE}");
-            self.fault(SECURE_PORT, problem, &remedy)
+            let problem = "no private key is configured".to_owned();
+            let hint = format!("set {KEY_STORE} to a PEM file with the key and its certificates");
+            self.key_error(SECURE_PORT, problem, &hint)
         })?;
         let trust_store = self.text(TRUST_STORE).map(PathBuf::from);
         let asked = self.text(CLIENT_AUTH).map(|text| text.to_ascii_lowercase());
@@ -328,21 +333,21 @@ impl Parser {
             Some("want") => ClientAuth::Want,
             Some("need") | None => ClientAuth::Need,
             Some(other) => {
-                let problem = format!("`{other}` cannot be used");
-                return Err(self.fault(CLIENT_AUTH, problem, "write none, want or need"));
+                let problem = format!("`{other}` is invalid");
+                return Err(self.key_error(CLIENT_AUTH, problem, "write none, want or need"));
             }
         };
         if trust_store.is_none() && client_auth != ClientAuth::None {
-            let problem = "there is nothing to check the certificates of clients by".to_owned();
-            let remedy =
-                format!("name a PEM file in {TRUST_STORE}, or do not ask: {CLIENT_AUTH}=none");
-            return Err(self.fault(SECURE_PORT, problem, &remedy));
+            let problem =
+                "no trust store is configured for verifying client certificates".to_owned();
+            let hint = format!("set {TRUST_STORE} to a PEM file, or set {CLIENT_AUTH}=none");
+            return Err(self.key_error(SECURE_PORT, problem, &hint));
         }
         let address = self.text(SECURE_ADDRESS);
         Ok(Some(Tls {
             port,
             address: address.as_deref().map(values::host),
-            family: "ssl",
+            key_prefix: "ssl",
             key_store: key_store.into(),
             trust_store,
             client_auth,
@@ -350,16 +355,16 @@ impl Parser {
         }))
     }
 
-    /// What is offered to clients. `TLS` is Java's word for all versions.
-    pub(super) fn offered(&self, versions: [&str; 2], suites: &str) -> Offered {
+    /// Reads the enabled versions and cipher suites. In Java, `TLS` means all versions.
+    pub(crate) fn offered(&self, versions: [&str; 2], suites: &str) -> TlsProtocols {
         let list = |key: &str| {
             let text = self.text(key).unwrap_or_default();
-            let words = text.split(',').map(str::trim);
-            let words = words.filter(|word| !["", "TLS", "Default"].contains(word));
-            words.map(str::to_owned).collect::<Vec<_>>()
+            let items = text.split(',').map(str::trim);
+            let items = items.filter(|word| !["", "TLS", "Default"].contains(word));
+            items.map(str::to_owned).collect::<Vec<_>>()
         };
         let [enabled, protocol] = versions.map(list);
-        Offered {
+        TlsProtocols {
             versions: if enabled.is_empty() {
                 protocol
             } else {
@@ -368,53 +373,10 @@ impl Parser {
             suites: list(suites),
         }
     }
-
-    /// Stops the start if one of these keys asks for what is not done here.
-    pub(super) fn refuse_revocation(&self, keys: [&str; 2]) -> Result<(), ConfigError> {
-        for key in keys {
-            if self.flag(key)? {
-                let problem = "revocation is not checked here".to_owned();
-                let remedy = "remove the line, or use short-lived certificates";
-                return Err(self.fault(key, problem, remedy));
-            }
-        }
-        Ok(())
-    }
-
-    /// A value that is there and not empty.
-    pub(super) fn text(&self, key: &str) -> Option<String> {
-        let value = self.security.get(key)?;
-        (!value.text.is_empty()).then(|| value.text.clone())
-    }
-
-    pub(super) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
-        let Some(value) = self.security.get(key) else {
-            return Ok(false);
-        };
-        match value.text.to_ascii_lowercase().as_str() {
-            "false" => Ok(false),
-            "true" => Ok(true),
-            other => {
-                let problem = format!("`{other}` cannot be used");
-                Err(self.fault(key, problem, "write true or false"))
-            }
-        }
-    }
-
-    /// An error at the place of a key.
-    pub(super) fn fault(&self, key: &str, problem: String, remedy: &str) -> ConfigError {
-        let place = self.security.get(key);
-        ConfigError {
-            file: place.map_or_else(|| self.file.clone(), |value| value.file.clone()),
-            line: place.and_then(|value| value.line),
-            problem: format!("{key}: {problem}"),
-            remedy: remedy.to_owned(),
-        }
-    }
 }
 
 impl Security {
-    /// Whether clients may show certificates.
+    /// Returns whether the secure port requests client certificates.
     pub fn asks_certificates(&self) -> bool {
         let tls = self.tls.as_ref();
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)

@@ -1,13 +1,15 @@
-//! The keys that limit what clients may ask for in a time, and at a time.
+//! The keys that limit the rate and the concurrency of client requests and connections.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". Names and defaults are those of ZooKeeper's administrator's guide.
-//! What this must never do: limit what ZooKeeper does not, if nothing is said.
+//! The names and defaults are those of ZooKeeper's administrator's guide, so by default keepright
+//! limits nothing that ZooKeeper allows.
+//!
+//! Spec: `spec/6-server.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The keys that hold a number, and the range that makes sense.
-pub(super) const NUMBERS: [(&str, u64, u64); 10] = [
+/// The numeric keys, each with its minimum and maximum.
+pub(crate) const NUMBERS: [(&str, u64, u64); 10] = [
     ("clientThreads", 0, 16),
     ("globalOutstandingLimit", 1, i32::MAX as u64),
     ("request_throttle_max_requests", 0, i32::MAX as u64),
@@ -32,61 +34,68 @@ pub(super) const NUMBERS: [(&str, u64, u64); 10] = [
     ),
 ];
 
-/// The key that is `true` if sessions cost tokens by their kind.
-pub(super) const WEIGHT_ENABLED: &str = "connection_throttle_weight_enabled";
+/// If `true`, the token cost of a connection depends on its session type.
+pub(crate) const WEIGHT_ENABLED: &str = "connection_throttle_weight_enabled";
 
-/// The other names that the guide has for some of them.
-const ALSO_KNOWN_AS: [(&str, &str); 4] = [
+/// The aliases in ZooKeeper's guide, each with its canonical key.
+const ALIASES: [(&str, &str); 4] = [
     ("connectionMaxTokens", "connection_throttle_tokens"),
     ("connectionTokenFillTime", "connection_throttle_fill_time"),
     ("connectionTokenFillCount", "connection_throttle_fill_count"),
     ("requestThrottleLimit", "request_throttle_max_requests"),
 ];
 
-/// The name by which a key is known here.
-pub(super) fn known_as(key: &str) -> &str {
-    let other = ALSO_KNOWN_AS.iter().find(|(name, _)| *name == key);
+/// Returns the canonical name of a key.
+pub(crate) fn canonical_key(key: &str) -> &str {
+    let other = ALIASES.iter().find(|(name, _)| *name == key);
     other.map_or(key, |(_, known)| known)
 }
 
-/// How much clients may ask for.
+/// The rate and concurrency limits for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Throttling {
-    /// Threads that serve connections (`clientThreads`); with 0 that of the event loop does.
+    /// The number of threads that serve connections (`clientThreads`). With 0, the event loop's
+    /// thread serves them.
     pub threads: usize,
-    /// Requests that may be unanswered before each connection may have only one (`globalOutstandingLimit`).
+    /// The number of outstanding requests beyond which each connection is limited to one
+    /// (`globalOutstandingLimit`).
     pub outstanding: usize,
-    /// Requests that are worked on at a time (`request_throttle_max_requests`); 0 is no limit.
-    pub at_a_time: usize,
-    /// Bytes that all large requests together may have which are not answered (`largeRequestMaxBytes`).
-    pub large_requests: usize,
-    /// How many clients may connect in a time.
+    /// The maximum number of requests that are processed concurrently
+    /// (`request_throttle_max_requests`). 0 means no limit.
+    pub max_concurrent_requests: usize,
+    /// The maximum total size of all outstanding large requests, in bytes (`largeRequestMaxBytes`).
+    pub large_request_bytes: usize,
+    /// The rate limit for new connections.
     pub connections: ConnectionThrottle,
 }
 
-/// A bucket of tokens, of which everybody who connects takes some.
+/// A token bucket that limits the rate of new connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionThrottle {
-    /// How many it holds; 0 is no limit.
+    /// The capacity of the bucket. 0 means no limit.
     pub tokens: u64,
-    /// `fill_count` more come in each `fill_time`, which is not zero.
+    /// The interval between refills. It is never zero.
     pub fill_time: Duration,
+    /// The number of tokens that each refill adds.
     pub fill_count: u64,
-    /// What a session takes by its kind; otherwise each takes one.
+    /// The cost of a connection by session type. With `None`, each costs one token.
     pub weights: Option<Weights>,
 }
 
-/// The tokens that it takes to connect.
+/// The number of tokens that a connection costs, by session type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Weights {
+    /// The cost of creating a global session.
     pub global: u64,
+    /// The cost of reconnecting to an existing session.
     pub renewed: u64,
+    /// The cost of creating a local session.
     pub local: u64,
 }
 
 impl Throttling {
-    /// What the file says, by key.
-    pub(super) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
+    /// Builds the limits from the parsed values, with defaults for missing keys.
+    pub(crate) fn of(values: &BTreeMap<&'static str, u64>) -> Self {
         let value = |key: &str, default: u64| values.get(key).copied().unwrap_or(default);
         let weights = Weights {
             global: value("connection_throttle_global_session_weight", 3),
@@ -94,10 +103,10 @@ impl Throttling {
             local: value("connection_throttle_local_session_weight", 1),
         };
         Self {
-            threads: value("clientThreads", usual_threads()) as usize,
+            threads: value("clientThreads", default_threads()) as usize,
             outstanding: value("globalOutstandingLimit", 1000) as usize,
-            at_a_time: value("request_throttle_max_requests", 0) as usize,
-            large_requests: value("largeRequestMaxBytes", 100 << 20) as usize,
+            max_concurrent_requests: value("request_throttle_max_requests", 0) as usize,
+            large_request_bytes: value("largeRequestMaxBytes", 100 << 20) as usize,
             connections: ConnectionThrottle {
                 tokens: value("connection_throttle_tokens", 0),
                 fill_time: Duration::from_millis(value("connection_throttle_fill_time", 1)),
@@ -108,8 +117,9 @@ impl Throttling {
     }
 }
 
-/// One for each processor that the event loop and the log writer leave, up to 8.
-fn usual_threads() -> u64 {
+/// Returns the default number of client threads: one per processor, minus two for the event loop
+/// and the log writer, and at most 8.
+fn default_threads() -> u64 {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     processors.saturating_sub(2).min(8) as u64
 }

@@ -1,16 +1,18 @@
-//! Values as ZooKeeper takes them: numbers beyond their bounds, switches, hosts; and the form of values that have no effect here.
+//! Parses numbers, booleans and hosts as ZooKeeper does, and validates keys that have no effect.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". What it must never do: take a word that is no switch for `false`.
+//! An invalid boolean is an error. It is never treated as `false`.
 //!
-//! Departs from ZooKeeper: D46 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D46 in `spec/deviations.toml`.
 
-use super::{ConfigError, Parser};
+use crate::error::ConfigError;
+use crate::parser::Parser;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The numbers that nothing works without: below their least they stop the start. Of the others ZooKeeper takes the least then.
-const UNITS: [&str; 3] = ["tickTime", "initLimit", "syncLimit"];
+/// The keys for which a value below the minimum is an error. For other keys, ZooKeeper uses the
+/// minimum.
+const STRICT_MINIMUM_KEYS: [&str; 3] = ["tickTime", "initLimit", "syncLimit"];
 
-/// Keys without an effect whose values stop ZooKeeper's start unless they are `true` or `false`.
+/// Keys without effect that ZooKeeper requires to be `true` or `false`.
 const SWITCHES: [&str; 5] = [
     "syncEnabled",
     "sslQuorumReloadCertFiles",
@@ -19,7 +21,7 @@ const SWITCHES: [&str; 5] = [
     "jvm.pause.monitor",
 ];
 
-/// The same with whole numbers.
+/// Keys without effect that ZooKeeper requires to be integers.
 const NUMBERS: [&str; 8] = [
     "clientPortListenBacklog",
     "connectToLearnerMasterLimit",
@@ -31,7 +33,7 @@ const NUMBERS: [&str; 8] = [
     "jvm.pause.sleep.time.ms",
 ];
 
-/// The classes that ZooKeeper has for its metrics.
+/// The metrics providers that ZooKeeper includes.
 const METRICS: [&str; 3] = [
     "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",
     "org.apache.zookeeper.metrics.impl.NullMetricsProvider",
@@ -39,8 +41,8 @@ const METRICS: [&str; 3] = [
 ];
 
 impl Parser {
-    /// A value that must be `true` or `false`.
-    pub(super) fn switch(
+    /// Parses `true` or `false`.
+    pub(crate) fn switch(
         &self,
         line: Option<usize>,
         key: &str,
@@ -51,14 +53,14 @@ impl Parser {
             "false" => Ok(false),
             _ => {
                 let problem = format!("{key}: `{value}` is neither true nor false");
-                let remedy = "write true or false, and comments in lines of their own";
-                Err(self.error(line, problem, remedy))
+                let hint = "write true or false, and put comments on separate lines";
+                Err(self.error(line, problem, hint))
             }
         }
     }
 
-    /// A value that must be `yes` or `no`.
-    pub(super) fn yes(
+    /// Parses `yes_or_no` or `no`.
+    pub(crate) fn yes_or_no(
         &self,
         line: Option<usize>,
         key: &str,
@@ -71,8 +73,9 @@ impl Parser {
         }
     }
 
-    /// A number. What is below its bounds counts as the least, with a warning, where ZooKeeper does that, too.
-    pub(super) fn bounded(
+    /// Parses a number. Where ZooKeeper does so, a value below the minimum is raised to it, with a
+    /// warning.
+    pub(crate) fn bounded(
         &mut self,
         line: Option<usize>,
         key: &str,
@@ -83,40 +86,41 @@ impl Parser {
         let is_below = value
             .parse::<i64>()
             .is_ok_and(|number| number < least as i64);
-        if is_below && !UNITS.contains(&key) {
-            self.warn(line, key, &format!("is {value}: {least} counts"));
+        if is_below && !STRICT_MINIMUM_KEYS.contains(&key) {
+            self.warn(line, key, &format!("is {value}; using the minimum {least}"));
             return Ok(least);
         }
         self.number(line, key, value, least, most)
     }
 
-    /// Refuses a value that ZooKeeper refuses, though it has no effect here.
-    pub(super) fn check_form(
+    /// Rejects a value that ZooKeeper rejects, even if its key has no effect in keepright.
+    pub(crate) fn check_syntax(
         &self,
         line: Option<usize>,
         key: &str,
         value: &str,
     ) -> Result<(), ConfigError> {
-        let refuse = |remedy| {
-            let problem = format!("{key}: `{value}` cannot be used");
-            Err(self.error(line, problem, remedy))
+        let reject = |hint| {
+            let problem = format!("{key}: `{value}` is invalid");
+            Err(self.error(line, problem, hint))
         };
         match key {
-            "electionAlg" if value.parse() != Ok(3) => refuse("write 3, or remove the line"),
+            "electionAlg" if value.parse() != Ok(3) => reject("write 3, or remove the line"),
             "metricsProvider.className" if !METRICS.contains(&value) => {
-                refuse("name one of ZooKeeper's own classes, or remove the line")
+                reject("specify one of ZooKeeper's own providers, or remove the line")
             }
             _ if SWITCHES.contains(&key) => self.switch(line, key, value).map(drop),
             _ if NUMBERS.contains(&key) && value.parse::<i32>().is_err() => {
-                refuse("write a whole number, or remove the line")
+                reject("write an integer, or remove the line")
             }
             _ => Ok(()),
         }
     }
 }
 
-/// The host that a key names: without brackets, and without a zone that says nothing. An empty one is this machine alone, as in Java.
-pub(super) fn host(value: &str) -> String {
+/// Normalizes a host: removes brackets, and the zone unless the address is link-local. As in Java,
+/// an empty host means loopback.
+pub(crate) fn host(value: &str) -> String {
     let host = value.trim_matches(['[', ']']);
     if host.is_empty() {
         return Ipv4Addr::LOCALHOST.to_string();
@@ -127,15 +131,15 @@ pub(super) fn host(value: &str) -> String {
     }
 }
 
-/// Whether an address is one that each network of a machine may have.
+/// Returns whether `address` is a link-local IPv6 address.
 fn is_link_local(address: &str) -> bool {
     address
         .parse()
         .is_ok_and(|address: std::net::Ipv6Addr| address.is_unicast_link_local())
 }
 
-/// Whether two hosts are the same address. An empty one stands for all addresses.
-pub(super) fn is_same_host(one: &str, other: &str) -> bool {
+/// Returns whether two hosts are the same address. An empty host is the wildcard address.
+pub(crate) fn is_same_host(one: &str, other: &str) -> bool {
     let address = |host: &str| match host {
         "" => Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         "localhost" => Some(IpAddr::V4(Ipv4Addr::LOCALHOST)),

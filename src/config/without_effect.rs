@@ -1,9 +1,12 @@
-//! Keys of ZooKeeper that mean something there and nothing here: most tune threads, queues and caches that are not here. They are
-//! reported once, in words that tell them from misspelt ones.
+//! ZooKeeper keys that have no effect in keepright. Most tune threads, queues and caches that
+//! keepright does not have.
 //!
-//! Spec: `spec/6-server.md`, "Configuration". What it must never do: name a key here whose purpose is to forbid or to record.
+//! They get their own warning, so that operators can distinguish them from misspelled keys. A key
+//! that restricts or records something belongs in `restrictions.rs` instead.
+//!
+//! Spec: `spec/6-server.md`.
 
-/// Whole keys.
+/// The individual keys.
 const KEYS: [&str; 51] = [
     "IPAuthenticationProvider.usexforwardedfor",
     "bitHashCacheSize",
@@ -19,7 +22,7 @@ const KEYS: [&str; 51] = [
     "electionAlg",
     "electionPortBindRetry",
     "emulate353TTLNodes",
-    // The leader checks every write; a check before that would save it work, and change no answer.
+    // The leader checks every write. An earlier check would save it work but change no response.
     "enableEagerACLCheck",
     "flushDelay",
     "forceSnapshotSync",
@@ -39,7 +42,8 @@ const KEYS: [&str; 51] = [
     "preAllocSize",
     "quorumCnxnTimeoutMs",
     "requestTraceFile",
-    // Not in ZooKeeper either, though many files have them: sessionRequireClientSASLAuth is meant.
+    // ZooKeeper ignores this key too. Many files use it by mistake for
+    // sessionRequireClientSASLAuth.
     "requireClientAuthScheme",
     "request_stale_connection_check",
     "request_stale_latency_check",
@@ -47,7 +51,7 @@ const KEYS: [&str; 51] = [
     "request_throttle_stall_time",
     "request_throttler.shutdownTimeout",
     "serializeLastProcessedZxid.enabled",
-    // Whether a log without a snapshot is whole, it says itself here.
+    // Recovery determines from the log itself whether it is complete without a snapshot.
     "snapshot.trust.empty",
     "snapshotSizeFactor",
     "syncEnabled",
@@ -61,8 +65,8 @@ const KEYS: [&str; 51] = [
     "watcherCleanThreshold",
 ];
 
-/// What all keys of a part of ZooKeeper begin with.
-const PARTS: [&str; 16] = [
+/// The key prefixes of entire ZooKeeper components.
+const PREFIXES: [&str; 16] = [
     "admin.",
     "commitProcessor.",
     "fastleader.",
@@ -81,7 +85,7 @@ const PARTS: [&str; 16] = [
     "pathStats.",
 ];
 
-/// Whether a key that is not served is one of ZooKeeper's.
-pub(super) fn is_known(key: &str) -> bool {
-    KEYS.contains(&key) || PARTS.iter().any(|part| key.starts_with(part))
+/// Returns whether an unsupported key is a known ZooKeeper key.
+pub(crate) fn is_known(key: &str) -> bool {
+    KEYS.contains(&key) || PREFIXES.iter().any(|part| key.starts_with(part))
 }

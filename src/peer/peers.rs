@@ -10,7 +10,7 @@ use crate::channel::{Identity, system_random};
 use crate::pulse::Pulse;
 use crate::sockets::{Senders, Sockets};
 use crate::transport::Greeting;
-use config::{Config, Proof};
+use config::{Config, Credentials};
 use members::{Members, PeerAddress, QuorumAddress};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,7 +39,7 @@ pub enum PeerEvent {
     /// Its host says that nobody listens there.
     Gone(ServerId),
     /// This server is to prove itself by other keys.
-    Proof(Box<Identity>),
+    Credentials(Box<Identity>),
     /// This server listens at other places from now on.
     Listens(Vec<QuorumAddress>, Sockets),
 }
@@ -58,7 +58,7 @@ pub struct PeerSockets {
     /// For how long it may be busy without being missed.
     patience: Duration,
     /// Whether it listens at all addresses (`quorumListenOnAllIPs`).
-    everywhere: bool,
+    listen_on_all_ips: bool,
 }
 
 struct Own {
@@ -85,7 +85,7 @@ impl PeerSockets {
             events,
             reached: Rc::default(),
             patience: config.tick_time * config.sync_limit,
-            everywhere: config.peers.everywhere,
+            listen_on_all_ips: config.peers.listen_on_all_ips,
         };
         let servers = config.members.as_ref().map(Members::servers);
         let Some(own) = servers.and_then(|servers| servers.get(&config.my_id)) else {
@@ -97,7 +97,7 @@ impl PeerSockets {
                 config.my_id
             )
         };
-        let sockets = Sockets::open(own, peers.everywhere, None)
+        let sockets = Sockets::open(own, peers.listen_on_all_ips, None)
             .await
             .map_err(mend)?;
         let pulse = peers.pulse(&sockets).map_err(|error| error.to_string())?;
@@ -122,7 +122,12 @@ impl PeerSockets {
         {
             own.places.clone_from(&line.addresses);
             let former = Arc::clone(&own.sockets.senders);
-            let mover = move_to(line.clone(), self.everywhere, former, self.events.clone());
+            let mover = move_to(
+                line.clone(),
+                self.listen_on_all_ips,
+                former,
+                self.events.clone(),
+            );
             let former = own.mover.replace(tokio::task::spawn_local(mover));
             former.inspect(JoinHandle::abort);
         }
@@ -183,8 +188,8 @@ impl PeerSockets {
     }
 
     /// Tells when the files change by which this server proves itself, so that keys are replaced without a restart. Runs on a `LocalSet`.
-    pub fn watch_proof(&self, proof: Proof) {
-        tokio::task::spawn_local(watch_proof(proof, self.events.clone()));
+    pub fn watch_credentials(&self, credentials: Credentials) {
+        tokio::task::spawn_local(watch_credentials(credentials, self.events.clone()));
     }
 
     /// Waits until there are datagrams.
@@ -225,13 +230,13 @@ impl PeerSockets {
 /// Listens where this line says, as soon as that can be done: a machine may get its address a moment after its line.
 async fn move_to(
     line: PeerAddress,
-    everywhere: bool,
+    listen_on_all_ips: bool,
     former: Arc<Senders>,
     events: UnboundedSender<PeerEvent>,
 ) {
     let mut complained = false;
     while !events.is_closed() {
-        match Sockets::open(&line, everywhere, Some(&former)).await {
+        match Sockets::open(&line, listen_on_all_ips, Some(&former)).await {
             Ok(sockets) => return drop(events.send(PeerEvent::Listens(line.addresses, sockets))),
             Err(problem) if !complained => {
                 tracing::error!("{problem}; trying on, and the old address stays in use");
@@ -244,17 +249,19 @@ async fn move_to(
 }
 
 /// Reads the files of a proof again when they have changed.
-async fn watch_proof(proof: Proof, events: UnboundedSender<PeerEvent>) {
-    let mut known = proof.modified();
+async fn watch_credentials(credentials: Credentials, events: UnboundedSender<PeerEvent>) {
+    let mut known = credentials.modified();
     while !events.is_closed() {
         tokio::time::sleep(UNRESOLVED).await;
-        let changed = proof.modified();
+        let changed = credentials.modified();
         if std::mem::replace(&mut known, changed.clone()) == changed {
             continue;
         }
-        let proof = proof.clone();
-        match tokio::task::spawn_blocking(move || Identity::load(&proof, system_random())).await {
-            Ok(Ok(identity)) => drop(events.send(PeerEvent::Proof(Box::new(identity)))),
+        let credentials = credentials.clone();
+        match tokio::task::spawn_blocking(move || Identity::load(&credentials, system_random()))
+            .await
+        {
+            Ok(Ok(identity)) => drop(events.send(PeerEvent::Credentials(Box::new(identity)))),
             Ok(Err(problem)) => tracing::error!("the old keys stay in use: {problem}"),
             Err(_) => {} // The server stops.
         }

@@ -71,7 +71,7 @@ impl Sockets {
     /// If an address cannot be had.
     pub async fn open(
         own: &PeerAddress,
-        everywhere: bool,
+        listen_on_all_ips: bool,
         former: Option<&Senders>,
     ) -> Result<Self, String> {
         // Who listens somewhere already can try again later.
@@ -84,7 +84,7 @@ impl Sockets {
                     place.peer
                 )
             };
-            let ip = match everywhere {
+            let ip = match listen_on_all_ips {
                 true => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
                 false => resolve(&place.peer, tries).await.map_err(fail)?,
             };

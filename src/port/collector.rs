@@ -296,7 +296,7 @@ fn max_lag(quorum: &QuorumStatus) -> u64 {
 
 /// Returns the metrics that ZooKeeper does not have.
 fn own(port: &ClientPort, status: &Status) -> Vec<Metric> {
-    let exposed = port.config.peers.are_exposed;
+    let exposed = port.config.peers.is_exposed;
     let clients = port.tls.as_ref().and_then(|tls| tls.valid_until());
     let ends = clients.into_iter().chain(status.valid_until).min();
     let mut metrics = list([

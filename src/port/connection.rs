@@ -71,7 +71,7 @@ pub(super) async fn serve(
         return serve_stream(port, id, from, None, read, write).await;
     };
     port.stats.lock().connects.handshakes_in_progress += 1;
-    let handshake = timeout(port.config.service.silence, tls.accept(stream)).await;
+    let handshake = timeout(port.config.service.sessionless_timeout, tls.accept(stream)).await;
     {
         let connects = &mut port.stats.lock().connects;
         connects.handshakes_in_progress -= 1;
@@ -120,7 +120,7 @@ async fn serve_stream(
     mut write: impl AsyncWrite + Unpin,
 ) {
     let mut frames = Frames::new(read);
-    let first = match timeout(port.config.service.silence, frames.peek()).await {
+    let first = match timeout(port.config.service.sessionless_timeout, frames.peek()).await {
         Ok(Ok(first)) => first,
         // Port scans and health checks disconnect without sending anything. Do not log them.
         Ok(Err(_)) => return,
@@ -132,7 +132,7 @@ async fn serve_stream(
     let response = match (four_letter::word(first), WrongProtocol::of(first)) {
         (Some(word), _) => {
             if word == FourLetterCommand::Mask("stmk") && four_letter::is_allowed(port, word) {
-                match timeout(port.config.service.silence, frames.take(8)).await {
+                match timeout(port.config.service.sessionless_timeout, frames.take(8)).await {
                     Ok(Ok(mask)) => port.mask.set(mask.as_ref().get_i64()),
                     Ok(Err(_)) | Err(_) => return,
                 }
@@ -223,7 +223,12 @@ impl Connection<'_> {
                 "not a ZooKeeper client: the first message announces {length} bytes"
             ))
         })?;
-        let message = match timeout(self.port.config.service.silence, frames.take(length)).await {
+        let message = match timeout(
+            self.port.config.service.sessionless_timeout,
+            frames.take(length),
+        )
+        .await
+        {
             Ok(read) => read?,
             Err(_) => {
                 self.port.stats.lock().connects.timed_out += 1;

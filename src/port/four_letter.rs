@@ -12,7 +12,7 @@ use super::listings;
 use super::quorum::quor;
 use super::status::Status;
 use super::{ClientPort, ConnectionId, VERSION};
-use config::{LISTINGS, MASKS, RESETS, all_words};
+use config::{LISTING_COMMANDS, RESET_COMMANDS, TRACE_MASK_COMMANDS, all_commands};
 use members::Members;
 use service::stats::Mode;
 use std::fmt;
@@ -49,14 +49,20 @@ const UNSUPPORTED: [&[u8; 4]; 3] = [b"kill", b"reqs", b"lsnp"];
 
 /// Parses the first four bytes of a connection as a command.
 pub(super) fn word(first: [u8; 4]) -> Option<FourLetterCommand> {
-    let mut listings = LISTINGS.into_iter();
+    let mut listings = LISTING_COMMANDS.into_iter();
     if let Some(word) = listings.find(|word| word.as_bytes() == first) {
         return Some(FourLetterCommand::Listing(word));
     }
-    if let Some(word) = RESETS.into_iter().find(|word| word.as_bytes() == first) {
+    if let Some(word) = RESET_COMMANDS
+        .into_iter()
+        .find(|word| word.as_bytes() == first)
+    {
         return Some(FourLetterCommand::Reset(word));
     }
-    if let Some(word) = MASKS.into_iter().find(|word| word.as_bytes() == first) {
+    if let Some(word) = TRACE_MASK_COMMANDS
+        .into_iter()
+        .find(|word| word.as_bytes() == first)
+    {
         return Some(FourLetterCommand::Mask(word));
     }
     Some(match &first {
@@ -94,7 +100,7 @@ impl fmt::Display for FourLetterCommand {
 
 /// Returns whether `4lw.commands.whitelist` allows a command.
 pub(super) fn is_allowed(port: &ClientPort, word: FourLetterCommand) -> bool {
-    let allowed = &port.config.four_letter_words;
+    let allowed = &port.config.four_letter_commands;
     allowed.contains("*") || allowed.contains(&word.to_string())
 }
 
@@ -118,7 +124,7 @@ async fn text(port: &ClientPort, requester: ConnectionId, word: FourLetterComman
     if let FourLetterCommand::Other(_) = word {
         return format!(
             "{word} is not supported by keepright; commands: {}\n",
-            all_words().join(" ")
+            all_commands().join(" ")
         );
     }
     match word {

@@ -74,7 +74,7 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use threads::Dispatcher;
 use throttle::{SessionKind, Throttle};
-use tls::FreshAcceptor;
+use tls::ReloadingAcceptor;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -120,7 +120,7 @@ pub type StatusRequest = oneshot::Sender<Status>;
 pub struct ClientPort {
     config: Config,
     /// The TLS acceptor of the secure port, if one is configured.
-    tls: Option<Arc<FreshAcceptor>>,
+    tls: Option<Arc<ReloadingAcceptor>>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
     /// The tracer, if tracing is enabled.
@@ -198,11 +198,11 @@ impl ClientPort {
         traces: Option<Arc<Traces>>,
         dispatcher: Dispatcher,
     ) -> Result<Arc<Self>, String> {
-        let tls = config.security.tls.as_ref().map(FreshAcceptor::new);
+        let tls = config.security.tls.as_ref().map(ReloadingAcceptor::new);
         let throttling = &config.throttling;
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
-            tls: tls.transpose()?,
+            tls: tls.transpose().map_err(|error| error.to_string())?,
             status_requests,
             traces,
             dispatcher,
@@ -215,9 +215,12 @@ impl ClientPort {
             socket_count: AtomicU64::new(0),
             max_sockets: descriptors::for_clients(),
             stats: Mutex::default(),
-            scheduler: Mutex::new(Scheduler::new(throttling.outstanding, throttling.at_a_time)),
+            scheduler: Mutex::new(Scheduler::new(
+                throttling.outstanding,
+                throttling.max_concurrent_requests,
+            )),
             requested: Notify::new(),
-            large_requests: Semaphore::new(throttling.large_requests),
+            large_requests: Semaphore::new(throttling.large_request_bytes),
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
             lists: Arc::default(),
@@ -257,7 +260,7 @@ impl ClientPort {
     pub fn open(self: &Arc<Self>, bound: Listener) {
         let is_plain = bound.port == Port::Plain;
         if let Some(tls) = self.tls.as_ref().filter(|_| !is_plain) {
-            tls.follow();
+            tls.watch_files();
         }
         let accept_task = tokio::task::spawn_local(Arc::clone(self).listen(bound));
         if is_plain && let Some(former) = self.accept_task.lock().replace(accept_task) {
@@ -413,7 +416,7 @@ impl ClientPort {
 
     /// Reserves `length` bytes of the budget for large requests, and waits if necessary.
     async fn reserve_memory(&self, length: usize) -> Option<SemaphorePermit<'_>> {
-        let length = length.min(self.config.throttling.large_requests);
+        let length = length.min(self.config.throttling.large_request_bytes);
         // The semaphore is never closed.
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let _waiting = Arc::clone(&self.waiting);

@@ -13,7 +13,7 @@ use service::quorum::QuorumStatus;
 use service::watches::Watches;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use storage::Loading;
+use storage::LoadStats;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
@@ -63,5 +63,5 @@ pub struct StartupTimes {
     /// The total time to open and recover the data directory.
     pub opened: Duration,
     /// The time spent loading the snapshot and replaying the log.
-    pub loading: Loading,
+    pub loading: LoadStats,
 }

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use config::WORDS;
+use config::DEFAULT_COMMANDS;
 use types::spelling;
 
 /// A protocol other than ZooKeeper's, as identified by the first four bytes of a connection.
@@ -62,7 +62,7 @@ impl WrongProtocol {
                 let text = format!(
                     "This port serves ZooKeeper clients, not HTTP. To see the server's status, send \
                     a four-letter command, for example: printf srvr | nc HOST PORT\nCommands: {}.\n",
-                    WORDS.join(" ")
+                    DEFAULT_COMMANDS.join(" ")
                 );
                 let length = text.len();
                 format!(
@@ -80,13 +80,13 @@ impl WrongProtocol {
             return String::new();
         };
         let word = String::from_utf8_lossy(&letters);
-        let suggestion = spelling::nearest(&word, WORDS);
+        let suggestion = spelling::nearest(&word, DEFAULT_COMMANDS);
         let suggestion = suggestion.map_or(String::new(), |suggestion| {
             format!(" (did you mean {suggestion}?)")
         });
         format!(
             "unknown four-letter command `{word}`{suggestion}; commands: {}",
-            WORDS.join(" ")
+            DEFAULT_COMMANDS.join(" ")
         )
     }
 }

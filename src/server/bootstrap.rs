@@ -50,7 +50,7 @@ pub fn resolve_disk_state(
             DiskState::Wiped
         }
     };
-    dir.set_memory(disk_state)?;
+    dir.set_disk_state(disk_state)?;
     if told && let Err(error) = std::fs::remove_file(&file) {
         tracing::warn!(
             "{} cannot be removed: {error}; remove it, for it is not meant to last",

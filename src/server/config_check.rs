@@ -4,14 +4,14 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use config::{Config, HttpPlace};
+use config::{Config, HttpAddress};
 use members::Endpoint;
 use peer::channel::system_random;
-use tls::FreshAcceptor;
+use tls::ReloadingAcceptor;
 
 /// Returns a message for each directory, key or certificate that would prevent a start.
 pub fn errors(config: &Config) -> Vec<String> {
-    let directories = if config.make_directories {
+    let directories = if config.create_directories {
         Ok(())
     } else {
         storage::Layout::from(config).must_exist()
@@ -26,7 +26,7 @@ pub fn errors(config: &Config) -> Vec<String> {
     ]
     .into_iter()
     .flatten()
-    .chain(ports.filter_map(|tls| FreshAcceptor::new(tls).err()))
+    .chain(ports.filter_map(|tls| Some(ReloadingAcceptor::new(tls).err()?.to_string())))
     .collect()
 }
 
@@ -69,17 +69,17 @@ pub fn listeners(config: &Config) -> Vec<String> {
     let own = members.and_then(|members| members.servers().get(&config.my_id));
     for place in own.into_iter().flat_map(|own| &own.addresses) {
         let host = place.peer.host.as_str();
-        let host = Some(host).filter(|_| !config.peers.everywhere);
+        let host = Some(host).filter(|_| !config.peers.listen_on_all_ips);
         put("other servers", "UDP", host, place.peer.port);
     }
-    let mut http = |purpose, protocol, HttpPlace { host, port, .. }: &HttpPlace| {
+    let mut http = |purpose, protocol, HttpAddress { host, port, .. }: &HttpAddress| {
         put(purpose, protocol, host.as_deref(), *port);
     };
     if let Some(admin) = &config.monitoring.admin {
-        http("the AdminServer", admin.protocol(), &admin.place);
+        http("the AdminServer", admin.protocol(), &admin.address);
     }
     if let Some(metrics) = &config.monitoring.metrics {
-        http("Prometheus", "HTTP", &metrics.place);
+        http("Prometheus", "HTTP", &metrics.address);
     }
     lines
 }

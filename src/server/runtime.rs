@@ -82,14 +82,14 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
         tracing::warn!("{warning}");
     }
     let layout = Layout::from(&config);
-    if !config.make_directories {
+    if !config.create_directories {
         layout.must_exist()?;
     }
     let digests = config.service.digests;
     let begin = Instant::now();
     let mut dir = DataDir::open(layout, ZooKeeperCodec { digests })?;
     let opened = begin.elapsed();
-    for note in dir.notes() {
+    for note in dir.warnings() {
         tracing::warn!("{note}");
     }
     bootstrap::resolve_disk_state(&config, &mut dir)?;
@@ -166,7 +166,7 @@ async fn serve(
         opened,
         loading: dir.loading(),
     };
-    let end = dir.take_end();
+    let end = dir.take_final_state();
     let log = LogWriter::spawn(dir, move |event| {
         // The loop is gone only when the server stops.
         let _ = log_sender.send((Instant::now(), event));
@@ -174,8 +174,8 @@ async fn serve(
     // Not by the clock: a message that bears the number of an earlier one is taken for it.
     let first_message = u64::from_ne_bytes(random()?);
     let transport = transport(&config, first_message, system_random()).map_err(RunError::Tls)?;
-    if let Some(proof) = &config.peers.proof {
-        sockets.watch_proof(proof.clone());
+    if let Some(proof) = &config.peers.credentials {
+        sockets.watch_credentials(proof.clone());
     }
     let machine = Machine {
         sockets,
@@ -184,7 +184,7 @@ async fn serve(
         has_views,
         log,
         clock: Clock::start(Instant::now()),
-        flushes: Flushes::new(config.slow_flush),
+        flushes: Flushes::new(config.slow_fsync_threshold),
         progress: ProtocolTracker::new(Instant::now()),
         writes: traces.map(WriteTracer::new),
         start,
@@ -324,7 +324,7 @@ fn tell_slow_flush(config: &Config, took: Duration) {
         "the disk took {:.1} s to flush the log in {}: so long every write waits; what else uses this disk? (fsync.warningthresholdms is {})",
         took.as_secs_f64(),
         config.data_log_dir.display(),
-        config.slow_flush.as_millis()
+        config.slow_fsync_threshold.as_millis()
     );
 }
 
@@ -379,7 +379,7 @@ pub fn actor_configs(
         snap_size: config.snap_size_limit,
         ..service::Config::new(config.my_id, incarnation, config.tick_time)
     };
-    (zab, config.service.tell(service))
+    (zab, config.service.apply_to(service))
 }
 
 /// What the configuration says about how to speak with the others.
@@ -388,11 +388,11 @@ pub fn actor_configs(
 /// If a file cannot be used by which this server proves itself: which, and how to mend that.
 pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<Transport, String> {
     let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
-    let Some(proof) = &config.peers.proof else {
+    let Some(proof) = &config.peers.credentials else {
         return Ok(transport);
     };
     let identity = Identity::load(proof, random)?;
-    let channels = Channels::new(config.my_id, identity, config.peers.also_clear);
+    let channels = Channels::new(config.my_id, identity, config.peers.allow_plaintext);
     Ok(transport.over(channels))
 }
 
@@ -569,7 +569,7 @@ fn on_peer_event(server: &mut Server, event: PeerEvent) {
             server.io.sockets.listen(places, sockets);
             server.io.sockets.watch(&servers);
         }
-        PeerEvent::Proof(identity) => {
+        PeerEvent::Credentials(identity) => {
             tracing::info!("this server proves itself to the others by its new files");
             let transport = &mut server.edge.transport;
             transport.set_identity(Instant::now(), *identity);

@@ -1,18 +1,28 @@
-//! Backups: a copy of a data directory in one file, also while a server runs on it; and a new beginning from such a copy.
+//! Backs up a data directory to one file, and restores a new ensemble from such a file.
 //!
-//! Spec: `spec/6-server.md`, "Tools"; `spec/10-lineage.md`. What it must never do: copy a state that the directory never had, or make a
-//! directory whose server would be taken for one of those that went on from there.
+//! A backup is a gzip-compressed tar archive of the snapshots, logs and epoch files in ZooKeeper's
+//! formats, so other tools can read it.
 //!
-//! The file is a tar archive, compressed by gzip, with the snapshots, logs and epochs in ZooKeeper's formats: every tool that reads those
-//! can do without this one. A running server adds to its last log, begins new files, and removes old ones unless somebody reads them. It takes
-//! things back only when it follows another leader, and then its lineage changes. So the copy is one of a single moment if no file is missing
-//! afterwards and the small ones are the same; else it is made again.
+//! A server may run during a backup. It appends to its last log and creates new files, and the
+//! purge lock stops it from removing old ones. It truncates its history only when it follows
+//! another leader, which also changes its lineage. The copy is therefore consistent if afterwards
+//! no file is missing and the epoch and lineage files are unchanged. Otherwise the backup is
+//! retried.
+//!
+//! A restored directory gets a new lineage, so that its server is never mistaken for a member of
+//! the original ensemble.
+//!
+//! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
 
-use super::disk::{Disk, temporary};
-use super::format::scan;
-use super::readers::Lock;
-use super::recovery::{examine, pending_replacement};
-use super::{DataDir, Layout, StorageError, ZooKeeperCodec};
+use crate::checksummed::read_if_exists;
+use crate::data_dir::DataDir;
+use crate::disk::{Disk, temporary};
+use crate::error::StorageError;
+use crate::format::scan;
+use crate::layout::Layout;
+use crate::purge_lock::PurgeLock;
+use crate::recovery::{examine, pending_replacement};
+use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use service::ZooKeeper;
@@ -27,27 +37,69 @@ use types::{Epoch, EpochId, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, History, Lineage, Snapshot, Storage};
 use znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
 
-/// How often a copy is tried while files come and go.
-const TRIES: u32 = 10;
-const PAUSE: Duration = Duration::from_millis(300);
-/// What goes on from a backup begins so many epochs later: after all that the old ensemble may have done since. So clients that have seen
-/// that are served, and its servers do not win an election.
-const BEYOND: u32 = 1000;
-/// Who has decided that a backup counts: a voter that ensembles do not have, for it is the last number that there is. So a majority of
-/// theirs need not have it, and the histories are known to have gone apart.
-const OPERATOR: ServerId = ServerId(255);
+/// The maximum number of attempts to copy a directory that keeps changing.
+const MAX_ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+/// A restored ensemble starts this many epochs after the backup, beyond any epoch that the old
+/// ensemble is likely to have reached. Clients that saw the old ensemble can then connect, and old
+/// servers cannot win an election.
+const RESTORE_EPOCH_GAP: u32 = 1000;
+/// The only voter of the epoch that a restore creates. Ensembles do not use this highest id, so no
+/// quorum of an old ensemble intersects it, and the two histories are recognized as diverged.
+const RESTORE_VOTER: ServerId = ServerId(255);
 
 const SCRATCH: &str = "keepright.restoring";
 
-/// Why there is no backup, or nothing was restored.
+/// The reason why a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
+    /// A data directory cannot be read or written.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The archive or a temporary file cannot be read or written.
     #[error("{}: {source}", path.display())]
-    File { path: PathBuf, source: io::Error },
-    #[error("{0}")]
-    Refused(String),
+    File {
+        /// The affected file.
+        path: PathBuf,
+        /// The error from the operating system or the archive decoder.
+        source: io::Error,
+    },
+    /// The backup file already exists.
+    #[error("{} already exists: specify a new file", .0.display())]
+    FileExists(PathBuf),
+    /// The directory changed during every attempt to copy it.
+    #[error("{} keeps changing: try again when the ensemble is stable", .0.display())]
+    KeepsChanging(PathBuf),
+    /// The target directory of a restore is not empty.
+    #[error("{0} contains data: move it away, for example with mv {0} {0}.old", .dir.display())]
+    NotEmpty {
+        /// The `version-2` directory that contains files.
+        dir: PathBuf,
+    },
+    /// The archive contains neither a snapshot nor a log.
+    #[error("{} is not a backup: it contains no snapshot and no log", .0.display())]
+    NotABackup(PathBuf),
+    /// Old data next to the target has accepted this epoch, which is not below the new one.
+    #[error(
+"the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
+.known.0.saturating_add(RESTORE_EPOCH_GAP)
+)]
+    EpochAlreadyUsed {
+        /// The highest accepted epoch of the old data.
+        known: Epoch,
+    },
+    /// The requested epoch is not above this accepted epoch of the backup.
+    #[error("the backup is from epoch {0}: --epoch must be later")]
+    EpochTooLow(Epoch),
+    /// The requested zxid is below this first zxid of the backup.
+    #[error("the backup begins at zxid {:#x}", .0.0)]
+    BeforeStart(Zxid),
+    /// The requested zxid is above this last zxid of the backup.
+    #[error("the backup ends at zxid {:#x}", .0.0)]
+    AfterEnd(Zxid),
+    /// The state at this zxid does not match its digest, as happens shortly after a fuzzy snapshot.
+    #[error("the state at zxid {:#x} does not match its digest: choose a later zxid", .0.0)]
+    Inconsistent(Zxid),
 }
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> BackupError {
@@ -55,16 +107,18 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> BackupError {
     move |source| BackupError::File { path, source }
 }
 
-/// What can be restored from a backup: the state after each transaction from the first to the last.
+/// The range of zxids whose states a backup can restore.
 #[derive(Clone, Copy, Debug)]
-pub struct Extent {
+pub struct ZxidRange {
+    /// The zxid of the oldest snapshot.
     pub first: Zxid,
+    /// The zxid of the last transaction.
     pub last: Zxid,
 }
 
-/// The files of a directory at one moment.
+/// A listing of a data directory at one moment.
 struct Files {
-    /// Epochs and lineage, whole.
+    /// The epoch and lineage files, with their content.
     small: Vec<(PathBuf, Vec<u8>)>,
     snapshots: Vec<(Zxid, PathBuf)>,
     logs: Vec<(Zxid, PathBuf)>,
@@ -78,11 +132,9 @@ impl Files {
             layout.current_epoch(),
             layout.lineage(),
         ] {
-            match fs::read(&path) {
-                Ok(bytes) => small.push((path, bytes)),
-                // ZooKeeper has no lineage, and may have no epochs.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(StorageError::io("read", &path)(error)),
+            // A directory from ZooKeeper has no lineage, and may have no epoch files.
+            if let Some(bytes) = read_if_exists(&path)? {
+                small.push((path, bytes));
             }
         }
         Ok(Self {
@@ -92,7 +144,7 @@ impl Files {
         })
     }
 
-    /// Whether the directory has only gone on since.
+    /// Returns whether `later` differs from this listing only by additional snapshots and logs.
     fn are_still_in(&self, later: &Self) -> bool {
         let is_there = |files: &[(Zxid, PathBuf)], all: &[(Zxid, PathBuf)]| {
             files.iter().all(|file| all.contains(file))
@@ -102,10 +154,10 @@ impl Files {
             && is_there(&self.logs, &later.logs)
     }
 
-    /// Writes them to a new file, if a server could start on them. Returns the last transaction.
+    /// Checks that a server could start on the files, and archives them. Returns the last zxid.
     fn copy(&self, layout: &Layout, disk: &Disk, file: &Path) -> Result<Zxid, StorageError> {
         let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
-        // It has what no access control list lets others read.
+        // Only the owner may read the archive, because it contains data that ACLs protect.
         let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
         disk.write_file(file, |out| hide().and_then(|()| self.write(out)))?;
         Ok(found.storage.history.last_zxid())
@@ -121,7 +173,7 @@ impl Files {
             add(&mut archive, path, file.metadata()?.len(), file)?;
         }
         for (_, path) in &self.logs {
-            // The last one may end in the middle of a write.
+            // The last log may end in an incomplete write.
             let bytes = fs::read(path)?;
             let end = scan(&bytes).end;
             add(&mut archive, path, end as u64, &bytes[..end])?;
@@ -144,42 +196,36 @@ fn add<W: Write>(
     archive.append_data(&mut header, name, content.take(length))
 }
 
-/// Writes a copy of a directory to a new file. A server may run on the directory.
+/// Writes a backup of a data directory to a new file. A server may be running on the directory.
 ///
 /// # Errors
-/// If the directory is damaged, or changes all the time; or if the file cannot be written.
-pub fn backup(layout: &Layout, file: &Path) -> Result<Extent, BackupError> {
+/// Fails if the directory is corrupt or keeps changing, or if `file` exists or cannot be written.
+pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
     if file.exists() {
-        let problem = format!("{} is there already: name a new file", file.display());
-        return Err(BackupError::Refused(problem));
+        return Err(BackupError::FileExists(file.to_owned()));
     }
-    let mut tries = 1..TRIES;
+    let mut tries = 1..MAX_ATTEMPTS;
     loop {
         match copy(layout, file) {
             Ok(Some(extent)) => return Ok(extent),
-            // A file may have gone in between.
-            Ok(None) | Err(_) if tries.next().is_some() => sleep(PAUSE),
-            Ok(None) => {
-                let dir = layout.data_dir.display();
-                let problem =
-                    format!("{dir} changes all the time: try again when the ensemble is at rest");
-                return Err(BackupError::Refused(problem));
-            }
+            // The directory may have changed during the attempt.
+            Ok(None) | Err(_) if tries.next().is_some() => sleep(RETRY_DELAY),
+            Ok(None) => return Err(BackupError::KeepsChanging(layout.data_dir.clone())),
             Err(error) => return Err(error),
         }
     }
 }
 
-/// One try.
-fn copy(layout: &Layout, file: &Path) -> Result<Option<Extent>, BackupError> {
+/// Makes one attempt at a backup. Returns `None` if the directory changed in the meantime.
+fn copy(layout: &Layout, file: &Path) -> Result<Option<ZxidRange>, BackupError> {
     if pending_replacement(layout)?.is_some() {
         return Ok(None);
     }
-    let _lock = Lock::to_read(layout);
+    let _lock = PurgeLock::for_reading(layout);
     let files = Files::of(layout)?;
     let disk = Disk::default().shared();
     let copied = files.copy(layout, &disk, file);
-    // What is wrong with files that went meanwhile is no fault of the directory.
+    // Check this first: an error about a file that has disappeared is not corruption.
     if !files.are_still_in(&Files::of(layout)?) {
         disk.remove(file)?;
         return Ok(None);
@@ -189,58 +235,56 @@ fn copy(layout: &Layout, file: &Path) -> Result<Option<Extent>, BackupError> {
         .snapshots
         .first()
         .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-    Ok(Some(Extent { first, last }))
+    Ok(Some(ZxidRange { first, last }))
 }
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct Restored {
-    /// The last transaction of the backup that is in it.
+    /// The last transaction that was restored.
     pub last: Zxid,
+    /// The number of znodes in the restored tree.
     pub znodes: usize,
-    /// The epoch from which it goes on.
+    /// The first epoch of the restored ensemble.
     pub epoch: Epoch,
 }
 
-/// A folder that is there for a while.
+/// A temporary directory that is removed on drop.
 struct Scratch(PathBuf);
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What is left of it harms nobody: the next restore removes it.
+        // A failure is harmless, because the next restore removes the directory.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Where a restored ensemble begins.
+/// The options of a restore.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Start {
-    /// The last transaction that counts; all do if there is none.
+pub struct RestorePoint {
+    /// The last transaction to restore. The default is the last one in the backup.
     pub to: Option<Zxid>,
-    /// The epoch from which it goes on, if not 1000 after that of the backup.
+    /// The first epoch of the restored ensemble. The default is the backup's epoch plus 1000.
     pub epoch: Option<Epoch>,
 }
 
-/// Makes a directory from which an ensemble starts anew with what a backup holds. The same backup and start
-/// always give the same directory, so each server can have its own.
+/// Creates a data directory from a backup, for starting a new ensemble. The same backup and options
+/// always produce the same state, so each server can restore its own copy.
 ///
 /// # Errors
-/// If there is data already, a server runs, the backup is damaged, or it does not reach that transaction; or if data that were moved away have
-/// been in that epoch: servers that still have them would be taken for those of the new ensemble.
-pub fn restore(file: &Path, target: &Layout, start: Start) -> Result<Restored, BackupError> {
+/// Fails if the target contains data or is in use, if the backup is corrupt, or if it does not
+/// contain the requested zxid. Also fails if old data next to the target has reached the new epoch,
+/// because servers that still have such data would be mistaken for members of the new ensemble.
+pub fn restore(file: &Path, target: &Layout, start: RestorePoint) -> Result<Restored, BackupError> {
     if target.data_dir.exists() {
-        target.lock()?; // For a moment: nobody is to be told to move away what is in use.
+        target.lock()?; // Check this first, so that no error advises moving a directory in use.
     }
     for dir in [target.snapshots(), target.logs()] {
         if dir
             .read_dir()
             .is_ok_and(|mut entries| entries.next().is_some())
         {
-            let problem = format!(
-                "{0} holds data: move it away, as in mv {0} {0}.old",
-                dir.display()
-            );
-            return Err(BackupError::Refused(problem));
+            return Err(BackupError::NotEmpty { dir });
         }
     }
     let scratch = Scratch(target.data_dir.join(SCRATCH));
@@ -253,39 +297,32 @@ pub fn restore(file: &Path, target: &Layout, start: Start) -> Result<Restored, B
     fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
     unpack(file, &copy.snapshots()).map_err(file_error(file))?;
     if copy.list_snapshots()?.is_empty() && copy.list_logs()?.is_empty() {
-        let problem = format!(
-            "{} is no backup: it holds no snapshot and no log",
-            file.display()
-        );
-        return Err(BackupError::Refused(problem));
+        return Err(BackupError::NotABackup(file.to_owned()));
     }
-    let (storage, restored) = new_beginning(&copy, start)?;
+    let (storage, restored) = restored_state(&copy, start)?;
     let known = epoch_of_data_beside(target);
     if restored.epoch <= known {
-        let problem = format!(
-            "the data that were moved away here have been in epoch {known}: restore with --epoch {} on all servers",
-            known.0.saturating_add(BEYOND)
-        );
-        return Err(BackupError::Refused(problem));
+        return Err(BackupError::EpochAlreadyUsed { known });
     }
     let mut dir = DataDir::<ZooKeeper, _>::open(target.clone(), ZooKeeperCodec::default())?;
-    dir.store.take(storage)?;
+    dir.store.apply(storage)?;
     dir.store.flush()?;
-    dir.store.close()?;
+    dir.store.raise_mark()?;
     Ok(restored)
 }
 
-/// The latest epoch that data beside a directory's own have promised: those of its server, moved away.
+/// Returns the highest accepted epoch in any subdirectory of the target, such as old data that was
+/// moved aside.
 fn epoch_of_data_beside(target: &Layout) -> Epoch {
     let beside = target.data_dir.read_dir().into_iter().flatten().flatten();
     let epochs = beside.filter_map(|entry| {
         let text = fs::read_to_string(entry.path().join("acceptedEpoch")).ok()?;
-        text.lines().next()?.trim().parse().ok() // A checksum follows.
+        text.lines().next()?.trim().parse().ok() // The second line is a checksum.
     });
     Epoch(epochs.max().unwrap_or(0))
 }
 
-/// Takes the files out of a backup, whatever paths they have in it.
+/// Extracts the regular files of a backup into `dir`, ignoring their directories in the archive.
 fn unpack(file: &Path, dir: &Path) -> io::Result<()> {
     let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(File::open(file)?)));
     for entry in archive.entries()? {
@@ -295,21 +332,20 @@ fn unpack(file: &Path, dir: &Path) -> io::Result<()> {
             io::copy(&mut entry, &mut File::create_new(path)?)?;
         }
     }
-    // The checksum of the whole comes last.
+    // Read to the end, so that the trailing gzip checksum is verified.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     Ok(())
 }
 
-/// The state after a transaction, as a history of its own.
-fn new_beginning(
+/// Builds the initial state of a new ensemble from the unpacked backup in `copy`.
+fn restored_state(
     copy: &Layout,
-    Start { to, epoch }: Start,
+    RestorePoint { to, epoch }: RestorePoint,
 ) -> Result<(Storage<ZooKeeper>, Restored), BackupError> {
     let snapshots = copy.list_snapshots()?;
     let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
-    let refuse = |problem| Err(BackupError::Refused(problem));
     if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
-        return refuse(format!("the backup begins at zxid 0x{:x}", first.0));
+        return Err(BackupError::BeforeStart(*first));
     }
     for (_, path) in snapshots.iter().filter(|(zxid, _)| is_later(zxid)) {
         fs::remove_file(path).map_err(file_error(path))?;
@@ -318,33 +354,36 @@ fn new_beginning(
     let end = found.history.last_zxid();
     let to = to.unwrap_or(end);
     if to > end {
-        return refuse(format!("the backup ends at zxid 0x{:x}", end.0));
+        return Err(BackupError::AfterEnd(end));
     }
     let (mut tree, last) = tree_at(&found.history, to)?;
     let accepted = found.accepted_epoch;
-    let epoch = epoch.unwrap_or(Epoch(accepted.0.saturating_add(BEYOND)));
+    let epoch = epoch.unwrap_or(Epoch(accepted.0.saturating_add(RESTORE_EPOCH_GAP)));
     if epoch <= accepted {
-        return refuse(format!(
-            "the backup is of epoch {accepted}: --epoch must be later"
-        ));
+        return Err(BackupError::EpochTooLow(accepted));
     }
     let name = EpochId {
-        leader: OPERATOR,
-        // Another one each time that the same backup is restored.
+        leader: RESTORE_VOTER,
+        // Restoring the same backup into a different epoch gives a different id.
         incarnation: tree.digest() ^ u64::from(epoch.0),
     };
-    // Who has transactions of the last epoch by its old name has another history, whether or not it is known who had a vote.
-    let mut terms = found.lineage.up_to(last).records().to_vec();
-    if let Some(term) = terms.last_mut().filter(|term| term.id != EpochId::NONE) {
-        term.id = name;
+    // Give the last epoch a new id. A server that has its transactions under the old id is then
+    // recognized as diverged, even if the epoch's voters are unknown.
+    let mut records = found.lineage.up_to(last).records().to_vec();
+    if let Some(record) = records
+        .last_mut()
+        .filter(|record| record.id != EpochId::NONE)
+    {
+        record.id = name;
     }
-    let lineage = Lineage::of(terms).begin(EpochRecord {
+    let lineage = Lineage::of(records).begin(EpochRecord {
         epoch,
         id: name,
         after: last,
-        voters: ServerSet::of(OPERATOR),
+        voters: ServerSet::of(RESTORE_VOTER),
     });
-    // A transaction of its own tells this history from those that went on. It makes the members be those of the configuration again.
+    // One extra transaction distinguishes this history from the old ensemble's. It clears the
+    // dynamic configuration, so that the members come from the configuration file again.
     let zxid = Zxid::new(epoch, 1);
     let members = Txn {
         session: SessionId::default(),
@@ -357,7 +396,7 @@ fn new_beginning(
         },
         digest: None,
     };
-    // Where there is no such znode, nothing is to be changed.
+    // If the configuration znode does not exist, there is nothing to clear.
     let _ = tree.apply(zxid, &members);
     let restored = Restored {
         last,
@@ -375,13 +414,13 @@ fn new_beginning(
     Ok((storage, restored))
 }
 
-/// The tree after the last transaction up to `to`, and that transaction.
+/// Replays the history up to `to`. Returns the tree and the last zxid that was applied.
 fn tree_at(history: &History<ZooKeeper>, to: Zxid) -> Result<(Tree, Zxid), BackupError> {
     let snapshot = history.snapshot();
     let (mut tree, mut last) = (snapshot.state.clone(), snapshot.zxid);
     let (mut agrees, mut some_agree) = (true, false);
     for entry in history.after(last).take_while(|entry| entry.zxid <= to) {
-        // What it says was the concern of who asked for it.
+        // The outcome mattered only to the client that sent the request.
         let _ = tree.apply(entry.zxid, &entry.txn);
         last = entry.zxid;
         if let Some(written) = entry.txn.digest {
@@ -389,13 +428,9 @@ fn tree_at(history: &History<ZooKeeper>, to: Zxid) -> Result<(Tree, Zxid), Backu
             some_agree |= agrees;
         }
     }
-    // ZooKeeper writes its snapshots while transactions go on: they are whole only some transactions later.
+    // ZooKeeper's snapshots are fuzzy, so the state is consistent only some transactions later.
     if !agrees && some_agree {
-        let problem = format!(
-            "at zxid 0x{:x} the backup does not hold what the server had: choose a later one",
-            last.0
-        );
-        return Err(BackupError::Refused(problem));
+        return Err(BackupError::Inconsistent(last));
     }
     Ok((tree, last))
 }

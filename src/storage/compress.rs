@@ -1,12 +1,13 @@
-//! Snapshots in fewer bytes: gzip, or snappy as ZooKeeper uses it.
+//! Snapshot compression with gzip, or with snappy in the framing that ZooKeeper uses.
 //!
-//! Spec: `spec/6-server.md`, "Snapshots". What it must never do: take a file for complete that is cut or
-//! goes on behind its end.
+//! We detect the compression of a file from its first bytes. ZooKeeper uses the file name suffix,
+//! so we write that as well. A truncated file and a file with trailing data are both errors.
 //!
-//! How a file is compressed is seen from its first bytes. ZooKeeper goes by the end of its name, so
-//! that is written too. Its snappy files are those of the Java library `snappy-java`: a magic of 8
-//! bytes, a version and the oldest compatible one (`int` 1 each, big-endian), then blocks of at most
-//! 32 KiB, each with its compressed length (`int`) before it.
+//! The snappy framing is that of the Java library `snappy-java`: an 8-byte magic, the version and
+//! the oldest compatible version (both a big-endian `int` 1), then blocks of at most 32 KiB. Each
+//! block is preceded by its compressed length (`int`).
+//!
+//! Spec: `spec/6-server.md`.
 
 use config::Compression;
 use flate2::bufread::GzDecoder;
@@ -16,13 +17,13 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const SNAPPY_HEADER: &[u8; 16] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const SNAPPY_MAGIC: &[u8] = SNAPPY_HEADER.first_chunk::<8>().expect("it has 16 bytes");
-/// The uncompressed bytes of a block.
-const BLOCK: usize = 32 << 10;
-/// No writer makes larger blocks; a length above it is damage.
-const LARGEST_BLOCK: usize = 64 << 20;
+/// The uncompressed size of a snappy block.
+const BLOCK_BYTES: usize = 32 << 10;
+/// No writer produces larger blocks, so a larger length indicates corruption.
+const MAX_BLOCK_BYTES: usize = 64 << 20;
 
-/// Writes what `content` writes, compressed.
-pub(super) fn write(
+/// Compresses the output of `content` into `out`.
+pub(crate) fn write(
     how: Compression,
     out: &mut dyn Write,
     content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -38,7 +39,7 @@ pub(super) fn write(
             out.write_all(SNAPPY_HEADER)?;
             let mut blocks = SnappyWriter {
                 out,
-                block: Vec::with_capacity(BLOCK),
+                block: Vec::with_capacity(BLOCK_BYTES),
             };
             content(&mut blocks)?;
             blocks.end_block()
@@ -46,38 +47,40 @@ pub(super) fn write(
     }
 }
 
-/// Reads a file that may be compressed: `content` gets what was compressed, and must read all of it.
-pub(super) fn read<T>(
+/// Reads a file that may be compressed. `content` receives the decompressed bytes and must consume
+/// all of them.
+pub(crate) fn read<T>(
     file: impl Read,
-    content: impl FnOnce(&mut dyn Read) -> Result<T, String>,
-) -> Result<T, String> {
+    content: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+) -> io::Result<T> {
+    let read_all = |reader: &mut dyn Read| {
+        let result = content(reader)?;
+        expect_end(reader).map(|()| result)
+    };
     let mut file = BufReader::with_capacity(1 << 18, file);
-    let start = file.fill_buf().map_err(|error| error.to_string())?;
+    let start = file.fill_buf()?;
     if start.starts_with(GZIP_MAGIC) {
         let mut decoder = GzDecoder::new(file);
-        let result = content(&mut decoder)?;
-        at_end(&mut decoder)?;
-        at_end(&mut decoder.into_inner())?;
+        let result = read_all(&mut decoder)?;
+        expect_end(&mut decoder.into_inner())?;
         Ok(result)
     } else if start.starts_with(SNAPPY_MAGIC) {
-        let mut blocks = SnappyReader::new(file)?;
-        let result = content(&mut blocks)?;
-        at_end(&mut blocks)?;
-        Ok(result)
+        read_all(&mut SnappyReader::new(file)?)
     } else {
-        let result = content(&mut file)?;
-        at_end(&mut file)?;
-        Ok(result)
+        read_all(&mut file)
     }
 }
 
-/// Whether there is nothing more. For gzip the checksum of the whole is compared here.
-fn at_end(reader: &mut dyn Read) -> Result<(), String> {
-    match reader.read(&mut [0]) {
-        Ok(0) => Ok(()),
-        Ok(_) => Err("there is something after the end".to_owned()),
-        Err(error) => Err(error.to_string()),
+/// Fails if `reader` has more data. For gzip, this also verifies the trailing checksum.
+fn expect_end(reader: &mut dyn Read) -> io::Result<()> {
+    match reader.read(&mut [0])? {
+        0 => Ok(()),
+        _ => Err(invalid_data("there is data after the end of the snapshot")),
     }
+}
+
+fn invalid_data(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
 struct SnappyWriter<'a> {
@@ -101,15 +104,15 @@ impl SnappyWriter<'_> {
 
 impl Write for SnappyWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(BLOCK - self.block.len());
+        let taken = bytes.len().min(BLOCK_BYTES - self.block.len());
         self.block.extend_from_slice(&bytes[..taken]);
-        if self.block.len() == BLOCK {
+        if self.block.len() == BLOCK_BYTES {
             self.end_block()?;
         }
         Ok(taken)
     }
 
-    /// A block that is not full waits for more.
+    /// Does nothing. A partial block stays buffered until it is full or the file ends.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -117,54 +120,51 @@ impl Write for SnappyWriter<'_> {
 
 struct SnappyReader<R> {
     input: R,
-    /// The offset of the next byte of the file.
+    /// The file offset of the next block.
     at: u64,
     block: Cursor<Vec<u8>>,
 }
 
 impl<R: Read> SnappyReader<R> {
-    fn new(mut input: R) -> Result<Self, String> {
+    fn new(mut input: R) -> io::Result<Self> {
         let mut header = [0; SNAPPY_HEADER.len()];
-        match input.read_exact(&mut header) {
-            Ok(()) if header == *SNAPPY_HEADER => Ok(Self {
-                input,
-                at: SNAPPY_HEADER.len() as u64,
-                block: Cursor::default(),
-            }),
-            Ok(()) => Err("the snappy file is of a version that cannot be read".to_owned()),
-            Err(error) => Err(error.to_string()),
+        input.read_exact(&mut header)?;
+        if header != *SNAPPY_HEADER {
+            return Err(invalid_data("the snappy file has an unsupported version"));
         }
+        Ok(Self {
+            input,
+            at: SNAPPY_HEADER.len() as u64,
+            block: Cursor::default(),
+        })
     }
 
-    /// Reads the next block; there is none after the last one.
-    fn next_block(&mut self) -> Result<(), String> {
+    /// Reads the next block. Does nothing at the end of the file.
+    fn next_block(&mut self) -> io::Result<()> {
         let mut length = Vec::with_capacity(4);
-        let read = (&mut self.input).take(4).read_to_end(&mut length);
-        read.map_err(|error| error.to_string())?;
+        (&mut self.input).take(4).read_to_end(&mut length)?;
         let length = match *length.as_slice() {
             [] => return Ok(()),
             [a, b, c, d] => u32::from_be_bytes([a, b, c, d]),
-            _ => return Err("the file ends within the length of a block".to_owned()),
+            _ => return Err(invalid_data("the file ends within the length of a block")),
         };
-        if length as usize > LARGEST_BLOCK {
-            return Err(format!("a block of {length} bytes is no block"));
+        if length as usize > MAX_BLOCK_BYTES {
+            return Err(invalid_data(format!("the length {length} is too large")));
         }
         let mut compressed = Vec::new();
-        let read = (&mut self.input)
+        (&mut self.input)
             .take(length.into())
-            .read_to_end(&mut compressed);
-        read.map_err(|error| error.to_string())?;
+            .read_to_end(&mut compressed)?;
         if compressed.len() < length as usize {
-            return Err("the file ends within a block".to_owned());
+            return Err(invalid_data("the file ends within a block"));
         }
-        match snap::raw::decompress_len(&compressed) {
-            Ok(0) => return Err("a block is empty".to_owned()),
-            Ok(length) if length <= LARGEST_BLOCK => {}
-            Ok(length) => return Err(format!("{length} bytes in a block are no block")),
-            Err(error) => return Err(error.to_string()),
+        let size = snap::raw::decompress_len(&compressed)?;
+        if !(1..=MAX_BLOCK_BYTES).contains(&size) {
+            return Err(invalid_data(format!(
+                "the uncompressed size {size} is invalid"
+            )));
         }
-        let block = snap::raw::Decoder::new().decompress_vec(&compressed);
-        self.block = Cursor::new(block.map_err(|error| error.to_string())?);
+        self.block = Cursor::new(snap::raw::Decoder::new().decompress_vec(&compressed)?);
         self.at += 4 + u64::from(length);
         Ok(())
     }
@@ -173,9 +173,8 @@ impl<R: Read> SnappyReader<R> {
 impl<R: Read> Read for SnappyReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         if self.block.position() == self.block.get_ref().len() as u64 {
-            self.next_block().map_err(|problem| {
-                let message = format!("the snappy block at byte {}: {problem}", self.at);
-                io::Error::new(io::ErrorKind::InvalidData, message)
+            self.next_block().map_err(|error| {
+                invalid_data(format!("invalid snappy block at byte {}: {error}", self.at))
             })?;
         }
         self.block.read(bytes)
@@ -193,20 +192,25 @@ mod tests {
     }
 
     fn decompress(file: &[u8]) -> Result<Vec<u8>, String> {
-        read(file, |input| {
+        let content = read(file, |input| {
             let mut content = Vec::new();
-            input
-                .read_to_end(&mut content)
-                .map(|_| content)
-                .map_err(|error| error.to_string())
-        })
+            input.read_to_end(&mut content).map(|_| content)
+        });
+        content.map_err(|error| error.to_string())
     }
 
     const ALL: [Compression; 3] = [Compression::None, Compression::Gzip, Compression::Snappy];
 
     #[test]
-    fn what_is_compressed_is_read_as_it_was_whatever_its_length() {
-        for length in [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 3 * BLOCK + 7] {
+    fn compression_round_trips_at_any_length() {
+        for length in [
+            0,
+            1,
+            BLOCK_BYTES - 1,
+            BLOCK_BYTES,
+            BLOCK_BYTES + 1,
+            3 * BLOCK_BYTES + 7,
+        ] {
             let content: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
             for how in ALL {
                 let file = compress(how, &content);
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_file_that_is_cut_or_goes_on_is_never_read_as_whole() {
+    fn truncated_or_extended_file_is_never_read_as_complete() {
         let content: Vec<u8> = (0..1000).map(|at| (at * at % 253) as u8).collect();
         for how in [Compression::Gzip, Compression::Snappy] {
             let mut file = compress(how, &content);
@@ -229,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn snappy_has_the_frame_of_the_java_library() {
+    fn snappy_uses_the_framing_of_the_java_library() {
         let file = compress(Compression::Snappy, b"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa");
         assert_eq!(&file[..8], b"\x82SNAPPY\0");
         assert_eq!(&file[8..16], [0, 0, 0, 1, 0, 0, 0, 1]);

@@ -1,25 +1,27 @@
-//! What changed from one history to the next.
+//! Computes how the log must change to get from one history to the next.
 //!
-//! Spec: `spec/6-server.md`, "Storage"; it rests on the invariant that a history is identified by its
-//! last zxid. What it must never do: take two histories for the same beyond their common part.
+//! The comparison relies on the invariant that two histories that contain the same zxid are
+//! identical up to that zxid.
+//!
+//! Spec: `spec/6-server.md`.
 
 use types::Zxid;
 use zab::{History, Payload};
 
-/// How the log becomes that of the next history. After the step, every transaction of the next
-/// history above the zxid is to be appended.
+/// The first step of updating the log. After it, every transaction of the next history above the
+/// given zxid must be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LogChange {
-    /// The log holds the beginning, up to this zxid.
+pub(crate) enum LogChange {
+    /// The log is a prefix of the next history and ends at this zxid.
     Append(Zxid),
-    /// What lies above this zxid is removed first.
+    /// The transactions above this zxid must be removed.
     Truncate(Zxid),
-    /// The log has nothing of use: the snapshot, which lies at this zxid, takes its place.
+    /// The log shares nothing with the next history. The snapshot at this zxid replaces it.
     Replace(Zxid),
 }
 
-/// Compares in the time that the change takes (times a logarithm), not that of the histories.
-pub(super) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogChange {
+/// Compares two histories in O(d log n) time, where d is the size of their difference.
+pub(crate) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogChange {
     let last = previous.last_zxid();
     if next.contains(last) {
         return LogChange::Append(last);
@@ -30,13 +32,13 @@ pub(super) fn diff<P: Payload>(previous: &History<P>, next: &History<P>) -> LogC
     }
 }
 
-/// The last zxid of the common part, or `None` if the histories do not overlap.
+/// Returns the last zxid of the common prefix, or `None` if the histories do not overlap.
 fn common<P: Payload>(previous: &History<P>, next: &History<P>) -> Option<Zxid> {
     let (mut here, mut there) = (previous, next);
     let mut zxid = here.last_zxid();
     loop {
-        // Each floor is at or below the one before, so this ends: at a zxid that both hold, or below
-        // the start of one.
+        // The zxid never increases, so the loop ends at a zxid that both histories contain, or
+        // below the start of one of them.
         zxid = there.floor(zxid)?;
         if here.contains(zxid) {
             return Some(zxid);
@@ -47,12 +49,12 @@ fn common<P: Payload>(previous: &History<P>, next: &History<P>) -> Option<Zxid> 
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Op, Script};
     use super::*;
+    use crate::tests::{Op, Script};
     use types::Epoch;
 
     #[test]
-    fn what_two_histories_have_in_common_stays_in_the_log() {
+    fn common_prefix_stays_in_the_log() {
         let mut script = Script::new();
         let mut last = script.step(Op::Append(3)).history;
         let [end, cut] = [3, 2].map(|counter| Zxid::new(Epoch(1), counter));
@@ -71,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_one_history_alone_has_is_not_common_though_the_other_goes_beyond() {
+    fn transaction_in_only_one_history_is_not_common_even_if_the_other_is_longer() {
         let [mine, theirs] = [(2, 3), (1, 2)].map(|(count, epoch)| {
             let mut script = Script::new();
             script.step(Op::Append(count));

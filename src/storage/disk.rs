@@ -1,18 +1,18 @@
-//! The changes of the file system that must survive a power cut.
+//! File system operations that survive a power loss.
 //!
-//! Spec: `spec/6-server.md`, "Storage". What it must never do: return before the change is durable,
-//! but for what is written to an open file and not yet flushed.
+//! Each method returns only after its change is durable, unless its documentation states otherwise.
+//! Every change is a single [`Call`], so tests can make any call fail or complete partially, and
+//! can compute the states that a power loss may leave (`faults.rs`).
 //!
-//! Every change is one [`Call`] to the operating system, so that tests can make any of them fail, or
-//! happen in part, and know what a power cut may leave of all of them (`faults.rs`).
+//! The methods fail if a data directory or an open file was moved or replaced. See
+//! [`crate::identity`].
 //!
-//! Nothing is done in a directory that took the place of one that is in use, and no flush is reported of a file that
-//! is no longer there: see [`super::place`].
+//! Spec: `spec/6-server.md`.
 
-use super::StorageError;
+use crate::error::StorageError;
 #[cfg(any(test, feature = "simulation"))]
-use super::faults::Faults;
-use super::place::{Place, leads_to};
+use crate::faults::Faults;
+use crate::identity::{PinnedDir, ensure_same_file};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -22,29 +22,30 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-/// So much of a file that is written as a whole waits for its flush, in bytes: a device makes all durable that it has been given, so the
-/// log would wait for a whole snapshot.
-const UNFLUSHED: usize = 1 << 20;
-/// So much of a file that is removed is given back to the file system at a time, in bytes.
-const FREED: u64 = 4 << 20;
+/// A large file is flushed each time this many bytes were written. A flush makes everything durable
+/// that the device has received, so without this limit the log would wait for a whole snapshot.
+const MAX_UNFLUSHED_BYTES: usize = 1 << 20;
+/// The step by which a large file is shrunk before it is removed.
+const SHRINK_STEP_BYTES: u64 = 4 << 20;
 
+/// Performs all changes to the data directories.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Disk {
-    /// The directories that are in use.
-    places: Arc<[Place]>,
-    /// Whether others wait for the same device.
+pub(crate) struct Disk {
+    /// The data directories, which must not be moved or replaced.
+    pinned_dirs: Arc<[PinnedDir]>,
+    /// Whether this handle pauses after each flush, to leave the device to the log writer.
     is_shared: bool,
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) faults: Option<std::sync::Arc<Faults>>,
+    pub(crate) faults: Option<std::sync::Arc<Faults>>,
 }
 
-/// A call to the operating system that changes what is on the disk.
+/// A system call that changes the disk.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(any(test, feature = "simulation")), allow(dead_code))] // Only tests look into it.
-pub(super) enum Call<'a> {
-    /// There is an empty file of that name then.
+#[cfg_attr(not(any(test, feature = "simulation")), allow(dead_code))] // Only tests read the fields.
+pub(crate) enum Call<'a> {
+    /// Creates an empty file.
     Create(&'a Path),
-    /// These bytes are at that offset then.
+    /// Writes bytes at an offset.
     Write(&'a Path, u64, &'a [u8]),
     Sync(&'a Path),
     SetLength(&'a Path, u64),
@@ -53,17 +54,17 @@ pub(super) enum Call<'a> {
     SyncDir(&'a Path),
 }
 
-/// What is to be made durable.
+/// A target of a flush.
 #[derive(Clone, Copy)]
-enum Unflushed<'a> {
-    /// The bytes of an open file.
+enum FlushTarget<'a> {
+    /// The content of an open file.
     Bytes(&'a File, &'a Path),
-    /// The names in a directory.
+    /// The entries of a directory.
     Names(&'a Path),
 }
 
 impl Disk {
-    /// Carries out a call. `run` gets how many bytes are to be written, if it writes.
+    /// Performs a call. For a write, `run` receives the number of bytes to write.
     #[cfg_attr(not(any(test, feature = "simulation")), allow(clippy::unused_self))]
     fn call<T>(&self, call: Call<'_>, run: impl FnOnce(usize) -> io::Result<T>) -> io::Result<T> {
         #[cfg(any(test, feature = "simulation"))]
@@ -76,8 +77,8 @@ impl Disk {
         })
     }
 
-    /// Whether this is a simulated disk. It keeps account of what is flushed, and nobody but the server touches its files: so the
-    /// operating system need not be asked.
+    /// Returns whether the disk is simulated. A simulated disk tracks flushes itself and only the
+    /// server touches its files, so real flushes and identity checks are unnecessary.
     #[cfg_attr(not(any(test, feature = "simulation")), allow(clippy::unused_self))]
     fn is_simulated(&self) -> bool {
         #[cfg(any(test, feature = "simulation"))]
@@ -86,38 +87,40 @@ impl Disk {
         false
     }
 
-    /// Has the operating system flush a file's bytes, and its length.
+    /// Flushes the content and the length of a file (`fdatasync`).
     fn flush(&self, file: &File) -> io::Result<()> {
-        match self.is_simulated() {
-            true => Ok(()),
-            false => file.sync_data(),
+        if self.is_simulated() {
+            Ok(())
+        } else {
+            file.sync_data()
         }
     }
 
-    /// The same for who writes large files beside a log: after each flush it rests for as long as that took, so that the log has its turn.
-    pub(super) fn shared(mut self) -> Self {
+    /// Returns a handle for writing large files in the background. After each flush it sleeps for
+    /// as long as the flush took, so that the log writer can use the device.
+    pub(crate) fn shared(mut self) -> Self {
         self.is_shared = !self.is_simulated();
         self
     }
 
-    /// From now on these directories must stay what they are.
-    pub(super) fn stay_in(&mut self, dirs: &[PathBuf]) -> Result<(), StorageError> {
-        let places: Result<_, _> = dirs.iter().map(|dir| Place::open(dir)).collect();
-        self.places = places?;
+    /// Pins the directories. Later operations fail if one of them is moved or replaced.
+    pub(crate) fn pin_dirs(&mut self, dirs: &[PathBuf]) -> Result<(), StorageError> {
+        let pinned_dirs: Result<_, _> = dirs.iter().map(|dir| PinnedDir::open(dir)).collect();
+        self.pinned_dirs = pinned_dirs?;
         Ok(())
     }
 
-    /// Fails if the directory of a file is no longer the one that is in use.
-    pub(super) fn check_place(&self, file: &Path) -> Result<(), StorageError> {
-        let mut places = self.places.iter();
-        let place = places.find(|place| file.parent() == Some(place.path()));
-        place
+    /// Fails if the directory that contains `file` was moved or replaced since it was pinned.
+    pub(crate) fn check_pinned(&self, file: &Path) -> Result<(), StorageError> {
+        let mut pinned_dirs = self.pinned_dirs.iter();
+        let pinned = pinned_dirs.find(|pinned| file.parent() == Some(pinned.path()));
+        pinned
             .filter(|_| !self.is_simulated())
-            .map_or(Ok(()), Place::check)
+            .map_or(Ok(()), PinnedDir::check)
     }
 
-    /// Makes a directory, and those above it, if they are not there.
-    pub(super) fn create_dir(&self, dir: &Path) -> Result<(), StorageError> {
+    /// Creates a directory and any missing parents.
+    pub(crate) fn create_dir(&self, dir: &Path) -> Result<(), StorageError> {
         if dir.is_dir() || dir.as_os_str().is_empty() {
             return Ok(());
         }
@@ -132,24 +135,27 @@ impl Disk {
         }
     }
 
-    /// Makes the names in a directory durable.
-    pub(super) fn sync_dir(&self, dir: &Path) -> Result<(), StorageError> {
-        let sync = |_| match self.is_simulated() {
-            true => Ok(()),
-            false => File::open(dir)?.sync_all(),
+    /// Makes the entries of a directory durable.
+    pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), StorageError> {
+        let sync = |_| {
+            if self.is_simulated() {
+                Ok(())
+            } else {
+                File::open(dir)?.sync_all()
+            }
         };
         self.call(Call::SyncDir(dir), sync)
             .map_err(StorageError::io("flush", dir))
     }
 
-    /// Writes a file under a temporary name, flushes it, gives it its name and flushes that: after a
-    /// crash there is the old file or the new one, whole.
-    pub(super) fn write_file(
+    /// Writes a file atomically: writes and flushes a temporary file, renames it, and flushes the
+    /// directory. A crash leaves either the old or the complete new file.
+    pub(crate) fn write_file(
         &self,
         path: &Path,
         content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), StorageError> {
-        self.check_place(path)?;
+        self.check_pinned(path)?;
         let temporary = temporary(path);
         let write = || {
             let file = self.fill(&temporary, content)?;
@@ -157,24 +163,25 @@ impl Disk {
         };
         let written = write().map_err(StorageError::io("write", &temporary));
         let named = written.and_then(|()| self.rename(&temporary, path));
-        named.inspect_err(|_| self.give_up(&temporary))
+        named.inspect_err(|_| self.discard_temporary(&temporary))
     }
 
-    /// Writes small files as [`Self::write_file`] does, but waits for a slow disk once and not for each: they are flushed at the same
-    /// time. They get their names in this order: after a crash the first ones may be new and the others old.
-    pub(super) fn write_files(&self, files: &[(PathBuf, Vec<u8>)]) -> Result<(), StorageError> {
+    /// Writes several small files like [`Self::write_file`], but flushes them concurrently. The
+    /// files are renamed in order, so after a crash the first ones may be new and the others old.
+    pub(crate) fn write_files(&self, files: &[(PathBuf, Vec<u8>)]) -> Result<(), StorageError> {
         self.write_files_after(None, files)
     }
 
-    /// The same. If an open file is given that was just [created](Self::create), it is durable with its name before any of them has its own:
-    /// that takes no more time.
-    pub(super) fn write_files_after(
+    /// Like [`Self::write_files`], but also flushes `new`, a file that was just
+    /// [created](Self::create), and its directory entry. `new` is durable before any of `files` is
+    /// renamed. This adds no latency.
+    pub(crate) fn write_files_after(
         &self,
         new: Option<(&File, &Path)>,
         files: &[(PathBuf, Vec<u8>)],
     ) -> Result<(), StorageError> {
         for (path, _) in files {
-            self.check_place(path)?;
+            self.check_pinned(path)?;
         }
         let write = || {
             let mut written = Vec::new();
@@ -188,10 +195,10 @@ impl Disk {
             }
             let of_files = written
                 .iter()
-                .map(|(file, path)| Unflushed::Bytes(file, path));
+                .map(|(file, path)| FlushTarget::Bytes(file, path));
             let of_new = new.into_iter().flat_map(|(file, path)| {
-                let names = path.parent().map(Unflushed::Names);
-                [Unflushed::Bytes(file, path)].into_iter().chain(names)
+                let names = path.parent().map(FlushTarget::Names);
+                [FlushTarget::Bytes(file, path)].into_iter().chain(names)
             });
             self.flush_together(&of_new.chain(of_files).collect::<Vec<_>>())?;
             if let Some((file, path)) = new {
@@ -208,12 +215,12 @@ impl Disk {
         };
         write().inspect_err(|_| {
             for (path, _) in files {
-                self.give_up(&temporary(path));
+                self.discard_temporary(&temporary(path));
             }
         })
     }
 
-    /// Writes a new file, not yet durably.
+    /// Creates and writes a file without the final flush.
     fn fill(
         &self,
         path: &Path,
@@ -234,11 +241,12 @@ impl Disk {
         Ok(file)
     }
 
-    /// Flushes by a thread for each. A simulated disk takes one after the other, so that a run can be repeated.
-    fn flush_together(&self, all: &[Unflushed<'_>]) -> Result<(), StorageError> {
-        let flush = |one: &Unflushed<'_>| match *one {
-            Unflushed::Names(dir) => self.sync_dir(dir),
-            Unflushed::Bytes(file, path) => self
+    /// Flushes all targets, each on its own thread. A simulated disk flushes them sequentially, so
+    /// that runs are reproducible.
+    fn flush_together(&self, all: &[FlushTarget<'_>]) -> Result<(), StorageError> {
+        let flush = |one: &FlushTarget<'_>| match *one {
+            FlushTarget::Names(dir) => self.sync_dir(dir),
+            FlushTarget::Bytes(file, path) => self
                 .call(Call::Sync(path), |_| self.flush(file))
                 .map_err(StorageError::io("write", path)),
         };
@@ -255,27 +263,27 @@ impl Disk {
         })
     }
 
-    /// Removes what is left of a file that could not be written: a disk that is full must not stay full of what nobody needs. If this
-    /// fails too, the next start removes it.
-    fn give_up(&self, temporary: &Path) {
+    /// Removes a temporary file after a failed write, so that it does not keep a full disk full. If
+    /// the removal fails too, the next startup removes the file.
+    fn discard_temporary(&self, temporary: &Path) {
         let _ = self.remove(temporary);
     }
 
-    /// Gives a file another name in the same directory.
-    pub(super) fn rename(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
+    /// Renames a file within its directory.
+    pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
         self.name(from, to)?;
         self.sync_parent(to)
     }
 
-    /// The same, not yet durably.
+    /// Renames a file without flushing the directory.
     fn name(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
         self.call(Call::Rename(from, to), |_| fs::rename(from, to))
             .map_err(StorageError::io("rename", from))
     }
 
-    /// Removes a file, if it is there.
-    pub(super) fn remove(&self, path: &Path) -> Result<(), StorageError> {
-        self.check_place(path)?;
+    /// Removes a file if it exists.
+    pub(crate) fn remove(&self, path: &Path) -> Result<(), StorageError> {
+        self.check_pinned(path)?;
         match self.call(Call::Remove(path), |_| fs::remove_file(path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(StorageError::io("remove", path)(error)),
@@ -283,55 +291,59 @@ impl Disk {
         }
     }
 
-    /// Removes a file that may be large. Where the file system tells the device which blocks are free (`discard`), every flush waits
-    /// until that is done. So the file goes piece by piece, under a name that recovery ignores, and which the next start removes.
-    pub(super) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
-        self.check_place(path)?;
-        // What has another name, as in a backup by links, must stay whole there.
+    /// Removes a file that may be large.
+    ///
+    /// On a file system that is mounted with `discard`, every flush waits until freed blocks are
+    /// discarded. The file is therefore shrunk in steps. It first gets a temporary name, which
+    /// recovery ignores and removes.
+    pub(crate) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
+        self.check_pinned(path)?;
+        // A file with other hard links, for example in a backup, must not be truncated.
         let own = path
             .symlink_metadata()
             .ok()
             .filter(|file| file.nlink() == 1);
         let length = own.map_or(0, |file| file.len());
-        if length <= FREED {
+        if length <= SHRINK_STEP_BYTES {
             return self.remove(path);
         }
         let rest = temporary(path);
         self.rename(path, &rest)?;
-        let cut = || -> io::Result<()> {
+        let truncate = || -> io::Result<()> {
             let file = File::options().write(true).open(&rest)?;
-            (1..length.div_ceil(FREED)).rev().try_for_each(|pieces| {
-                let left = pieces * FREED;
-                self.call(Call::SetLength(&rest, left), |_| file.set_len(left))
-            })
+            (1..length.div_ceil(SHRINK_STEP_BYTES))
+                .rev()
+                .try_for_each(|pieces| {
+                    let left = pieces * SHRINK_STEP_BYTES;
+                    self.call(Call::SetLength(&rest, left), |_| file.set_len(left))
+                })
         };
-        // What cannot be cut can be removed all the same.
-        let _ = cut();
+        // If the file cannot be truncated, it can still be removed.
+        let _ = truncate();
         self.remove(&rest)
     }
 
-    /// Cuts a file to a length.
-    pub(super) fn cut(&self, path: &Path, length: u64) -> Result<(), StorageError> {
-        let cut = || {
+    /// Truncates a file to `length` bytes.
+    pub(crate) fn truncate(&self, path: &Path, length: u64) -> Result<(), StorageError> {
+        let truncate = || {
             let file = File::options().write(true).open(path)?;
             self.call(Call::SetLength(path, length), |_| file.set_len(length))?;
             self.call(Call::Sync(path), |_| self.flush(&file))
         };
-        cut().map_err(StorageError::io("cut", path))
+        truncate().map_err(StorageError::io("truncate", path))
     }
 
-    /// Creates a file that must not be there yet. Its name is not yet durable: see [`Self::write_files_after`].
-    pub(super) fn create(&self, path: &Path) -> Result<File, StorageError> {
-        self.check_place(path)?;
+    /// Creates a file that must not exist yet. [`Self::write_files_after`] makes its directory
+    /// entry durable.
+    pub(crate) fn create(&self, path: &Path) -> Result<File, StorageError> {
+        self.check_pinned(path)?;
         let new = || File::options().write(true).create_new(true).open(path);
-        let file = self
-            .call(Call::Create(path), |_| new())
-            .map_err(StorageError::io("create", path))?;
-        Ok(file)
+        self.call(Call::Create(path), |_| new())
+            .map_err(StorageError::io("create", path))
     }
 
-    /// Writes to an open file, not yet durably.
-    pub(super) fn write_at(
+    /// Writes to an open file without flushing it.
+    pub(crate) fn write_at(
         &self,
         file: &File,
         path: &Path,
@@ -348,18 +360,19 @@ impl Disk {
         })
     }
 
-    /// Makes the content of an open file durable, where the next start looks for it.
-    pub(super) fn sync(&self, file: &File, path: &Path) -> Result<(), StorageError> {
+    /// Flushes an open file, and checks that recovery would still find it at `path`.
+    pub(crate) fn sync(&self, file: &File, path: &Path) -> Result<(), StorageError> {
         self.call(Call::Sync(path), |_| self.flush(file))
             .map_err(StorageError::io("flush", path))?;
         self.check_file(file, path)
     }
 
-    /// Fails if the next start would not find an open file there.
+    /// Fails if `path` no longer refers to the open file.
     fn check_file(&self, file: &File, path: &Path) -> Result<(), StorageError> {
-        match self.is_simulated() {
-            true => Ok(()),
-            false => leads_to(path, file),
+        if self.is_simulated() {
+            Ok(())
+        } else {
+            ensure_same_file(path, file)
         }
     }
 
@@ -372,20 +385,20 @@ impl Disk {
     }
 }
 
-/// The name that a file has until it is whole.
-pub(super) fn temporary(path: &Path) -> PathBuf {
+/// Returns the name that a file has while it is being written.
+pub(crate) fn temporary(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     name.into()
 }
 
-/// A new file that is written by calls to a [`Disk`], and flushed on the way.
+/// Writes a new file through a [`Disk`] and flushes it at regular intervals.
 struct Appender<'a> {
     disk: &'a Disk,
     file: &'a File,
     path: &'a Path,
     length: u64,
-    /// How much was written since the last flush.
+    /// The number of bytes written since the last flush.
     unflushed: usize,
 }
 
@@ -394,7 +407,7 @@ impl Write for Appender<'_> {
         self.disk.write(self.file, self.path, self.length, bytes)?;
         self.length += bytes.len() as u64;
         self.unflushed += bytes.len();
-        if self.unflushed >= UNFLUSHED {
+        if self.unflushed >= MAX_UNFLUSHED_BYTES {
             let begun = Instant::now();
             self.disk
                 .call(Call::Sync(self.path), |_| self.disk.flush(self.file))?;
@@ -406,7 +419,7 @@ impl Write for Appender<'_> {
         Ok(bytes.len())
     }
 
-    /// Nothing is held back here.
+    /// Does nothing, because this writer has no buffer.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -1,13 +1,17 @@
-//! What a data directory holds, as text or JSON: `keepright dump`.
+//! Prints the content of a data directory as text or JSON (`keepright dump`).
 //!
-//! Spec: `spec/6-server.md`, "Tools". What it must never do: change anything, or show what follows damage
-//! as if it were sound.
+//! A dump never changes the directory, and it stops at the first corrupt record. Transactions are
+//! formatted through their `Serialize` implementation, so a new transaction type needs no code
+//! here.
 //!
-//! Transactions are shown by way of their serialization, so a new kind of transaction needs nothing here.
+//! Spec: `spec/6-server.md`.
 
-use super::format::Tail;
-use super::recovery::read_log;
-use super::{Layout, StorageError, ZooKeeperCodec, flushed, snapshots};
+use crate::error::StorageError;
+use crate::format::Tail;
+use crate::layout::Layout;
+use crate::recovery::read_log;
+use crate::zookeeper::ZooKeeperCodec;
+use crate::{flushed, snapshots};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value, json};
@@ -17,38 +21,43 @@ use std::path::Path;
 use types::Zxid;
 use znode::{Acl, AclList, Data, Node, SessionId, Stat, Txn};
 
-/// What is shown.
+/// The parts of a directory to print, and the output format.
 #[derive(Clone, Copy, Debug)]
 pub struct Selection {
-    /// The newest snapshot that can be read.
+    /// Whether to print the newest readable snapshot.
     pub snapshot: bool,
-    /// The transactions of the logs.
+    /// Whether to print the transactions in the logs.
     pub log: bool,
-    /// Of the transactions, those from here on.
+    /// The first zxid to print, inclusive.
     pub from: Zxid,
-    /// And up to here.
+    /// The last zxid to print, inclusive.
     pub to: Zxid,
-    /// One JSON object a line, instead of text.
+    /// Whether to print one JSON object per line instead of text.
     pub json: bool,
 }
 
-/// Why nothing more is shown.
+/// The reason why a dump stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
+    /// A file is corrupt or unreadable.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
 
-/// Writes what a data directory holds, up to the first damage.
+/// Writes the content of a data directory to `out`, up to the first corrupt record.
 ///
 /// # Errors
-/// If a file is damaged, or cannot be read; or if `out` takes no more.
+/// Fails if a file is corrupt or unreadable, or if writing to `out` fails.
 pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Result<(), DumpError> {
-    let mut show = |value: Value| match selection.json {
-        true => writeln!(out, "{value}"),
-        false => writeln!(out, "{}", text(&value)),
+    let mut show = |value: Value| {
+        if selection.json {
+            writeln!(out, "{value}")
+        } else {
+            writeln!(out, "{}", text(&value))
+        }
     };
     let mut unreadable = None;
     if selection.snapshot {
@@ -58,7 +67,7 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
         let flushed = flushed::read(layout);
         for (_, file) in layout.list_logs()? {
             match dump_log(&file, flushed, selection, &mut show) {
-                // A server removes the oldest ones while others are shown.
+                // A running server may purge old logs during the dump.
                 Err(DumpError::Storage(_)) if !file.exists() => {}
                 shown => shown?,
             }
@@ -69,13 +78,14 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
 
 type Show<'a> = &'a mut dyn FnMut(Value) -> io::Result<()>;
 
-/// Shows the newest snapshot that can be read, and gives back why a newer one cannot.
+/// Prints the newest readable snapshot. Returns the error of a newer snapshot that is unreadable.
 fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>, DumpError> {
     let mut unreadable = None;
     for (zxid, file) in layout.list_snapshots()?.into_iter().rev() {
         let tree = match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, &file) {
             Ok(tree) => tree,
-            Err(problem) => {
+            Err(error) => {
+                let problem = error.to_string();
                 unreadable.get_or_insert(StorageError::Unreadable { file, problem });
                 continue;
             }
@@ -100,7 +110,7 @@ fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>
     Ok(unreadable)
 }
 
-/// A znode, with its stat as clients see it.
+/// Converts a znode to JSON, with its stat as clients see it.
 fn znode(path: &str, node: &Node<'_>) -> Value {
     let mut shown = Map::new();
     shown.insert("kind".into(), "znode".into());
@@ -111,7 +121,7 @@ fn znode(path: &str, node: &Node<'_>) -> Value {
     shown.into()
 }
 
-/// Adds the fields of a stat.
+/// Adds the fields of a stat to a JSON object.
 pub fn insert_stat(shown: &mut Map<String, Value>, stat: &Stat) {
     for (name, value) in [
         ("czxid", hex(stat.czxid)),
@@ -157,7 +167,7 @@ fn dump_log(
             show(json!({"kind": "interrupted", "offset": offset, "problem": problem}))?;
             Ok(())
         }
-        Tail::Damaged(problem) => Err(DumpError::Storage(StorageError::Damaged {
+        Tail::Corrupt(problem) => Err(DumpError::Storage(StorageError::Corrupt {
             file: file.to_owned(),
             offset: log.scan.end as u64,
             problem: problem.to_owned(),
@@ -181,7 +191,7 @@ fn transaction(offset: usize, zxid: Zxid, txn: &Txn) -> Value {
     shown.into()
 }
 
-/// A variant of a serialized enum with its fields: `{"SetData": {"path": ..}}` becomes
+/// Flattens a serialized enum variant: `{"SetData": {"path": ..}}` becomes
 /// `{"type": "SetData", "path": ..}`.
 fn body_fields(body: Value) -> Map<String, Value> {
     let mut shown = Map::new();
@@ -211,7 +221,7 @@ fn body_fields(body: Value) -> Map<String, Value> {
     shown
 }
 
-/// Adds a field of a transaction. Data and ACLs are shown as those of a znode.
+/// Adds a field of a transaction. Data and ACLs are formatted like those of a znode.
 fn insert_field(shown: &mut Map<String, Value>, name: String, value: Value) {
     match name.as_str() {
         "data" => match serde_json::from_value::<Data>(value.clone()) {
@@ -226,7 +236,8 @@ fn insert_field(shown: &mut Map<String, Value>, name: String, value: Value) {
     }
 }
 
-/// Text as it is, other bytes as base64, and null as null.
+/// Adds znode data to a JSON object: printable text or null as `data`, other bytes as
+/// `data_base64`.
 pub fn insert_data(shown: &mut Map<String, Value>, data: &Data) {
     let printable = |text: &&str| !text.chars().any(|letter| letter.is_control());
     match std::str::from_utf8(data).ok().filter(printable) {
@@ -236,7 +247,7 @@ pub fn insert_data(shown: &mut Map<String, Value>, data: &Data) {
     };
 }
 
-/// An ACL as ZooKeeper's command line writes it: `scheme:id:cdrwa`.
+/// Formats each entry of an ACL like ZooKeeper's command line does: `scheme:id:cdrwa`.
 pub fn acl_names(acl: &[Acl]) -> Value {
     let names = acl.iter().map(|entry| {
         let letters = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
@@ -255,21 +266,21 @@ fn session_name(session: SessionId) -> String {
     format!("{session}")
 }
 
-/// A line of text: the values that name a thing, then `key=value` for the rest.
+/// Formats a JSON object as one line: the identifying values first, then `key=value` for the rest.
 fn text(value: &Value) -> String {
     let Value::Object(fields) = value else {
         return value.to_string();
     };
     let plain = |name: &str| fields.get(name).map(plain_text);
-    let mut words = Vec::new();
+    let mut tokens = Vec::new();
     let heads = ["kind", "zxid", "time", "type", "path"];
     for head in heads {
         match (head, plain(head)) {
             (_, None) => {}
             ("kind", Some(kind)) if kind == "txn" || kind == "znode" => {}
-            ("time", Some(_)) => words.push(date(fields["time"].as_i64().unwrap_or_default())),
-            ("path", Some(_)) => words.push(fields["path"].to_string()),
-            (_, Some(text)) => words.push(text),
+            ("time", Some(_)) => tokens.push(date(fields["time"].as_i64().unwrap_or_default())),
+            ("path", Some(_)) => tokens.push(fields["path"].to_string()),
+            (_, Some(text)) => tokens.push(text),
         }
     }
     for (name, value) in fields
@@ -290,22 +301,22 @@ fn text(value: &Value) -> String {
             ("czxid" | "mzxid" | "pzxid", value) => plain_text(value),
             (_, value) => value.to_string(),
         };
-        words.push(format!("{name}={value}"));
+        tokens.push(format!("{name}={value}"));
     }
-    words.join(" ")
+    tokens.join(" ")
 }
 
-/// A string without its quotes.
+/// Formats a JSON value, omitting the quotes of a string.
 fn plain_text(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Milliseconds since the Unix epoch as a date of UTC.
+/// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp in UTC.
 pub fn date(millis: i64) -> String {
     let (days, millis) = (millis.div_euclid(86_400_000), millis.rem_euclid(86_400_000));
-    // Years are counted from March on, so that the leap day is the last one.
+    // Years start in March here, so that the leap day is the last day of a year.
     let days = days + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
@@ -325,7 +336,7 @@ mod tests {
     use znode::{TxnBody, acl};
 
     #[test]
-    fn a_time_is_shown_as_its_date() {
+    fn time_is_formatted_as_a_date() {
         assert_eq!(date(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(date(951_782_400_000), "2000-02-29T00:00:00.000Z");
         assert_eq!(date(1_700_000_000_123), "2023-11-14T22:13:20.123Z");

@@ -1,12 +1,15 @@
-//! Faults of the disk, for tests and simulations: calls that fail or happen in part, and what a power cut leaves.
+//! Disk fault injection for tests and simulations: failed calls, partial writes and power loss.
 //!
-//! The account that is kept here is harder than file systems are. What is not flushed may be there up to
-//! any byte, and any of its sectors may be as it was before. A name is durable when its directory is flushed, and what is not
-//! may be lost, the last change first. A file whose flush has failed once is never flushed again,
-//! whatever later flushes say: its pages are no longer dirty.
+//! This model is more hostile than real file systems:
+//!
+//! * Unflushed data may survive up to any byte, and any of its sectors may keep its old content.
+//! * A directory entry is durable only after its directory is flushed. Any suffix of the unflushed
+//!   directory changes may be lost.
+//! * After one failed flush, a file is never flushed again, even if later flushes report success,
+//!   because its pages are no longer marked dirty.
 
-use super::disk::Call;
-use super::format::SECTOR;
+use crate::disk::Call;
+use crate::format::SECTOR_BYTES;
 use nix::errno::Errno;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,35 +18,37 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-/// What happens to a call.
+/// The way in which a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It fails, and nothing has happened.
+    /// The call fails and has no effect.
     Fails,
-    /// It fails, but it has happened.
+    /// The call takes effect but reports a failure.
     FailsLate,
-    /// A write fails when so many of its bytes are written (of another call, nothing happens).
+    /// A write fails after this many bytes. Any other call fails and has no effect.
     Torn(usize),
 }
 
-/// Which calls go wrong.
+/// Selects the calls that fail.
 #[derive(Clone, Copy, Debug)]
 pub enum Plan {
+    /// No call fails.
     None,
-    /// The call of this number (from 0), alone.
+    /// Only the call with this index fails. The first call has index 0.
     Once(usize, Fault),
-    /// This one, and nothing happens after it.
+    /// The call with this index fails, and all later calls fail without effect.
     Last(usize, Fault),
-    /// So many bytes can be written; then the disk is full.
+    /// The disk is full after this many bytes.
     Full(usize),
-    /// No file can be opened.
+    /// Every call that opens a file fails with `EMFILE`.
     NoDescriptors,
 }
 
+/// A model of a disk that injects faults and tracks which changes are durable.
 #[derive(Debug)]
 pub struct Faults(Mutex<State>);
 
-/// The files by their paths. As strings: to compare paths takes several times as long.
+/// Maps each path to an index into the files. Strings compare several times faster than paths.
 type Names = BTreeMap<OsString, usize>;
 
 #[derive(Debug)]
@@ -55,22 +60,22 @@ struct State {
     files: Vec<Content>,
     names: Names,
     durable_names: Names,
-    /// The changes of names that are not durable, oldest first.
+    /// The directory changes that are not yet durable, oldest first.
     pending: Vec<NameChange>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Content {
     flushed: Vec<u8>,
-    /// What was done to it since, oldest first.
+    /// The changes since the last flush, oldest first.
     changes: Vec<Change>,
-    /// A flush has failed.
+    /// Whether a flush has failed.
     lost: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Change {
-    /// Bytes at an offset.
+    /// Writes bytes at an offset.
     Write(usize, Vec<u8>),
     Length(usize),
 }
@@ -107,7 +112,7 @@ impl NameChange {
 }
 
 impl Faults {
-    /// The faults of a directory, all of which is durable.
+    /// Creates the model for the directory `root`, whose current content counts as durable.
     pub fn new(root: &Path, plan: Plan) -> Self {
         let mut state = State {
             plan,
@@ -139,24 +144,24 @@ impl Faults {
         Self(Mutex::new(state))
     }
 
-    /// Goes on with another plan, which counts calls from here.
+    /// Switches to another plan and restarts the call count at 0.
     pub fn arm(&self, plan: Plan) {
         let mut state = self.0.lock().unwrap();
         state.plan = plan;
         state.calls = 0;
     }
 
-    /// Whether anything went wrong yet.
+    /// Returns whether any fault has been injected.
     pub fn is_hit(&self) -> bool {
         self.0.lock().unwrap().hit
     }
 
-    /// How many calls there were under this plan.
+    /// Returns the number of calls under the current plan.
     pub fn calls(&self) -> usize {
         self.0.lock().unwrap().calls
     }
 
-    pub(super) fn call<T>(
+    pub(crate) fn call<T>(
         &self,
         call: Call<'_>,
         run: impl FnOnce(usize) -> io::Result<T>,
@@ -191,8 +196,10 @@ impl Faults {
         }
     }
 
-    /// Cuts the power: writes to another directory what may be left. `choose` gives a number below its
-    /// argument. Holes are sectors that were not written, though later ones may be.
+    /// Simulates a power loss, and writes one possible resulting state to the directory `to`.
+    ///
+    /// `choose(n)` must return a number below `n`. If `holes` is true, unflushed sectors may be
+    /// missing although later ones are present.
     pub fn power_cut(&self, choose: &mut dyn FnMut(usize) -> usize, holes: bool, to: &Path) {
         let state = self.0.lock().unwrap();
         let mut names = state.durable_names.clone();
@@ -211,7 +218,7 @@ impl State {
     fn fault(&mut self, call: Call<'_>, length: usize) -> Option<(Fault, io::Error)> {
         let number = self.calls;
         self.calls += 1;
-        let error = || io::Error::other("the disk is broken");
+        let error = || io::Error::other("injected disk failure");
         match &mut self.plan {
             Plan::Once(at, fault) if number == *at => Some((*fault, error())),
             Plan::Last(at, fault) if number == *at => Some((*fault, error())),
@@ -289,10 +296,10 @@ impl Content {
         }
     }
 
-    /// What a power cut leaves of it.
+    /// Returns one possible content of the file after a power loss.
     fn left(&self, choose: &mut dyn FnMut(usize) -> usize, holes: bool) -> Vec<u8> {
         let mut left = self.flushed.clone();
-        // It ends in any of the changes, or after all of them.
+        // The power fails during one of the changes, or after all of them.
         let whole = choose(self.changes.len() + 1);
         for change in &self.changes[..whole] {
             change.apply(&mut left, change.size());
@@ -300,8 +307,11 @@ impl Content {
         if let Some(change) = self.changes.get(whole) {
             change.apply(&mut left, choose(change.size() + 1));
         }
-        for (number, sector) in left.chunks_mut(SECTOR).enumerate().filter(|_| holes) {
-            let before = self.flushed.get(number * SECTOR..).unwrap_or_default();
+        for (number, sector) in left.chunks_mut(SECTOR_BYTES).enumerate().filter(|_| holes) {
+            let before = self
+                .flushed
+                .get(number * SECTOR_BYTES..)
+                .unwrap_or_default();
             if !before.starts_with(sector) && choose(2) == 0 {
                 let kept = before.len().min(sector.len());
                 sector.fill(0);
@@ -313,7 +323,7 @@ impl Content {
 }
 
 impl Change {
-    /// Of how many parts it is made.
+    /// Returns the number of steps in which the change can be interrupted.
     fn size(&self) -> usize {
         match self {
             Self::Write(_, bytes) => bytes.len(),
@@ -321,7 +331,7 @@ impl Change {
         }
     }
 
-    /// Carries out so many of its parts.
+    /// Applies the first `parts` steps of the change.
     fn apply(&self, file: &mut Vec<u8>, parts: usize) {
         match self {
             _ if parts == 0 => {}

@@ -1,75 +1,85 @@
-//! How far the log is flushed: so that a hole that a power cut leaves is told from damage.
+//! The flush marker, which lets recovery distinguish a hole left by a power loss from corruption.
 //!
-//! Spec: `spec/6-server.md`, "Storage", S11. What it must never do: say more than is durable, or stay above what is removed on purpose.
+//! A disk writes the sectors of one flush in any order. After a power loss, later sectors may be
+//! present while earlier ones are missing, which looks like a wiped sector. ZooKeeper's format does
+//! not record where a flush ended, so `keepright.flushed` does. It contains a checksummed zxid and
+//! is overwritten after each flush.
 //!
-//! A disk writes the sectors of one flush in any order. After a power cut later ones may be there and earlier ones not, and the log
-//! looks like one of which a sector was wiped. ZooKeeper's format does not say where a flush has ended, so `keepright.flushed` does:
-//! a zxid with a checksum, overwritten after each flush. It is not flushed with the log, which would double the cost. So it is exact
-//! for as long as the machine runs, and after a power cut a second old at most.
+//! The marker never exceeds the durable log, and it is lowered before a truncation. It is not
+//! flushed together with the log, because that would double the cost. It is exact while the machine
+//! runs, and at most one second old after a power loss.
 //!
-//! The file is there from a start to an orderly end. Without it no hole is taken for the trace of a power cut: nobody knows
-//! how far another program has flushed.
+//! The file exists from startup until a clean shutdown. Without it, every hole counts as
+//! corruption, because another program may have written the log and its flush position is unknown.
+//!
+//! Spec: `spec/6-server.md`, S11.
 
-use super::disk::Disk;
-use super::sealed::{Text, seal, unseal};
-use super::{Layout, StorageError, reach};
+use crate::checksummed::{LineFile, parse_line_file, with_checksum};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::high_water;
+use crate::layout::Layout;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use types::Zxid;
 
-/// The file of a server that runs.
-pub(super) struct Flushed {
+/// The open flush marker of a running server.
+pub(crate) struct FlushMarker {
     file: File,
     path: PathBuf,
-    /// What it says.
+    /// The zxid in the file.
     zxid: Zxid,
 }
 
-impl Flushed {
-    /// Opens what a start has written by [`file`].
-    pub(super) fn open(layout: &Layout, zxid: Zxid) -> Result<Self, StorageError> {
+impl FlushMarker {
+    /// Opens the marker that recovery wrote with [`file()`].
+    pub(crate) fn open(layout: &Layout, zxid: Zxid) -> Result<Self, StorageError> {
         let path = layout.flushed();
         let file = File::options().write(true).open(&path);
         let file = file.map_err(StorageError::io("open", &path))?;
         Ok(Self { file, path, zxid })
     }
 
-    /// Notes that the log is durable up to here, and no further. Only a note that goes back is durable at once.
-    pub(super) fn set(&mut self, disk: &Disk, zxid: Zxid) -> Result<(), StorageError> {
+    /// Records that the log is durable exactly up to `zxid`. The marker is flushed immediately only
+    /// if it decreases.
+    pub(crate) fn set(&mut self, disk: &Disk, zxid: Zxid) -> Result<(), StorageError> {
         let before = std::mem::replace(&mut self.zxid, zxid);
         if zxid != before {
             disk.write_at(&self.file, &self.path, 0, &content(zxid))?;
         }
-        match zxid < before {
-            true => self.sync(disk),
-            false => Ok(()),
+        if zxid < before {
+            self.sync(disk)
+        } else {
+            Ok(())
         }
     }
 
-    /// Makes the note durable.
-    pub(super) fn sync(&self, disk: &Disk) -> Result<(), StorageError> {
+    /// Makes the marker durable.
+    pub(crate) fn sync(&self, disk: &Disk) -> Result<(), StorageError> {
         disk.sync(&self.file, &self.path)
     }
 }
 
-/// The file, and what is to be in it.
-pub(super) fn file(layout: &Layout, zxid: Zxid) -> (PathBuf, Vec<u8>) {
+/// Returns the path and the content of the marker file.
+pub(crate) fn file(layout: &Layout, zxid: Zxid) -> (PathBuf, Vec<u8>) {
     (layout.flushed(), content(zxid))
 }
 
-/// It always has the same length, and lies in one sector.
+/// Encodes the marker. It has a fixed length and fits in one sector.
 fn content(zxid: Zxid) -> Vec<u8> {
-    seal(&format!("{:016x}", zxid.0)).into_bytes()
+    with_checksum(&format!("{:016x}", zxid.0)).into_bytes()
 }
 
-/// The zxid after which the log may have holes; `None` if it may have none. Where a server runs, ask before the log is read.
+/// Returns the zxid after which the log may have holes, or `None` if no hole is acceptable. If a
+/// server is running, call this before reading the log.
 ///
-/// A note that is just being written says nothing, and [`reach`] has to do.
-pub(super) fn read(layout: &Layout) -> Option<Zxid> {
-    let noted = match unseal(&fs::read(layout.flushed()).ok()?) {
-        Text::Sealed(line) => u64::from_str_radix(&line, 16).ok(),
-        Text::Plain(_) | Text::Damaged => None,
+/// If the marker is unreadable, for example because it is being written, the high-water mark is
+/// used.
+pub(crate) fn read(layout: &Layout) -> Option<Zxid> {
+    let recorded = match parse_line_file(&fs::read(layout.flushed()).ok()?) {
+        LineFile::Checksummed(line) => u64::from_str_radix(&line, 16).ok(),
+        LineFile::Plain(_) | LineFile::Corrupt => None,
     };
-    let (reached, _) = reach::read(layout).ok()?;
-    Some(reached.zxid.max(Zxid(noted.unwrap_or(0))))
+    let (mark, _) = high_water::read(layout).ok()?;
+    Some(mark.zxid.max(Zxid(recorded.unwrap_or(0))))
 }

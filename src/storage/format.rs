@@ -1,126 +1,127 @@
-//! ZooKeeper's transaction log file: a header, then records with a checksum each.
+//! ZooKeeper's transaction log format: a header followed by checksummed records.
 //!
-//! Spec: `spec/6-server.md`, "Storage". What it must never do: take a damaged record for a sound one,
-//! or for the end of the file.
+//! Integers are big-endian. The header consists of the magic `ZKLG`, the version 2 (`int`) and a
+//! database id (`long`) that is always 0. A record consists of its Adler-32 checksum (`long`), its
+//! length (`int`), its body and the end marker `0x42`. Files are preallocated with zeros, so a
+//! length of 0 marks the end.
 //!
-//! Integers are big-endian. The header is the magic `ZKLG`, version 2 (`int`) and a database id
-//! (`long`), which is 0 in every log. A record is its Adler-32 (`long`), its length (`int`), its bytes, and `0x42`. A length
-//! of 0 marks the end: files are filled with zeros in advance.
+//! The scanner must never mistake a corrupt record for a valid one or for the end of the file.
+//!
+//! Spec: `spec/6-server.md`.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use zab::{Entry, History, Payload, Snapshot};
 
-/// How transactions and snapshots become bytes.
+/// Converts transactions and snapshots to and from bytes.
 pub trait Codec<P: Payload>: Clone + Send + 'static {
-    /// Appends the bytes of a transaction and its zxid.
+    /// Appends the encoding of a transaction and its zxid to `bytes`.
     fn encode_entry(&self, entry: &Entry<P::Txn>, bytes: &mut Vec<u8>);
 
-    /// Reads what [`Self::encode_entry`] wrote.
+    /// Decodes the output of [`Self::encode_entry`].
     ///
     /// # Errors
-    /// What is wrong with the bytes.
-    fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<P::Txn>, String>;
+    /// Fails if the bytes are not a valid transaction.
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<P::Txn>>;
 
-    /// Whether a transaction says that a request failed, and changes nothing.
+    /// Returns whether a transaction only records a failed request.
     fn changes_nothing(&self, _: &P::Txn) -> bool {
         false
     }
 
-    /// Writes a snapshot, with a checksum.
+    /// Writes a snapshot and its checksum.
     ///
     /// # Errors
-    /// Those of the writer.
+    /// Returns any error of `writer`.
     fn write_snapshot(
         &self,
         snapshot: &Snapshot<P::Snapshot>,
         writer: &mut dyn Write,
     ) -> io::Result<()>;
 
-    /// Reads a snapshot whose zxid (from the name of its file) is known.
+    /// Reads a snapshot. `zxid` comes from the name of its file.
     ///
     /// # Errors
-    /// What is wrong with the bytes.
-    fn read_snapshot(
-        &self,
-        zxid: types::Zxid,
-        reader: &mut dyn Read,
-    ) -> Result<P::Snapshot, String>;
+    /// Fails if `reader` fails or the bytes are not a valid snapshot.
+    fn read_snapshot(&self, zxid: types::Zxid, reader: &mut dyn Read) -> io::Result<P::Snapshot>;
 
-    /// Compares what a history comes to with the digests that were written beside its transactions. Returns it if all was applied for that:
-    /// then nobody has to do it again.
+    /// Replays a history and compares the state with the digests in its transactions. Returns the
+    /// final state if it was computed, so that the caller need not replay the history again.
     ///
     /// # Errors
-    /// The first transaction from which on they differ, up to the end.
+    /// Returns the first transaction from which all digests up to the end of the history differ.
     fn check_digests(&self, _history: &History<P>) -> Result<Option<P::Snapshot>, Mismatch> {
         Ok(None)
     }
 }
 
-/// A transaction after which a history does not come to what its digest says.
+/// A transaction whose logged digest differs from the digest of the replayed state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mismatch {
+    /// The zxid of the transaction.
     pub zxid: types::Zxid,
-    /// The digest that was written, and that of the tree.
+    /// The digest in the log.
     pub written: u64,
+    /// The digest of the replayed tree.
     pub found: u64,
-    /// Whether another digest was that of the tree: then whoever wrote them means the same by a digest.
+    /// Whether an earlier digest matched. If so, the writer of the log computes digests as we do.
     pub some_agree: bool,
 }
 
-pub(super) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
-pub(super) const END_OF_RECORD: u8 = 0x42;
-/// Checksum and length before a record, the end byte after it.
-pub(super) const BEFORE: usize = 12;
-/// What a disk writes whole or not at all, in bytes. Where it is more, it is a multiple of this.
-pub(super) const SECTOR: usize = 512;
+pub(crate) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
+pub(crate) const END_OF_RECORD: u8 = 0x42;
+/// The size of the checksum and the length that precede the body of a record.
+pub(crate) const RECORD_HEADER_BYTES: usize = 12;
+/// The unit that a disk writes atomically. Larger sector sizes are multiples of it.
+pub(crate) const SECTOR_BYTES: usize = 512;
 
-/// Appends a record whose bytes `payload` writes.
-pub(super) fn append_record(log: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
+/// Appends a record to `log`. `payload` writes its body.
+pub(crate) fn append_record(log: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     let start = log.len();
-    log.extend_from_slice(&[0; BEFORE]);
+    log.extend_from_slice(&[0; RECORD_HEADER_BYTES]);
     payload(log);
-    let body = &log[start + BEFORE..];
+    let body = &log[start + RECORD_HEADER_BYTES..];
     let checksum = u64::from(simd_adler32::adler32(&body));
     let length = u32::try_from(body.len()).expect("a transaction is far below 4 GB");
     log[start..start + 8].copy_from_slice(&checksum.to_be_bytes());
-    log[start + 8..start + BEFORE].copy_from_slice(&length.to_be_bytes());
+    log[start + 8..start + RECORD_HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
     log.push(END_OF_RECORD);
 }
 
-/// The records of a log file, and where they end.
+/// The result of scanning a log file.
 #[derive(Debug)]
-pub(super) struct Scan {
-    /// Where the bytes of each sound record are.
-    pub(super) records: Vec<Range<usize>>,
-    /// Where the last sound record ends.
-    pub(super) end: usize,
-    pub(super) tail: Tail,
+pub(crate) struct Scan {
+    /// The byte range of the body of each valid record.
+    pub(crate) records: Vec<Range<usize>>,
+    /// The offset just after the last valid record.
+    pub(crate) end: usize,
+    pub(crate) tail: Tail,
 }
 
-/// What comes after the sound records.
+/// The content of a log file after its last valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tail {
+pub(crate) enum Tail {
     /// Nothing, or zeros.
     Clean,
-    /// The beginning of a record, and nothing or zeros after it: the trace of an interrupted write. Nobody
-    /// was told of it, because a flush comes after the whole write.
+    /// An incomplete record from an interrupted write, followed only by zeros. It was never
+    /// acknowledged, because the flush comes after the complete write.
     Torn(&'static str),
-    /// Something else: bytes have changed, or are missing in between.
-    Damaged(&'static str),
+    /// Bytes that were changed or lost after they were written.
+    Corrupt(&'static str),
 }
 
-/// Finds the records of a file.
-pub(super) fn scan(bytes: &[u8]) -> Scan {
+/// Finds the valid records of a log file and classifies the bytes after them.
+pub(crate) fn scan(bytes: &[u8]) -> Scan {
     let mut scan = Scan {
         records: Vec::new(),
         end: 0,
         tail: Tail::Clean,
     };
     if !bytes.starts_with(&HEADER) {
-        scan.tail = match HEADER.starts_with(bytes) {
-            true => Tail::Torn("the header is incomplete"),
-            false => Tail::Damaged("there is no log header"),
+        scan.tail = if HEADER.starts_with(bytes) {
+            Tail::Torn("the header is incomplete")
+        } else {
+            Tail::Corrupt("there is no log header")
         };
         return scan;
     }
@@ -138,21 +139,26 @@ pub(super) fn scan(bytes: &[u8]) -> Scan {
     scan
 }
 
-/// Whether the record at an offset, which is not sound, lies in part in a sector that has nothing of it: as one that was never written.
-pub(super) fn has_hole(bytes: &[u8], offset: usize) -> bool {
+/// Returns whether the invalid record at `offset` overlaps a sector that was apparently never
+/// written, because the record's part of that sector is all zeros.
+pub(crate) fn has_hole(bytes: &[u8], offset: usize) -> bool {
     let length = head(bytes, offset).map_or(0, |(_, length)| length);
-    let end = offset.saturating_add(BEFORE).saturating_add(length);
-    // Where the length is wrong, the zeros after all records are none of it. Its first four bytes are zeros anyway.
+    let end = offset
+        .saturating_add(RECORD_HEADER_BYTES)
+        .saturating_add(length);
+    // If the length is wrong, the preallocated zeros must not count as a hole. Neither must the
+    // first four bytes of the record, which are always zero.
     let last = bytes.iter().rposition(|byte| *byte != 0);
     let end = end.min(last.map_or(0, |last| last + 1));
-    ((offset + 4) / SECTOR..=end / SECTOR).any(|sector| {
-        let part = (sector * SECTOR).max(offset)..((sector + 1) * SECTOR).min(bytes.len());
+    ((offset + 4) / SECTOR_BYTES..=end / SECTOR_BYTES).any(|sector| {
+        let part =
+            (sector * SECTOR_BYTES).max(offset)..((sector + 1) * SECTOR_BYTES).min(bytes.len());
         let part = bytes.get(part).unwrap_or_default();
         !part.is_empty() && part.iter().all(|byte| *byte == 0)
     })
 }
 
-/// Checksum and length of the record at an offset.
+/// Returns the checksum and the length of the record at `offset`.
 fn head(bytes: &[u8], offset: usize) -> Option<(u64, usize)> {
     let (checksum, after) = bytes.get(offset..)?.split_first_chunk::<8>()?;
     let length = after.first_chunk::<4>()?;
@@ -162,57 +168,62 @@ fn head(bytes: &[u8], offset: usize) -> Option<(u64, usize)> {
     ))
 }
 
-fn fits(checksum: u64, body: &[u8]) -> bool {
+fn checksum_matches(checksum: u64, body: &[u8]) -> bool {
     u64::from(simd_adler32::adler32(&body)) == checksum
 }
 
-/// The body of the record at an offset, if there is a sound one.
+/// Returns the byte range of the body if a valid record starts at `offset`.
 fn record_at(bytes: &[u8], offset: usize) -> Option<Range<usize>> {
     let (checksum, length) = head(bytes, offset)?;
-    let start = offset + BEFORE;
+    let start = offset + RECORD_HEADER_BYTES;
     let end = start.checked_add(length)?;
-    // The end mark first: it is quick to look at.
+    // Check the end marker first, because that is cheaper than the checksum.
     let ends = length > 0 && bytes.get(end) == Some(&END_OF_RECORD);
-    (ends && fits(checksum, &bytes[start..end])).then_some(start..end)
+    (ends && checksum_matches(checksum, &bytes[start..end])).then_some(start..end)
 }
 
-/// Judges what is at `from`, where there is no sound record, up to the last byte that is not zero.
+/// Classifies the invalid bytes from offset `from` to `content`, the end of the nonzero bytes.
 ///
-/// A write that is interrupted leaves a part of its beginning. So what is whole by its own word and yet
-/// not sound, or whole but for one field, was changed later, and others may have been told of it.
+/// An interrupted write leaves a prefix of a record. A record that has its full length but is
+/// invalid, or that is valid except for one field, was therefore changed later. It may have been
+/// acknowledged.
 fn tail(bytes: &[u8], from: usize, content: usize) -> Tail {
-    // The high half of a checksum is zero: that makes nearly every offset quick to dismiss.
-    let goes_on = (from..content)
+    // The upper half of a checksum is zero, which rules out nearly every offset cheaply.
+    let has_later_record = (from..content)
         .any(|offset| bytes[offset..].starts_with(&[0; 4]) && record_at(bytes, offset).is_some());
-    if goes_on {
-        return Tail::Damaged("there is no sound record here, but one after it");
+    if has_later_record {
+        return Tail::Corrupt("the record is invalid, but a valid record follows it");
     }
-    let (Some((checksum, length)), true) = (head(bytes, from), content - from >= BEFORE) else {
+    let (Some((checksum, length)), true) =
+        (head(bytes, from), content - from >= RECORD_HEADER_BYTES)
+    else {
         return Tail::Torn("the record is incomplete");
     };
     if length == 0 {
-        return Tail::Damaged(match checksum {
-            0 => "there is something after the end of the records",
+        return Tail::Corrupt(match checksum {
+            0 => "there is data after the end of the records",
             _ => "the record has no length",
         });
     }
-    let start = from + BEFORE;
+    let start = from + RECORD_HEADER_BYTES;
     let end = start.saturating_add(length);
     if end < content {
-        return Tail::Damaged(match bytes[end] {
-            END_OF_RECORD => "the checksum does not fit the record",
-            _ => "the record does not end where it should",
+        return Tail::Corrupt(match bytes[end] {
+            END_OF_RECORD => "the checksum does not match the record",
+            _ => "the record has no end marker at the expected offset",
         });
     }
     let body_begins = content > start && bytes[content - 1] == END_OF_RECORD;
-    if body_begins && fits(checksum, &bytes[start..content - 1]) {
-        return Tail::Damaged("the record is whole, but its length is wrong");
+    if body_begins && checksum_matches(checksum, &bytes[start..content - 1]) {
+        return Tail::Corrupt("the record is complete, but its length is wrong");
     }
-    if end < bytes.len() && fits(checksum, &bytes[start..end]) {
-        // ZooKeeper writes the end mark of a large record with the one after it, into a file of zeros.
-        return match end + 1 == bytes.len() {
-            true => Tail::Damaged("the record is whole, but its end mark is wrong"),
-            false => Tail::Torn("the record lacks its end mark"),
+    if end < bytes.len() && checksum_matches(checksum, &bytes[start..end]) {
+        // ZooKeeper writes the end marker of a large record together with the next record. In a
+        // preallocated file, a missing marker can therefore be a torn write.
+        return if end + 1 == bytes.len() {
+            Tail::Corrupt("the record is complete, but its end marker is wrong")
+        } else {
+            Tail::Torn("the record lacks its end marker")
         };
     }
     Tail::Torn("the record is incomplete")
@@ -233,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_cut_is_torn_even_if_its_length_and_its_bytes_look_like_end_marks() {
+    fn truncated_record_is_torn_even_if_its_bytes_look_like_end_markers() {
         let whole = record(&[END_OF_RECORD; END_OF_RECORD as usize]);
         let incomplete = Tail::Torn("the record is incomplete");
         for cut in 8..whole.len() - 1 {
@@ -244,44 +255,48 @@ mod tests {
         assert_eq!(tail_of(unmarked, 0), incomplete);
         assert_eq!(
             tail_of(unmarked, 2),
-            Tail::Torn("the record lacks its end mark")
+            Tail::Torn("the record lacks its end marker")
         );
     }
 
     #[test]
-    fn a_record_that_is_cut_is_torn_even_if_its_beginning_has_its_checksum() {
+    fn truncated_record_is_torn_even_if_its_prefix_matches_the_checksum() {
         let mut cut = record(b"abc");
         (cut[11], cut[15]) = (9, b'd');
         assert_eq!(tail_of(&cut, 0), Tail::Torn("the record is incomplete"));
     }
 
     #[test]
-    fn a_last_sector_that_would_have_the_end_mark_alone_is_a_hole_if_it_is_there() {
-        let mut log = [&HEADER[..], &record(&[7; SECTOR - HEADER.len() - BEFORE])].concat();
-        log[SECTOR] = 0;
+    fn zero_sector_at_the_end_marker_is_a_hole_only_if_the_file_contains_it() {
+        let mut log = [
+            &HEADER[..],
+            &record(&[7; SECTOR_BYTES - HEADER.len() - RECORD_HEADER_BYTES]),
+        ]
+        .concat();
+        log[SECTOR_BYTES] = 0;
         assert!(has_hole(&log, HEADER.len()));
-        assert!(!has_hole(&log[..SECTOR], HEADER.len()));
+        assert!(!has_hole(&log[..SECTOR_BYTES], HEADER.len()));
     }
 
     #[test]
-    fn it_is_said_which_part_of_the_last_record_is_damaged() {
+    fn scan_reports_which_field_of_the_last_record_is_corrupt() {
         for (at, byte, problem) in [
-            (11, 9, "the record is whole, but its length is wrong"),
-            (12, 9, "the checksum does not fit the record"),
-            (15, 9, "the record does not end where it should"),
-            (15, 0, "the record is whole, but its end mark is wrong"),
+            (11, 9, "the record is complete, but its length is wrong"),
+            (12, 9, "the checksum does not match the record"),
+            (15, 9, "the record has no end marker at the expected offset"),
+            (15, 0, "the record is complete, but its end marker is wrong"),
         ] {
             let mut changed = record(b"abc");
             changed[at] = byte;
-            assert_eq!(tail_of(&changed, 0), Tail::Damaged(problem));
+            assert_eq!(tail_of(&changed, 0), Tail::Corrupt(problem));
         }
         let mut empty = record(b"");
         assert_eq!(
             tail_of(&empty, 0),
-            Tail::Damaged("the record has no length")
+            Tail::Corrupt("the record has no length")
         );
-        empty[..BEFORE].fill(0);
-        let problem = "there is something after the end of the records";
-        assert_eq!(tail_of(&empty, 0), Tail::Damaged(problem));
+        empty[..RECORD_HEADER_BYTES].fill(0);
+        let problem = "there is data after the end of the records";
+        assert_eq!(tail_of(&empty, 0), Tail::Corrupt(problem));
     }
 }

@@ -1,14 +1,17 @@
-//! Looking at a data directory: is everything sound, and would a server start on it? (`keepright fsck`)
+//! Checks the files of a data directory, and whether a server would start on it (`keepright fsck`).
 //!
-//! Spec: `spec/6-server.md`, "Tools". What it must never do: change anything, or call sound what a start
-//! would refuse; the last word is that of the code that a start runs.
+//! The check never changes the directory. Its final verdict comes from the same code that runs at
+//! startup.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::recovery::{
-    Mend, examine, pending_replacement, read_log, stored_epoch, temporary_files,
+use crate::error::StorageError;
+use crate::layout::Layout;
+use crate::recovery::{
+    Repair, examine, pending_replacement, read_log, stored_epoch, temporary_files,
 };
-use super::{
-    Layout, StorageError, ZooKeeperCodec, flushed, format::Tail, pairing, snapshots, theirs,
-};
+use crate::zookeeper::ZooKeeperCodec;
+use crate::{flushed, format::Tail, pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -16,71 +19,78 @@ use std::sync::Arc;
 use types::Zxid;
 use znode::{Tree, acl};
 
-/// What was found in one file.
+/// The result of checking one file.
 #[derive(Clone, Debug)]
 pub struct Finding {
+    /// The path of the file.
     pub file: PathBuf,
+    /// The condition of the file.
     pub state: FileState,
-    /// What ZooKeeper would do with it; `None` if it does not know such files.
+    /// How ZooKeeper would treat the file, or `None` if ZooKeeper ignores such files.
     pub zookeeper: Option<String>,
 }
 
+/// The condition of a file.
 #[derive(Clone, Debug)]
 pub enum FileState {
-    /// Nothing is wrong; what it holds.
-    Sound(String),
-    /// Something is odd that the next start mends by itself.
-    Note(String),
-    /// Bytes have changed or are missing.
-    Damaged {
-        /// Where, as far as that is known.
+    /// The file is valid. The string summarizes its content.
+    Valid(String),
+    /// The file has the described irregularity, which the next startup repairs.
+    Repairable(String),
+    /// Bytes were changed or lost.
+    Corrupt {
+        /// The byte offset of the corruption, if it is known.
         offset: Option<u64>,
+        /// A description of the corruption.
         problem: String,
-        /// What to do about it.
-        remedy: String,
+        /// The steps that fix it.
+        hint: String,
     },
 }
 
-/// What is known of a data directory.
+/// The result of checking a data directory.
 #[derive(Debug)]
 pub struct Report {
+    /// One result per file.
     pub findings: Vec<Finding>,
-    /// Whether a server runs on it: then its last file is still being written.
+    /// Whether a server is using the directory. Its last log may then be incomplete.
     pub in_use: bool,
-    /// What a server finds that starts on it, in words, or why it refuses.
+    /// A description of the state that a server would recover, or the error that would stop it.
     pub start: Result<String, StorageError>,
 }
 
 impl FileState {
-    fn is_damaged(&self) -> bool {
-        matches!(self, Self::Damaged { .. })
+    fn is_corrupt(&self) -> bool {
+        matches!(self, Self::Corrupt { .. })
     }
 }
 
 impl Report {
-    /// Whether nothing is damaged or missing.
-    pub fn is_sound(&self) -> bool {
-        let damaged = |finding: &Finding| finding.state.is_damaged();
-        self.start.is_ok() && !self.findings.iter().any(damaged)
+    /// Returns whether no file is corrupt or missing.
+    pub fn is_valid(&self) -> bool {
+        let corrupt = |finding: &Finding| finding.state.is_corrupt();
+        self.start.is_ok() && !self.findings.iter().any(corrupt)
     }
 }
 
 impl Layout {
-    /// The files of a server that was given on the command line: a `dataDir` and a `dataLogDir`, or the `version-2` in them.
+    /// Creates a layout from command-line paths. Each path may also name its `version-2`
+    /// subdirectory.
     pub fn new(data_dir: &Path, log_dir: &Path) -> Self {
         Self {
             data_dir: above_version(data_dir),
             log_dir: above_version(log_dir),
             retain: 3,
-            purge: super::Purge::Never,
-            compression: super::Compression::None,
+            purge: config::Purge::Never,
+            compression: config::Compression::None,
         }
     }
 
-    /// The same of a directory that has to be there.
+    /// Like [`Self::new`], but requires both directories to exist. `log_dir` defaults to
+    /// `data_dir`.
     ///
     /// # Errors
-    /// If there is no such directory.
+    /// Fails if a path is not a readable data directory.
     pub fn existing(data_dir: &Path, log_dir: Option<&Path>) -> Result<Self, StorageError> {
         let layout = Self::new(data_dir, log_dir.unwrap_or(data_dir));
         let dirs = [
@@ -92,7 +102,9 @@ impl Layout {
                 Ok(_) => continue,
                 Err(_) if !named.exists() => "does not exist",
                 Err(_) if !named.is_dir() => "is not a directory",
-                Err(_) if !dir.exists() => "holds no data of a server: there is no version-2 in it",
+                Err(_) if !dir.exists() => {
+                    "is not a data directory: it has no version-2 subdirectory"
+                }
                 Err(error) => return Err(StorageError::io("list", &dir)(error)),
             };
             return Err(StorageError::NoData {
@@ -106,25 +118,27 @@ impl Layout {
 }
 
 fn above_version(dir: &Path) -> PathBuf {
-    match dir.file_name().is_some_and(|name| name == "version-2") {
-        true => dir.parent().unwrap_or(Path::new("")).join(""),
-        false => dir.to_owned(),
+    if dir.file_name().is_some_and(|name| name == "version-2") {
+        dir.parent().unwrap_or(Path::new("")).join("")
+    } else {
+        dir.to_owned()
     }
 }
 
-/// How often it is found out whether a server would start where one works: files come and go while they are read.
-const LOOKS: usize = 5;
+/// The number of recovery attempts on a directory in use, where files may appear and disappear
+/// during an attempt.
+const MAX_ATTEMPTS_IN_USE: usize = 5;
 
-/// Looks at every file of a data directory. Takes no lock, and changes nothing.
+/// Checks every file of a data directory, without locking or changing it.
 ///
 /// # Errors
-/// If the directory cannot be listed.
+/// Fails if a directory cannot be listed.
 pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     let in_use = is_locked(&layout.data_dir) || is_locked(&layout.log_dir);
     let mut findings = Vec::new();
     let mut found = |file: PathBuf, state: FileState, zookeeper| {
-        // A server removes old files piece by piece.
-        if !state.is_damaged() || file.exists() {
+        // A running server shrinks old files before it removes them, so they can look corrupt.
+        if !state.is_corrupt() || file.exists() {
             findings.push(Finding {
                 file,
                 state,
@@ -134,7 +148,7 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     };
     for (zxid, file) in layout.list_snapshots()? {
         let state = snapshot_state(zxid, &file);
-        let theirs = theirs::of_snapshot(&file, state.is_damaged());
+        let theirs = zookeeper_verdict::of_snapshot(&file, state.is_corrupt());
         found(file, state, Some(theirs));
     }
     if layout.incoming().exists() {
@@ -145,33 +159,36 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     let flushed = flushed::read(layout);
     for (_, file) in layout.list_logs()? {
         let state = log_state(&file, flushed);
-        let theirs = theirs::of_log(&file);
+        let theirs = zookeeper_verdict::of_log(&file);
         found(file, state, Some(theirs));
     }
     for file in [layout.accepted_epoch(), layout.current_epoch()] {
         let state = match stored_epoch(&file) {
-            Ok(Some((epoch, _))) => FileState::Sound(format!("epoch {epoch}")),
-            Ok(None) => FileState::Note("is missing: taken from the last transaction".to_owned()),
-            Err(error) => damaged(None, &error, LEARN_ANEW.to_owned()),
+            Ok(Some((epoch, _))) => FileState::Valid(format!("epoch {epoch}")),
+            Ok(None) => FileState::Repairable(
+                "is missing; the epoch of the last transaction is used".to_owned(),
+            ),
+            Err(error) => corrupt(None, &error, RESYNC_OR_RESTORE_HINT.to_owned()),
         };
-        let theirs = theirs::of_epoch(&file);
+        let theirs = zookeeper_verdict::of_epoch(&file);
         found(file, state, Some(theirs));
     }
     for file in temporary_files(layout)? {
         if file != layout.incoming() {
-            let state = match in_use {
-                true => "is being written or removed",
-                false => "is left of an interrupted write: the next start removes it",
+            let state = if in_use {
+                "is being written or removed"
+            } else {
+                "was left by an interrupted write; the next startup removes it"
             };
-            found(file, FileState::Note(state.to_owned()), None);
+            found(file, FileState::Repairable(state.to_owned()), None);
         }
     }
-    let look = || match pending_replacement(layout)? {
+    let attempt = || match pending_replacement(layout)? {
         Some(order) => start_with_replacement(layout, &order.snapshot),
         None => start(layout),
     };
-    let looks = if in_use { LOOKS } else { 1 };
-    let start = (1..looks).fold(look(), |start, _| start.or_else(|_| look()));
+    let attempts = if in_use { MAX_ATTEMPTS_IN_USE } else { 1 };
+    let start = (1..attempts).fold(attempt(), |start, _| start.or_else(|_| attempt()));
     Ok(Report {
         findings,
         in_use,
@@ -179,17 +196,17 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     })
 }
 
-/// What brings a server back whose disk cannot be trusted.
-const LEARN_ANEW: &str = "if the other servers of the ensemble are well, move this data directory away (but \
-     for myid) and start: the server learns everything from them. Else restore the file from a copy";
+/// The advice for a server whose files cannot be trusted.
+const RESYNC_OR_RESTORE_HINT: &str = "if the other servers are healthy, move this data directory away (keep myid) and start the \
+    server, which then resynchronizes from the leader. Otherwise restore the file from a backup";
 
 fn snapshot_state(zxid: Zxid, file: &Path) -> FileState {
     match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file) {
-        Ok(tree) => FileState::Sound(content(&tree)),
+        Ok(tree) => FileState::Valid(content(&tree)),
         Err(problem) => {
-            let remedy =
-                "if a server starts all the same (see the last line), remove this file; else ";
-            damaged(None, &problem, format!("{remedy}{LEARN_ANEW}"))
+            let hint =
+                "if a server can still start (see the last line), remove this file. If it cannot: ";
+            corrupt(None, &problem, format!("{hint}{RESYNC_OR_RESTORE_HINT}"))
         }
     }
 }
@@ -198,80 +215,87 @@ fn content(tree: &Tree) -> String {
     let nobody = acl::deny_all();
     let unlisted = tree.walk().filter(|(_, node)| *node.acl == nobody).count();
     let orphans = tree.owners_without_session().count();
-    let mut words = format!(
+    let mut text = format!(
         "{} znodes, {} sessions, digest 0x{:x}",
         tree.znode_count(),
         tree.sessions().len(),
         tree.digest(),
     );
     if unlisted > 0 {
-        words += &format!(
-            "; {unlisted} znodes have an ACL that is not listed, and that the log must bring: until then nobody may \
-             use them"
+        text += &format!(
+            "; {unlisted} znodes refer to an ACL that is not in the snapshot, and are inaccessible unless the log \
+                         supplies it"
         );
     }
     if orphans > 0 {
-        words += &format!(
-            "; {orphans} sessions own ephemerals and are not listed: if the log does not open them either, the \
-             leader ends them when it begins"
+        text += &format!(
+            "; {orphans} sessions own ephemeral znodes but are not in the snapshot; unless the log creates them, \
+                         the next leader closes them"
         );
     }
-    words
+    text
 }
 
 fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
     let log = match read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default(), flushed) {
         Ok(log) => log,
-        Err(StorageError::Damaged {
+        Err(StorageError::Corrupt {
             offset, problem, ..
-        }) => return damaged_log(file, offset, &problem),
-        Err(error) => return damaged(None, &error, "mend the disk or the permissions".to_owned()),
+        }) => return corrupt_log(file, offset, &problem),
+        Err(error) => {
+            return corrupt(
+                None,
+                &error,
+                "check the disk and the permissions".to_owned(),
+            );
+        }
     };
     let end = log.scan.end as u64;
     let zxid = |entry: Option<&(usize, zab::Entry<Arc<znode::Txn>>)>| {
         entry.map_or(0, |(_, entry)| entry.zxid.0)
     };
     match log.scan.tail {
-        Tail::Clean => FileState::Sound(format!(
+        Tail::Clean => FileState::Valid(format!(
             "{} transactions, 0x{:x} to 0x{:x}",
             log.entries.len(),
             zxid(log.entries.first()),
             zxid(log.entries.last()),
         )),
-        Tail::Torn(problem) => FileState::Note(format!(
-            "{problem} at offset {end}, left of an interrupted write: the next start drops it. {} \
-             transactions before it are sound",
+        Tail::Torn(problem) => FileState::Repairable(format!(
+            "{problem} at offset {end}, left by an interrupted write; the next startup drops it. The {} \
+                         transactions before it are valid",
             log.entries.len()
         )),
-        Tail::Damaged(problem) => damaged_log(file, end, problem),
+        Tail::Corrupt(problem) => corrupt_log(file, end, problem),
     }
 }
 
-fn damaged_log(file: &Path, offset: u64, problem: &str) -> FileState {
-    let remedy = format!(
-        "{LEARN_ANEW}. As the last resort give up what follows, acknowledged or not: `truncate -s {offset} {}` \
-         and remove the later logs and snapshots, and keepright.reached beside the snapshots",
+fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
+    let hint = format!(
+        "{RESYNC_OR_RESTORE_HINT}. As a last resort, discard all later transactions, even acknowledged ones: run `truncate -s {offset} {}`, \
+                 then remove the later logs and snapshots, and keepright.reached in the snapshot directory",
         file.display()
     );
-    damaged(Some(offset), &problem, remedy)
+    corrupt(Some(offset), &problem, hint)
 }
 
-fn damaged(offset: Option<u64>, problem: &dyn std::fmt::Display, remedy: String) -> FileState {
-    FileState::Damaged {
+fn corrupt(offset: Option<u64>, problem: &dyn std::fmt::Display, hint: String) -> FileState {
+    FileState::Corrupt {
         offset,
         problem: problem.to_string(),
-        remedy,
+        hint,
     }
 }
 
-/// What a start finds if no replacement is pending.
+/// Describes the state that recovery would find when no replacement is pending.
 fn start(layout: &Layout) -> Result<String, StorageError> {
     pairing::examine(layout)?;
     let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;
     let snapshot = history.snapshot();
-    let rewritten = |mend: &&Mend| matches!(mend, Mend::WriteEpoch(..) | Mend::FirstSnapshot);
-    let mut words = format!(
+    let rewritten =
+        |repair: &&Repair| matches!(repair, Repair::WriteEpoch(..) | Repair::FirstSnapshot);
+    let mut text = format!(
         "history up to zxid 0x{:x}: a snapshot at 0x{:x} with {} znodes, and {} transactions after it; \
          accepted epoch {}, current epoch {}",
         history.last_zxid().0,
@@ -281,26 +305,30 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
         found.storage.accepted_epoch,
         found.storage.current_epoch,
     );
-    let added = found.mends.iter().filter(rewritten).count();
+    let added = found.repairs.iter().filter(rewritten).count();
     if added > 0 {
-        words += &format!(" ({added} files that ZooKeeper does without are added)");
+        text += &format!(" (startup adds {added} files that ZooKeeper does not need)");
     }
-    Ok(words)
+    Ok(text)
 }
 
-/// What a start finds if the history is to be replaced.
+/// Describes the state that recovery would find after completing a pending replacement.
 fn start_with_replacement(layout: &Layout, target: &Path) -> Result<String, StorageError> {
-    let file = match layout.incoming().exists() {
-        true => layout.incoming(),
-        false => target.to_owned(),
+    let file = if layout.incoming().exists() {
+        layout.incoming()
+    } else {
+        target.to_owned()
     };
     match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), Zxid::ZERO, &file) {
         Ok(tree) => Ok(format!(
-            "the history is first replaced by {}, as was ordered: {} znodes",
+            "a pending replacement first replaces the history with {}: {} znodes",
             file.display(),
             tree.znode_count()
         )),
-        Err(problem) => Err(StorageError::NoSnapshot { file, problem }),
+        Err(error) => Err(StorageError::NoSnapshot {
+            file,
+            problem: error.to_string(),
+        }),
     }
 }
 

@@ -1,41 +1,32 @@
-//! The file of the lineage: which epochs the history consists of, and whether the disk has forgotten anything.
+//! The lineage file, which stores the epochs of the history and whether the disk was wiped.
 //!
-//! Spec: `spec/6-server.md`, "Storage"; `spec/10-lineage.md`. What it must never do: name an epoch by another one's name.
+//! The file has one checksummed line, and ZooKeeper ignores it. The line starts with the disk
+//! state: `kept` (intact), `new` or `forgot` (wiped). One field per epoch follows, oldest first. It
+//! contains the epoch's number, its id, the last zxid before it (hexadecimal) and the ids of its
+//! voters:
 //!
-//! One line with a checksum, in a file that ZooKeeper does not look at: `kept`, `new` or `forgot`, then for each epoch, oldest first, its number, its name,
-//! the zxid that it goes on from (hexadecimal), and the ids of those who had a vote, as in `kept 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3`.
+//! ```text
+//! kept 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
+//! ```
+//!
+//! Spec: `spec/6-server.md`, `spec/10-lineage.md`.
 
-use super::disk::Disk;
-use super::sealed::{Text, seal, unseal};
-use super::{Layout, StorageError};
+use crate::checksummed::{read_checksummed, with_checksum};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::layout::Layout;
 use std::fmt::Write;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, EpochRecord, Lineage};
 
-/// Reads the file, if there is one.
-pub(super) fn read(layout: &Layout) -> Result<Option<(DiskState, Lineage)>, StorageError> {
-    let file = layout.lineage();
-    let bytes = match fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("read", &file)(error)),
-    };
-    let parsed = match unseal(&bytes) {
-        Text::Sealed(line) => parse(&line),
-        Text::Plain(_) | Text::Damaged => None,
-    };
-    parsed.map(Some).ok_or_else(|| StorageError::Damaged {
-        file,
-        offset: 0,
-        problem: "it does not hold a lineage and its own checksum".to_owned(),
-    })
+/// Reads the lineage file, if it exists.
+pub(crate) fn read(layout: &Layout) -> Result<Option<(DiskState, Lineage)>, StorageError> {
+    read_checksummed(&layout.lineage(), "a lineage", parse)
 }
 
-pub(super) fn write(
+pub(crate) fn write(
     layout: &Layout,
     disk: &Disk,
     disk_state: DiskState,
@@ -44,51 +35,51 @@ pub(super) fn write(
     disk.write_files(&[file(layout, disk_state, lineage)])
 }
 
-/// The file, and what is to be in it.
-pub(super) fn file(
+/// Returns the path and the content of the lineage file.
+pub(crate) fn file(
     layout: &Layout,
     disk_state: DiskState,
     lineage: &Lineage,
 ) -> (PathBuf, Vec<u8>) {
-    let line = seal(&format(disk_state, lineage));
+    let line = with_checksum(&format(disk_state, lineage));
     (layout.lineage(), line.into_bytes())
 }
 
-pub(super) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
+pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
     let mut line = match disk_state {
         DiskState::Intact => "kept",
         DiskState::New => "new",
         DiskState::Wiped => "forgot",
     }
     .to_owned();
-    for term in lineage.records() {
-        let (epoch, name, after) = (term.epoch, term.id, term.after.0);
-        let _ = write!(line, " {epoch}/{name}/{after:x}/"); // A string takes everything.
-        for (place, sid) in term.voters.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+    for record in lineage.records() {
+        let (epoch, name, after) = (record.epoch, record.id, record.after.0);
+        let _ = write!(line, " {epoch}/{name}/{after:x}/"); // Writing to a string cannot fail.
+        for (index, sid) in record.voters.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             let _ = write!(line, "{comma}{sid}");
         }
     }
     line
 }
 
-pub(super) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
-    let mut words = line.split(' ');
-    let disk_state = match words.next()? {
+pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
+    let mut text = line.split(' ');
+    let disk_state = match text.next()? {
         "kept" => DiskState::Intact,
         "new" => DiskState::New,
         "forgot" => DiskState::Wiped,
         _ => return None,
     };
-    let terms: Option<Vec<_>> = words.map(term).collect();
-    let terms = terms?;
-    let ordered = terms
+    let records: Option<Vec<_>> = text.map(record).collect();
+    let records = records?;
+    let ordered = records
         .windows(2)
         .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].after <= pair[1].after);
-    ordered.then(|| (disk_state, Lineage::of(terms)))
+    ordered.then(|| (disk_state, Lineage::of(records)))
 }
 
-fn term(word: &str) -> Option<EpochRecord> {
+fn record(word: &str) -> Option<EpochRecord> {
     let mut parts = word.split('/');
     let (epoch, name) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let after = u64::from_str_radix(parts.next()?, 16).ok()?;
@@ -104,22 +95,23 @@ fn term(word: &str) -> Option<EpochRecord> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{layout, open, scratch, write};
     use super::*;
+    use crate::tests::{layout, open, scratch, write};
     use proptest::prelude::*;
+    use std::fs;
     use types::EpochId;
 
     fn lineages() -> impl Strategy<Value = Lineage> {
-        let term = (
+        let record = (
             1..4u32,
             0..9u64,
             any::<u64>(),
             0..9u64,
             prop::collection::vec(1..9u8, 0..4),
         );
-        prop::collection::vec(term, 0..5).prop_map(|terms| {
+        prop::collection::vec(record, 0..5).prop_map(|records| {
             let (mut epoch, mut last) = (0, 0);
-            let terms = terms
+            let records = records
                 .into_iter()
                 .map(|(step, leader, incarnation, more, voters)| {
                     (epoch, last) = (epoch + step, last + more);
@@ -134,7 +126,7 @@ mod tests {
                         voters: voters.into_iter().map(ServerId).collect(),
                     }
                 });
-            Lineage::of(terms.collect())
+            Lineage::of(records.collect())
         })
     }
 
@@ -145,12 +137,12 @@ mod tests {
         }
 
         #[test]
-        fn no_line_makes_the_reader_panic(line in ".{0,60}") {
+        fn parser_never_panics(line in ".{0,60}") {
             let _ = parse(&line);
         }
     }
 
-    /// A directory with three epochs of two transactions each, every epoch in a log file of its own.
+    /// Writes three epochs with two transactions each, one log file per epoch.
     fn three_epochs(layout: &Layout) {
         for epoch in 1..=3 {
             let mut opened = open(layout).unwrap();
@@ -177,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_memory_are_found_again() {
+    fn lineage_and_disk_state_are_recovered() {
         let dir = scratch();
         let layout = layout(&dir);
         assert_eq!(open(&layout).unwrap().storage().disk_state, DiskState::New);
@@ -188,7 +180,7 @@ mod tests {
             .lineage
             .records()
             .iter()
-            .map(|term| (term.epoch.0, term.after))
+            .map(|record| (record.epoch.0, record.after))
             .collect();
         let [first, second] = [1, 2].map(|epoch| Zxid::new(Epoch(epoch), 2));
         assert_eq!(known, [(1, Zxid::ZERO), (2, first), (3, second)]);
@@ -196,25 +188,25 @@ mod tests {
     }
 
     #[test]
-    fn a_log_of_an_epoch_from_which_another_goes_on_is_missed() {
+    fn missing_log_of_an_earlier_epoch_is_detected() {
         for missing in 1..=2 {
             let dir = scratch();
             let layout = layout(&dir);
             three_epochs(&layout);
             fs::remove_file(layout.log(Zxid::new(Epoch(missing), 1))).unwrap();
-            let words = match open(&layout) {
-                Ok(_) => panic!("it starts without epoch {missing}"),
+            let text = match open(&layout) {
+                Ok(_) => panic!("recovery succeeded without epoch {missing}"),
                 Err(error) => error.to_string(),
             };
             assert!(
-                words.contains("transactions are missing"),
-                "{missing}: {words}"
+                text.contains("transactions are missing"),
+                "{missing}: {text}"
             );
         }
     }
 
     #[test]
-    fn a_directory_without_names_is_taken_over_as_it_is() {
+    fn directory_without_lineage_is_accepted() {
         let dir = scratch();
         let layout = layout(&dir);
         three_epochs(&layout);
@@ -226,11 +218,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_aside_is_kept_and_the_server_has_forgotten_it() {
+    fn moving_data_aside_keeps_it_and_marks_the_disk_as_wiped() {
         let dir = scratch();
         let layout = layout(&dir);
         three_epochs(&layout);
-        let moved = layout.put_aside().unwrap();
+        let moved = layout.move_aside().unwrap();
         assert_eq!(moved.len(), 2);
         for (from, to) in &moved {
             assert!(from.is_dir() && to.ends_with("version-2.aside-1"), "{to:?}");
@@ -238,11 +230,11 @@ mod tests {
         let opened = open(&layout).unwrap();
         assert_eq!(opened.storage().history.last_zxid(), Zxid::ZERO);
         assert_eq!(opened.storage().disk_state, DiskState::Wiped);
-        assert!(layout.put_aside().is_err(), "a server runs on it");
+        assert!(layout.move_aside().is_err(), "the directory is locked");
     }
 
     #[test]
-    fn epochs_out_of_order_are_no_lineage() {
+    fn epochs_out_of_order_are_rejected() {
         assert_eq!(parse("kept 2/1-a/0/1 1/1-a/5/1"), None);
         assert_eq!(parse("kept 1/1-a/5/1 2/1-a/0/1"), None);
         assert_eq!(parse("kept 1/1-a/0/1 1/1-b/5/1"), None);

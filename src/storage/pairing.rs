@@ -1,151 +1,162 @@
-//! Which `dataDir` and which `dataLogDir` belong together.
+//! Checks that a `dataDir` and a `dataLogDir` belong together.
 //!
-//! Spec: `spec/6-server.md`, "Storage", S9. What it must never do: let a server start on snapshots without the log
-//! that goes on from them, or on the log of another server.
+//! A server must not start with snapshots but without the logs that follow them, or with another
+//! server's logs.
 //!
-//! Each of the two has a mark with the same random name: `keepright.snapshots` where the snapshots are,
-//! `keepright.logs` where the logs are. Where there is one directory, it has both. Marks go where their files go: so
-//! both directories may be moved, and logs may move from one directory to the other, if their mark does too.
-//! The mark of the snapshots also says where the logs were, for the error alone; and it says *joining* until the other
-//! mark is durable, so that a crash in between is known for what it is.
+//! Each directory has a marker file with the same random id: `keepright.snapshots` next to the
+//! snapshots, and `keepright.logs` next to the logs. A single directory has both. An operator may
+//! move either directory, or move the logs between them, as long as each marker stays with its
+//! files.
 //!
-//! A directory without marks is new, or one of ZooKeeper: then its rule holds (ZOOKEEPER-2967), that there are no
-//! snapshots in the one and no logs in the other.
+//! The snapshot marker also stores the last known path of the logs, which is used only in error
+//! messages. It has the state `joining` until the log marker is durable, so that recovery
+//! recognizes a crash between the two writes.
 //!
-//! Departs from ZooKeeper: D70 in `spec/deviations.toml`.
+//! A directory without markers is new or comes from ZooKeeper. ZooKeeper's rule then applies
+//! (ZOOKEEPER-2967): `dataLogDir` must contain no snapshots, and `dataDir` no logs.
+//!
+//! Spec: `spec/6-server.md`, S9. Differs from ZooKeeper: D70 in `spec/deviations.toml`.
 
-use super::disk::{Disk, temporary};
-use super::sealed::{Text, seal, unseal};
-use super::{Layout, StorageError, list};
-use std::fs;
-use std::io;
+use crate::checksummed::{read_checksummed, with_checksum};
+use crate::disk::{Disk, temporary};
+use crate::error::StorageError;
+use crate::layout::{Layout, list};
 use std::path::{Path, PathBuf};
 
 const SNAPSHOTS: &str = "keepright.snapshots";
 const LOGS: &str = "keepright.logs";
 
-/// The mark beside the snapshots.
+/// The content of `keepright.snapshots`.
 #[derive(Debug, PartialEq, Eq)]
-struct Mark {
+struct SnapshotMarker {
     name: String,
-    /// Whether the mark beside the logs may still be missing.
+    /// Whether the log marker may not have been written yet.
     joining: bool,
-    /// Where the logs were.
+    /// The last known path of the logs.
     logs: String,
 }
 
-/// What a start has to write.
+/// The markers that recovery must write.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum RecoveryWrite {
-    /// The two belong together.
+pub(crate) enum MarkerUpdate {
+    /// The markers are up to date.
     Nothing,
-    /// They have no marks, but for one that a crash has left, or that has nothing beside it.
+    /// Both markers must be written. The id is reused if a crash or an empty log directory left
+    /// one.
     Join(Option<String>),
-    /// They have been moved: only the path is no longer right.
-    NotePath(String),
+    /// The directories were moved, so the stored path must be updated.
+    UpdatePath(String),
 }
 
-/// Looks whether the two directories belong together, and changes nothing.
-pub(super) fn examine(layout: &Layout) -> Result<RecoveryWrite, StorageError> {
+/// Checks whether the two directories belong together, without changing them.
+pub(crate) fn examine(layout: &Layout) -> Result<MarkerUpdate, StorageError> {
     let (data, logs) = (layout.snapshots(), layout.logs());
     if data != logs {
-        strays(layout)?;
+        check_misplaced_files(layout)?;
     }
-    let of_data = read(&data.join(SNAPSHOTS))?.map(|(file, line)| mark(&file, &line));
-    let of_logs = read(&logs.join(LOGS))?.map(|(file, line)| name(&file, line));
-    match (of_data.transpose()?, of_logs.transpose()?) {
-        (None, None) => Ok(RecoveryWrite::Join(None)),
-        // Whatever the mark belonged to, there is nothing of it.
-        (None, Some(name)) if layout.list_logs()?.is_empty() => Ok(RecoveryWrite::Join(Some(name))),
-        (None, Some(_)) => Err(apart(
+    let of_data = read_checksummed(
+        &data.join(SNAPSHOTS),
+        "a directory marker",
+        parse_snapshot_marker,
+    )?;
+    let of_logs = read_checksummed(&logs.join(LOGS), "a directory marker", parse_log_marker)?;
+    match (of_data, of_logs) {
+        (None, None) => Ok(MarkerUpdate::Join(None)),
+        // There are no logs, so it does not matter which server the marker belonged to.
+        (None, Some(name)) if layout.list_logs()?.is_empty() => Ok(MarkerUpdate::Join(Some(name))),
+        (None, Some(_)) => Err(mismatch_error(
             layout,
             format!(
-                "{} holds the logs of another dataDir: {} has no {SNAPSHOTS}",
+                "{} contains the logs of another dataDir: {} has no {SNAPSHOTS}",
                 logs.display(),
                 data.display()
             ),
             format!(
-                "name the dataDir that belongs to them; or, if this server is to learn anew, move {} away as well",
+                "set dataDir to the directory that belongs to these logs; or, to resynchronize this server from the leader, move {} away as well",
                 logs.display()
             ),
         )),
-        (Some(mark), None) if mark.joining => Ok(RecoveryWrite::Join(Some(mark.name))),
+        (Some(mark), None) if mark.joining => Ok(MarkerUpdate::Join(Some(mark.name))),
         (Some(mark), None) => Err(missing(layout, &mark)),
-        (Some(mark), Some(name)) if mark.name != name => Err(apart(
+        (Some(mark), Some(name)) if mark.name != name => Err(mismatch_error(
             layout,
             format!(
-                "the logs in {} are not those of the snapshots in {} (whose logs were in {})",
+                "the logs in {} do not belong to the snapshots in {} (whose logs were in {})",
                 logs.display(),
                 data.display(),
                 mark.logs
             ),
-            "name the dataDir and the dataLogDir that belong together".to_owned(),
+            "set dataDir and dataLogDir to directories that belong together".to_owned(),
         )),
-        (Some(mark), Some(_)) if mark.joining => Ok(RecoveryWrite::Join(Some(mark.name))),
+        (Some(mark), Some(_)) if mark.joining => Ok(MarkerUpdate::Join(Some(mark.name))),
         (Some(mark), Some(_)) if mark.logs != shown(&logs) => {
-            Ok(RecoveryWrite::NotePath(mark.name))
+            Ok(MarkerUpdate::UpdatePath(mark.name))
         }
-        (Some(_), Some(_)) => Ok(RecoveryWrite::Nothing),
+        (Some(_), Some(_)) => Ok(MarkerUpdate::Nothing),
     }
 }
 
-/// Sees to it that the two directories are known to belong together from now on.
-pub(super) fn join(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+/// Checks the two directories and writes any markers that are missing or outdated.
+pub(crate) fn join(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
     match examine(layout)? {
-        RecoveryWrite::Nothing => Ok(()),
-        RecoveryWrite::NotePath(name) => write(disk, &[mark_of(layout, &name, false)]),
-        RecoveryWrite::Join(name) => {
+        MarkerUpdate::Nothing => Ok(()),
+        MarkerUpdate::UpdatePath(name) => {
+            write(disk, &[snapshot_marker_file(layout, &name, false)])
+        }
+        MarkerUpdate::Join(name) => {
             let name = name.map_or_else(|| random_name(layout), Ok)?;
             let of_logs = (layout.logs().join(LOGS), name.clone());
-            write(disk, &[mark_of(layout, &name, true), of_logs])?;
-            write(disk, &[mark_of(layout, &name, false)])
+            write(disk, &[snapshot_marker_file(layout, &name, true), of_logs])?;
+            write(disk, &[snapshot_marker_file(layout, &name, false)])
         }
     }
 }
 
-/// Whether there are snapshots among the logs, or logs among the snapshots.
-fn strays(layout: &Layout) -> Result<(), StorageError> {
+/// Fails if there are snapshots in the log directory or logs in the snapshot directory.
+fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
     let (data, logs) = (layout.snapshots(), layout.logs());
     let among_logs = !list(&logs, "snapshot.")?.is_empty();
     let among_snapshots = !list(&data, "log.")?.is_empty();
-    let (problem, remedy) = match (among_logs, among_snapshots) {
+    let (problem, hint) = match (among_logs, among_snapshots) {
         (false, false) => return Ok(()),
         (true, true) => (
-            "dataDir holds logs, and dataLogDir holds snapshots".to_owned(),
+            "dataDir contains logs, and dataLogDir contains snapshots".to_owned(),
             "swap dataDir and dataLogDir".to_owned(),
         ),
         (true, false) => (
-            format!("dataLogDir holds snapshots, in {}", logs.display()),
-            "name as dataDir the directory that has the snapshots, or move them there".to_owned(),
+            format!("dataLogDir contains snapshots, in {}", logs.display()),
+            "set dataDir to the directory that has the snapshots, or move them to dataDir"
+                .to_owned(),
         ),
         (false, true) => (
-            format!("dataDir holds logs, in {}", data.display()),
-            format!("{}; or leave dataLogDir out", move_logs(&data, &logs)),
+            format!("dataDir contains logs, in {}", data.display()),
+            format!("{}; or remove the key dataLogDir", move_logs(&data, &logs)),
         ),
     };
-    Err(apart(layout, problem, remedy))
+    Err(mismatch_error(layout, problem, hint))
 }
 
-/// The logs that belong to the snapshots are not where they should be.
-fn missing(layout: &Layout, mark: &Mark) -> StorageError {
+/// Builds the error for a log directory that lacks the marker for these snapshots.
+fn missing(layout: &Layout, mark: &SnapshotMarker) -> StorageError {
     let (data, logs) = (layout.snapshots(), layout.logs());
     let problem = format!(
-        "the logs that go on from the snapshots in {} are not in {}: they were in {}",
+        "the logs that belong to the snapshots in {} are not in {}; they were in {}",
         data.display(),
         logs.display(),
         mark.logs
     );
     let left = data.join(LOGS).exists();
-    let remedy = match left {
-        true => move_logs(&data, &logs),
-        false => format!(
-            "set dataLogDir (fsck: --log-dir) to where they are ({LOGS} stands beside them); or {}. If they are lost, move {} away and \
-             let this server learn anew from the others",
+    let hint = if left {
+        move_logs(&data, &logs)
+    } else {
+        format!(
+            "set dataLogDir (fsck: --log-dir) to the directory that has the logs and {LOGS}; or {}. If the logs are lost, move {} away \
+                         so that this server resynchronizes from the leader",
             move_logs(Path::new(&mark.logs), &logs),
             data.display()
-        ),
+        )
     };
-    apart(layout, problem, remedy)
+    mismatch_error(layout, problem, hint)
 }
 
 fn move_logs(from: &Path, to: &Path) -> String {
@@ -153,58 +164,32 @@ fn move_logs(from: &Path, to: &Path) -> String {
     format!("move the files log.* and {LOGS} from {from} to {to}")
 }
 
-fn apart(layout: &Layout, problem: String, remedy: String) -> StorageError {
-    StorageError::Apart {
+fn mismatch_error(layout: &Layout, problem: String, hint: String) -> StorageError {
+    StorageError::DirectoryMismatch {
         data_dir: layout.data_dir.clone(),
         log_dir: layout.log_dir.clone(),
         problem,
-        remedy,
+        hint,
     }
 }
 
-/// The sealed line of a mark, if there is one.
-fn read(path: &Path) -> Result<Option<(PathBuf, String)>, StorageError> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("read", path)(error)),
-    };
-    match unseal(&bytes) {
-        Text::Sealed(line) => Ok(Some((path.to_owned(), line))),
-        Text::Plain(_) | Text::Damaged => Err(damaged(path)),
-    }
+/// Parses the id in the log marker. Unlike the snapshot marker, it has no further fields.
+fn parse_log_marker(line: &str) -> Option<String> {
+    (!line.contains(' ')).then(|| line.to_owned())
 }
 
-fn damaged(path: &Path) -> StorageError {
-    StorageError::Damaged {
-        file: path.to_owned(),
-        offset: 0,
-        problem: "it is not a mark with its own checksum".to_owned(),
-    }
+fn parse_snapshot_marker(line: &str) -> Option<SnapshotMarker> {
+    let mut fields = line.splitn(3, ' ');
+    let (name, state, logs) = (fields.next()?, fields.next()?, fields.next()?);
+    matches!(state, "joining" | "joined").then(|| SnapshotMarker {
+        name: name.to_owned(),
+        joining: state == "joining",
+        logs: logs.to_owned(),
+    })
 }
 
-/// The name in the mark beside the logs. The other mark has more words behind it.
-fn name(path: &Path, line: String) -> Result<String, StorageError> {
-    match line.contains(' ') {
-        false => Ok(line),
-        true => Err(damaged(path)),
-    }
-}
-
-fn mark(path: &Path, line: &str) -> Result<Mark, StorageError> {
-    let mut words = line.splitn(3, ' ');
-    match (words.next(), words.next(), words.next()) {
-        (Some(name), Some(state @ ("joining" | "joined")), Some(logs)) => Ok(Mark {
-            name: name.to_owned(),
-            joining: state == "joining",
-            logs: logs.to_owned(),
-        }),
-        _ => Err(damaged(path)),
-    }
-}
-
-/// The file of the mark beside the snapshots, and its line.
-fn mark_of(layout: &Layout, name: &str, joining: bool) -> (PathBuf, String) {
+/// Returns the path and the line of the snapshot marker.
+fn snapshot_marker_file(layout: &Layout, name: &str, joining: bool) -> (PathBuf, String) {
     let state = if joining { "joining" } else { "joined" };
     let line = format!("{name} {state} {}", shown(&layout.logs()));
     (layout.snapshots().join(SNAPSHOTS), line)
@@ -213,14 +198,15 @@ fn mark_of(layout: &Layout, name: &str, joining: bool) -> (PathBuf, String) {
 fn write(disk: &Disk, marks: &[(PathBuf, String)]) -> Result<(), StorageError> {
     let mut files = Vec::new();
     for (path, line) in marks {
-        // A flush of what is left of an interrupted write may have failed: then no later one helps.
+        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not
+        // help.
         disk.remove(&temporary(path))?;
-        files.push((path.clone(), seal(line).into_bytes()));
+        files.push((path.clone(), with_checksum(line).into_bytes()));
     }
     disk.write_files(&files)
 }
 
-/// A path as it stands in a mark: in one line, whatever it is.
+/// Formats a path for a marker: absolute and on a single line.
 fn shown(path: &Path) -> String {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute.to_string_lossy().replace(['\n', '\r'], "?")
@@ -228,7 +214,8 @@ fn shown(path: &Path) -> String {
 
 fn random_name(layout: &Layout) -> Result<String, StorageError> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| StorageError::io("name", &layout.snapshots())(error.into()))?;
+    getrandom::fill(&mut bytes).map_err(|error| {
+        StorageError::io("generate an id for", &layout.snapshots())(error.into())
+    })?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }

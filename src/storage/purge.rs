@@ -1,22 +1,21 @@
-//! Removing what newer snapshots have made superfluous.
+//! Removes the snapshots and logs that newer snapshots have made obsolete.
 //!
-//! Spec: `spec/6-server.md`, "Snapshots". What it must never do: remove a file that the oldest snapshot
-//! which is kept needs, or one of the last three snapshots.
+//! A purge keeps at least the three newest snapshots, and every log that the oldest retained
+//! snapshot needs.
 //!
-//! Departs from ZooKeeper: D40 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 
-use super::disk::Disk;
-use super::readers::Lock;
-use super::{Layout, StorageError};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::layout::Layout;
+use crate::purge_lock::PurgeLock;
 
-/// Removes all but the newest snapshots, and the log files that none of those needs; nothing while somebody reads them.
-pub(super) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
-    let Some(_lock) = Lock::to_purge(layout) else {
+/// Removes all but the newest snapshots, and the logs that those snapshots do not need. Does
+/// nothing while a backup holds the purge lock.
+pub(crate) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+    let Some(_lock) = PurgeLock::for_purge(layout) else {
         let dir = layout.snapshots();
-        tracing::warn!(
-            "old snapshots and logs stay for now: {} is locked, as by a backup",
-            dir.display()
-        );
+        tracing::warn!(dir = %dir.display(), "skipped purge: directory is locked, probably by a backup");
         return Ok(());
     };
     let mut snapshots = layout.list_snapshots()?;
@@ -31,7 +30,7 @@ pub(super) fn purge(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
         return Ok(());
     };
     let logs = layout.list_logs()?;
-    // The last file that begins at or before the oldest snapshot may reach beyond it.
+    // The last log that starts at or before the oldest snapshot may extend beyond it.
     let needed = logs
         .iter()
         .rposition(|(first, _)| first <= oldest)

@@ -1,53 +1,57 @@
-//! Reading a data directory when a server starts.
+//! Recovers a data directory at startup.
 //!
-//! Spec: `spec/6-server.md`, "Recovery". What it must never do: go on without a transaction that may
-//! have been acknowledged. Only the trace of an interrupted write at the very end is cut.
+//! Recovery fails if any transaction that may have been acknowledged is missing. It discards only
+//! the remains of an interrupted write at the end of a log file.
 //!
-//! Departs from ZooKeeper: D21 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
-use super::disk::{Disk, temporary};
-use super::flushed;
-use super::format::{self, BEFORE, Codec, Scan, Tail, has_hole};
-use super::lineage;
-use super::reach::{self, Reach};
-use super::sealed::{Text, seal, unseal};
-use super::snapshots;
-use super::{Layout, StorageError, zxid_of};
+use crate::checksummed::{
+    LineFile, parse_line_file, read_checksummed, read_if_exists, with_checksum,
+};
+use crate::disk::{Disk, temporary};
+use crate::error::StorageError;
+use crate::flushed;
+use crate::format::{self, Codec, RECORD_HEADER_BYTES, Scan, Tail, has_hole};
+use crate::high_water::{self, HighWaterMark};
+use crate::layout::{Layout, zxid_of};
+use crate::lineage;
+use crate::snapshots;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::persistent::Vector;
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
 
-/// How many transactions before the snapshot are kept in memory, to bring learners up to date
-/// without a whole snapshot (ZooKeeper's `commitLogCount`).
-const RETAINED: usize = 500;
+/// The number of transactions before the snapshot that stay in memory, so that a learner can catch
+/// up without a full snapshot (ZooKeeper's `commitLogCount`).
+const RETAINED_TXNS: usize = 500;
 
-/// What a data directory held.
-pub(super) struct Recovered<P: Payload> {
-    pub(super) storage: Storage<P>,
-    pub(super) notes: Vec<String>,
-    pub(super) loading: Loading,
-    /// What the whole history comes to, if that is known.
-    pub(super) end: Option<Snapshot<P::Snapshot>>,
+/// The result of recovery.
+pub(crate) struct Recovered<P: Payload> {
+    pub(crate) storage: Storage<P>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) loading: LoadStats,
+    /// The state after the last transaction, if the digest check computed it.
+    pub(crate) end: Option<Snapshot<P::Snapshot>>,
 }
 
-/// How long it took to read a data directory.
+/// Statistics about reading a data directory at startup.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Loading {
+pub struct LoadStats {
+    /// The time spent reading the snapshot.
     pub snapshot: Duration,
+    /// The time spent reading the log.
     pub log: Duration,
-    /// How many transactions came after the snapshot.
+    /// The number of transactions after the snapshot.
     pub transactions: usize,
 }
 
-/// Recovers the durable state, and leaves the directory so that a log can be written on.
+/// Recovers the durable state and prepares the directory for new writes.
 ///
-/// What is found is durable when this returns, and not before: the process that wrote it may have ended
-/// before its flush, and a power cut would still take it.
-pub(super) fn recover<P: Payload, C: Codec<P>>(
+/// The recovered state is durable only once this function returns. The previous process may have
+/// exited before its flush, so a power loss could still lose that state.
+pub(crate) fn recover<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
@@ -62,76 +66,85 @@ pub(super) fn recover<P: Payload, C: Codec<P>>(
     }
     let found = examine(layout, codec)?;
     let mut files = Vec::new();
-    for mend in found.mends {
-        match mend {
-            Mend::Remove(path) => disk.remove(&path)?,
-            Mend::Rewrite(path, content) => files.push((path, content)),
-            Mend::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
-            Mend::WriteLineage(disk_state) => {
+    for repair in found.repairs {
+        match repair {
+            Repair::Remove(path) => disk.remove(&path)?,
+            Repair::Rewrite(path, content) => files.push((path, content)),
+            Repair::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
+            Repair::WriteLineage(disk_state) => {
                 files.push(lineage::file(layout, disk_state, &Lineage::default()));
             }
-            Mend::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
+            Repair::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
     }
-    // After the last log, of which it speaks.
+    // The flush marker refers to the last log, so it must be renamed after that log.
     files.push(flushed::file(layout, found.storage.history.last_zxid()));
     disk.write_files(&files)?;
-    let reached = Reach::of(&found.storage);
-    if reached != found.reached {
-        disk.write_files(&[reach::file(layout, disk, reached, None)?])?;
+    let mark = HighWaterMark::of(&found.storage);
+    if mark != found.mark {
+        disk.write_files(&[high_water::file(layout, disk, mark, None)?])?;
     }
     Ok(Recovered {
         storage: found.storage,
-        notes: found.notes,
+        warnings: found.warnings,
         loading: found.loading,
         end: found.end,
     })
 }
 
-/// What a data directory holds, and what is to be done before a log can be written on.
-pub(super) struct Found<P: Payload> {
-    pub(super) storage: Storage<P>,
-    pub(super) reached: Reach,
-    pub(super) mends: Vec<Mend>,
-    pub(super) notes: Vec<String>,
-    pub(super) loading: Loading,
-    pub(super) end: Option<Snapshot<P::Snapshot>>,
+/// The content of a data directory, and the repairs that it needs before new writes.
+pub(crate) struct Examined<P: Payload> {
+    pub(crate) storage: Storage<P>,
+    pub(crate) mark: HighWaterMark,
+    pub(crate) repairs: Vec<Repair>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) loading: LoadStats,
+    pub(crate) end: Option<Snapshot<P::Snapshot>>,
 }
 
-/// A change that a start makes to the directory.
-pub(super) enum Mend {
-    /// A log without a transaction: its name may be needed.
+/// A change that recovery makes to the directory.
+pub(crate) enum Repair {
+    /// Removes a log without transactions, because a new log may need its name.
     Remove(PathBuf),
-    /// The last log, without what an interrupted write left. It is written anew even if nothing is cut: a
-    /// flush that failed may have left it in memory alone, where a second flush does not find it.
+    /// Rewrites the last log without its torn tail. This happens even if nothing is torn: after a
+    /// failed flush the data may exist only in the page cache, and a second flush would not write
+    /// it.
     Rewrite(PathBuf, Vec<u8>),
-    /// An epoch that has no file yet, or one without a checksum.
+    /// Writes an epoch file that is missing, outdated or has no checksum.
     WriteEpoch(PathBuf, Epoch),
-    /// That the directory was empty.
+    /// Writes an empty lineage, which records that the directory was empty.
     WriteLineage(DiskState),
-    /// The empty state: ZooKeeper refuses a log without any snapshot.
+    /// Writes a snapshot of the empty state, because ZooKeeper rejects a log without a snapshot.
     FirstSnapshot,
 }
 
-/// Reads a directory in which no replacement is pending. Changes nothing.
-pub(super) fn examine<P: Payload, C: Codec<P>>(
+/// Reads a directory without changing it. No replacement may be pending.
+pub(crate) fn examine<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
-) -> Result<Found<P>, StorageError> {
-    let mut mends = Vec::new();
-    let mut notes = Vec::new();
-    // Before the log: a server that works on it meanwhile goes on in both, and what was durable by now is there.
-    let (reached, holder) = reach::read(layout)?;
+) -> Result<Examined<P>, StorageError> {
+    let mut repairs = Vec::new();
+    let mut warnings = Vec::new();
+    // Read the mark before the log. A running server advances both, and the log that is read later
+    // then contains everything below the mark.
+    let (mark, file_with_zxid) = high_water::read(layout)?;
     let begin = Instant::now();
-    let snapshot = newest_snapshot(layout, codec, &mut notes)?;
+    let snapshot = newest_snapshot(layout, codec, &mut warnings)?;
     let with_snapshot = Instant::now();
     if !snapshot.stored && snapshot.unreadable.is_none() {
-        mends.push(Mend::FirstSnapshot);
+        repairs.push(Repair::FirstSnapshot);
     }
     let known = lineage::read(layout)?;
     let (disk_state, lineage) = known.clone().unwrap_or_default();
-    let history = read_logs(layout, codec, snapshot, &lineage, &mut mends, &mut notes)?;
-    let loading = Loading {
+    let history = read_logs(
+        layout,
+        codec,
+        snapshot,
+        &lineage,
+        &mut repairs,
+        &mut warnings,
+    )?;
+    let loading = LoadStats {
         snapshot: with_snapshot - begin,
         log: with_snapshot.elapsed(),
         transactions: history.after(history.snapshot().zxid).count(),
@@ -141,81 +154,69 @@ pub(super) fn examine<P: Payload, C: Codec<P>>(
         let mut logs = layout.list_logs()?.into_iter().rev();
         let log = logs.find(|(first, _)| *first <= mismatch.zxid);
         let file = log.map_or_else(|| layout.logs(), |(_, path)| path);
-        // A directory of ZooKeeper that begins with nothing lacks nothing before. If no digest at all agrees there, they are of
-        // another kind.
+        // A directory from ZooKeeper that starts with the empty state cannot lack earlier files. If
+        // none of its digests matches, they were computed in a different way.
         let is_complete = known.is_none() && history.snapshot().zxid == Zxid::ZERO;
         if mismatch.some_agree || !is_complete {
-            return Err(StorageError::Differs { file, mismatch });
+            return Err(StorageError::DigestMismatch { file, mismatch });
         }
-        notes.push(format!(
-            "{}: from zxid {} on no digest is that of the data, and they are passed over (ZooKeeper warns of them, too)",
+        warnings.push(format!(
+            "{}: ignoring the digests from zxid {:#x} on, because none matches the data (ZooKeeper also only warns about them)",
             file.display(),
-            mismatch.zxid
+            mismatch.zxid.0
         ));
     }
     let last = history.last_zxid();
     let end = checked.ok().flatten();
     let end = end.map(|state| Snapshot { zxid: last, state });
-    let (accepted_epoch, current_epoch) = read_epochs(layout, last.epoch(), reached, &mut mends)?;
-    reached.check(layout, holder, accepted_epoch, last)?;
+    let (accepted_epoch, current_epoch) = read_epochs(layout, last.epoch(), mark, &mut repairs)?;
+    mark.check(layout, file_with_zxid, accepted_epoch, last)?;
     let is_new = last == Zxid::ZERO && current_epoch == Epoch(0) && known.is_none();
     if is_new {
-        mends.push(Mend::WriteLineage(DiskState::New));
+        repairs.push(Repair::WriteLineage(DiskState::New));
     }
     let storage = Storage {
         accepted_epoch,
         current_epoch,
         history,
         lineage,
-        disk_state: match is_new {
-            true => DiskState::New,
-            false => disk_state,
-        },
+        disk_state: if is_new { DiskState::New } else { disk_state },
         incarnation: 0,
     };
-    if let Some(term) = storage.incomplete_epoch() {
+    if let Some(record) = storage.incomplete_epoch() {
         return Err(StorageError::EpochGap {
             dir: layout.snapshots(),
-            epoch: term.epoch.0,
-            after: term.after.0,
+            epoch: record.epoch.0,
+            after: record.after.0,
             end: last.0,
         });
     }
-    Ok(Found {
+    Ok(Examined {
         storage,
-        reached,
-        mends,
-        notes,
+        mark,
+        repairs,
+        warnings,
         loading,
         end,
     })
 }
 
-/// An order to replace the history.
-pub(super) struct Replacement {
-    /// The snapshot file that takes its place.
-    pub(super) snapshot: PathBuf,
-    /// The names of its epochs. Earlier releases wrote them later.
+/// The content of a replacement marker, which commits the replacement of the history (SNAP).
+pub(crate) struct Replacement {
+    /// The snapshot file that replaces the history.
+    pub(crate) snapshot: PathBuf,
+    /// The lineage of the new history. Markers in an older format do not include it.
     lineage: Option<(DiskState, Lineage)>,
 }
 
-/// The order to replace the history, if there is one.
-pub(super) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>, StorageError> {
-    let order = layout.replace_order();
-    let bytes = match fs::read(&order) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("read", &order)(error)),
-    };
-    let parsed = match unseal(&bytes) {
-        Text::Sealed(line) => parse_replacement(layout, &line),
-        Text::Plain(_) | Text::Damaged => None,
-    };
-    parsed.map(Some).ok_or_else(|| StorageError::Damaged {
-        file: order,
-        offset: 0,
-        problem: "it does not name a snapshot and its own checksum".to_owned(),
-    })
+/// Reads the replacement marker, if there is one.
+pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>, StorageError> {
+    let parse = |line: &str| parse_replacement(layout, line);
+    read_checksummed(
+        &layout.replacement_marker(),
+        "the name of a snapshot",
+        parse,
+    )
 }
 
 fn parse_replacement(layout: &Layout, line: &str) -> Option<Replacement> {
@@ -230,9 +231,9 @@ fn parse_replacement(layout: &Layout, line: &str) -> Option<Replacement> {
     })
 }
 
-/// Carries out an order to replace the history, if there is one. Each step may be repeated, and the
-/// order goes last, so it does not matter where a crash falls.
-pub(super) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+/// Completes a pending replacement of the history, if there is one. Every step is idempotent and
+/// the marker is removed last, so a crash at any point is safe.
+pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
     let Some(order) = pending_replacement(layout)? else {
         return Ok(());
     };
@@ -243,7 +244,7 @@ pub(super) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
     if !target.exists() {
         return Err(StorageError::NoSnapshot {
             file: target,
-            problem: "it is not there".to_owned(),
+            problem: "the file does not exist".to_owned(),
         });
     }
     for (_, path) in layout.list_logs()? {
@@ -255,16 +256,17 @@ pub(super) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
         }
     }
     if let Some((disk_state, lineage)) = order.lineage {
-        // A flush of what an interrupted write left may have failed, and then a second one does not help.
+        // Do not reuse a leftover temporary file: if its flush failed, a second flush would not
+        // help.
         disk.remove(&temporary(&layout.lineage()))?;
         lineage::write(layout, disk, disk_state, &lineage)?;
     }
-    disk.remove(&layout.replace_order())
+    disk.remove(&layout.replacement_marker())
 }
 
-/// What an interrupted write left: files that never got their names. An incoming snapshot is one if there
-/// is no order: the history is still the old one.
-pub(super) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageError> {
+/// Lists the temporary files that interrupted writes left behind. They include a staged snapshot,
+/// because without a replacement marker the old history is still valid.
+pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageError> {
     let mut files = Vec::new();
     if layout.incoming().exists() {
         files.push(layout.incoming());
@@ -288,11 +290,11 @@ pub(super) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
     Ok(files)
 }
 
-/// The newest snapshot that can be read, or the empty state if there has never been one.
+/// Returns the newest readable snapshot, or the empty state if there is none.
 fn newest_snapshot<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
-    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> Result<NewestSnapshot<P>, StorageError> {
     let mut unreadable = None;
     for (zxid, path) in layout.list_snapshots()?.into_iter().rev() {
@@ -305,11 +307,11 @@ fn newest_snapshot<P: Payload, C: Codec<P>>(
                 });
             }
             Err(problem) => {
-                notes.push(format!(
-                    "{} cannot be read ({problem}): an older snapshot and more of the log are tried",
+                warnings.push(format!(
+                    "{} cannot be read ({problem}); trying an older snapshot and more of the log",
                     path.display()
                 ));
-                unreadable.get_or_insert((zxid, path, problem));
+                unreadable.get_or_insert((zxid, path, problem.to_string()));
             }
         }
     }
@@ -322,26 +324,26 @@ fn newest_snapshot<P: Payload, C: Codec<P>>(
 
 struct NewestSnapshot<P: Payload> {
     snapshot: Snapshot<P::Snapshot>,
-    /// Whether it came from a file.
+    /// Whether the snapshot was read from a file.
     stored: bool,
-    /// The newest of those that could not be read: the log must reach it all the same.
+    /// The newest unreadable snapshot and its error. The log must extend at least to its zxid.
     unreadable: Option<(Zxid, PathBuf, String)>,
 }
 
-/// Reads the log from the snapshot on.
+/// Reads the logs that follow the snapshot and builds the history.
 fn read_logs<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     newest: NewestSnapshot<P>,
     lineage: &Lineage,
-    mends: &mut Vec<Mend>,
-    notes: &mut Vec<String>,
+    repairs: &mut Vec<Repair>,
+    warnings: &mut Vec<String>,
 ) -> Result<History<P>, StorageError> {
     let base = newest.snapshot.zxid;
     let flushed = flushed::read(layout);
     let mut files = layout.list_logs()?;
-    // A file begins with the zxid of its name, so the last one that begins at or before the
-    // snapshot is the first that can hold anything after it.
+    // A log is named after its first zxid. The last log that starts at or before the snapshot is
+    // therefore the first one that can contain later transactions.
     if let Some(first) = files.iter().rposition(|(zxid, _)| *zxid <= base) {
         files.drain(..first);
     }
@@ -350,11 +352,11 @@ fn read_logs<P: Payload, C: Codec<P>>(
     for (index, (_, path)) in files.iter().enumerate() {
         let read = read_log(path, codec, flushed)?;
         for (offset, entry) in read.entries {
-            if repeats(codec, entries.last(), &entry) {
+            if is_unparsed_request(codec, entries.last(), &entry) {
                 continue;
             }
-            if !newest.stored && entries.is_empty() && !FIRST.contains(&entry.zxid) {
-                return Err(StorageError::NoBeginning {
+            if !newest.stored && entries.is_empty() && !FIRST_ZXIDS.contains(&entry.zxid) {
+                return Err(StorageError::MissingPrefix {
                     file: path.clone(),
                     found: entry.zxid.0,
                 });
@@ -363,15 +365,15 @@ fn read_logs<P: Payload, C: Codec<P>>(
         }
         match read.scan.tail {
             Tail::Clean => {}
-            // In a file before the last one, a server that cut nothing has gone on after it, as
-            // ZooKeeper does: what follows must continue what came before.
-            Tail::Torn(problem) => notes.push(format!(
-                "{}: what follows offset {} is left of an interrupted write ({problem}), and is dropped",
+            // ZooKeeper does not truncate a torn tail and continues in a new file, so an earlier
+            // file can have one too. The next file must then continue the last valid record.
+            Tail::Torn(problem) => warnings.push(format!(
+                "{}: dropping the data after offset {}, which was left by an interrupted write ({problem})",
                 path.display(),
                 read.scan.end
             )),
-            Tail::Damaged(problem) => {
-                return Err(StorageError::Damaged {
+            Tail::Corrupt(problem) => {
+                return Err(StorageError::Corrupt {
                     file: path.clone(),
                     offset: read.scan.end as u64,
                     problem: problem.to_owned(),
@@ -381,13 +383,12 @@ fn read_logs<P: Payload, C: Codec<P>>(
         if index + 1 < count {
             continue;
         }
-        mends.push(match read.scan.records.is_empty() {
-            true => Mend::Remove(path.clone()),
-            false => {
-                let mut content = read.bytes;
-                content.truncate(read.scan.end);
-                Mend::Rewrite(path.clone(), content)
-            }
+        repairs.push(if read.scan.records.is_empty() {
+            Repair::Remove(path.clone())
+        } else {
+            let mut content = read.bytes;
+            content.truncate(read.scan.end);
+            Repair::Rewrite(path.clone(), content)
         });
     }
     let last = entries
@@ -401,12 +402,14 @@ fn read_logs<P: Payload, C: Codec<P>>(
     Ok(assemble(newest.snapshot, newest.stored, entries))
 }
 
-/// The zxids that the first transaction of all may have: of ZooKeeper standalone, and of an ensemble or this server.
-const FIRST: [Zxid; 2] = [Zxid(1), Zxid::new(Epoch(1), 1)];
+/// The possible zxids of the very first transaction: in standalone ZooKeeper, and in an ensemble or
+/// keepright.
+const FIRST_ZXIDS: [Zxid; 2] = [Zxid(1), Zxid::new(Epoch(1), 1)];
 
-/// Whether an entry is the failure of a request that ZooKeeper could not even read: it stands at the zxid of the
-/// transaction before it, or of none in its epoch, and is no transaction.
-fn repeats<P: Payload, C: Codec<P>>(
+/// Returns whether `entry` records a request that ZooKeeper could not parse. ZooKeeper logs such a
+/// failure with the previous transaction's zxid, or with counter 0 at the start of an epoch. It is
+/// not a transaction.
+fn is_unparsed_request<P: Payload, C: Codec<P>>(
     codec: &C,
     last: Option<&Entry<P::Txn>>,
     entry: &Entry<P::Txn>,
@@ -415,7 +418,7 @@ fn repeats<P: Payload, C: Codec<P>>(
         && (entry.zxid.counter() == 0 || last.is_some_and(|last| last.zxid == entry.zxid))
 }
 
-/// Adds a transaction to those that were read, if it continues them or the snapshot.
+/// Appends `entry` to `entries`. Fails unless it continues them or the snapshot at `base`.
 fn push<T>(
     entries: &mut Vec<Entry<T>>,
     entry: Entry<T>,
@@ -426,7 +429,7 @@ fn push<T>(
 ) -> Result<(), StorageError> {
     let last = entries.last().map(|entry| entry.zxid);
     if last.is_some_and(|last| entry.zxid <= last) {
-        return Err(StorageError::Damaged {
+        return Err(StorageError::Corrupt {
             file: path.to_owned(),
             offset: offset as u64,
             problem: format!("zxid 0x{:x} is out of order", entry.zxid.0),
@@ -437,8 +440,8 @@ fn push<T>(
         entries.push(entry);
         return Ok(());
     }
-    // What is missing before the snapshot is not missed, but what lies before the hole is no
-    // history of the rest.
+    // A gap that the snapshot covers is harmless. The entries before the gap are dropped, because
+    // the history must be contiguous.
     if entry.zxid <= base || follows(base) {
         entries.clear();
         entries.push(entry);
@@ -451,19 +454,20 @@ fn push<T>(
     })
 }
 
-/// Whether `next` can be the transaction after `previous`: the zxid goes up by one, or its counter starts at
-/// one with a later epoch, which does not go on from anything later.
+/// Returns whether `next` can directly follow `previous`. Either the zxid increases by one, or
+/// `next` is the first zxid of a later epoch that, according to the lineage, starts no later than
+/// `previous`.
 ///
-/// A ZooKeeper that stands alone has no epochs: after 0xffffffff it goes on with 0x100000000.
+/// Standalone ZooKeeper has no epochs: 0x100000000 follows 0xffffffff.
 fn follows(previous: Zxid, next: Zxid, lineage: &Lineage) -> bool {
-    let mut terms = lineage.records().iter();
-    let term = terms.find(|term| term.epoch == next.epoch());
-    let is_next = term.is_none_or(|term| term.after <= previous);
+    let mut records = lineage.records().iter();
+    let record = records.find(|record| record.epoch == next.epoch());
+    let is_next = record.is_none_or(|record| record.after <= previous);
     let begins = next.epoch() > previous.epoch() && next.counter() == 1 && is_next;
     begins || next.0.checked_sub(1) == Some(previous.0)
 }
 
-/// Makes a history of the snapshot and the transactions before and after it.
+/// Builds a history from the snapshot and the transactions before and after it.
 fn assemble<P: Payload>(
     snapshot: Snapshot<P::Snapshot>,
     stored: bool,
@@ -474,8 +478,9 @@ fn assemble<P: Payload>(
     let start = if !stored {
         Zxid::ZERO
     } else if reaches {
-        // The zxid of the first entry that is kept in mind only stands for what is before the rest.
-        let kept = retained::<P>(entries[..before].iter().rev(), RETAINED);
+        // The oldest retained entry is dropped too. Only its zxid is kept, as the start of the
+        // history.
+        let kept = retained::<P>(entries[..before].iter().rev(), RETAINED_TXNS);
         let drop = (before - kept).saturating_sub(1);
         let start = entries[drop].zxid;
         entries.drain(..=drop);
@@ -485,19 +490,20 @@ fn assemble<P: Payload>(
         snapshot.zxid
     };
     History::from_parts(start, Vector::from(entries), snapshot)
-        .expect("the entries are in order, and the snapshot is at the start or at one of them")
+        .expect("entries are sorted, and the snapshot is at the start or at an entry")
 }
 
-/// A log file, read as far as it is sound.
-pub(super) struct LogFile<T> {
-    pub(super) scan: Scan,
-    /// The transactions, and the offset of each.
-    pub(super) entries: Vec<(usize, Entry<T>)>,
+/// The valid part of a log file.
+pub(crate) struct LogFile<T> {
+    pub(crate) scan: Scan,
+    /// The transactions, each with its byte offset.
+    pub(crate) entries: Vec<(usize, Entry<T>)>,
     bytes: Vec<u8>,
 }
 
-/// Reads a log file. A hole after the zxid `flushed` is the trace of an interrupted write, and any other one is damage.
-pub(super) fn read_log<P: Payload, C: Codec<P>>(
+/// Reads a log file. A hole after the zxid `flushed` counts as a torn write; any other hole is
+/// corruption.
+pub(crate) fn read_log<P: Payload, C: Codec<P>>(
     path: &Path,
     codec: &C,
     flushed: Option<Zxid>,
@@ -506,12 +512,12 @@ pub(super) fn read_log<P: Payload, C: Codec<P>>(
     let mut scan = format::scan(&bytes);
     let mut entries = Vec::with_capacity(scan.records.len());
     for body in &scan.records {
-        let offset = body.start - BEFORE;
+        let offset = body.start - RECORD_HEADER_BYTES;
         let entry = codec.decode_entry(&bytes[body.clone()]);
-        let entry = entry.map_err(|problem| StorageError::Damaged {
+        let entry = entry.map_err(|error| StorageError::Corrupt {
             file: path.to_owned(),
             offset: offset as u64,
-            problem,
+            problem: error.to_string(),
         })?;
         entries.push((offset, entry));
     }
@@ -520,13 +526,14 @@ pub(super) fn read_log<P: Payload, C: Codec<P>>(
         Some((_, last)) => last.zxid >= flushed,
         None => zxid_of(&name, "log.").is_some_and(|first| first > flushed),
     };
-    // Where a server overwrites zeros, who reads may find later bytes and not yet the earlier ones.
-    let has_gone_on = || fs::read(path).is_ok_and(|now| format::scan(&now).end > scan.end);
+    // While a running server overwrites preallocated zeros, a reader can see later bytes before
+    // earlier ones.
+    let has_grown = || fs::read(path).is_ok_and(|now| format::scan(&now).end > scan.end);
     scan.tail = match scan.tail {
-        Tail::Damaged(_) if flushed.is_some_and(has_all_up_to) && has_hole(&bytes, scan.end) => {
+        Tail::Corrupt(_) if flushed.is_some_and(has_all_up_to) && has_hole(&bytes, scan.end) => {
             Tail::Torn("a sector is missing")
         }
-        Tail::Damaged(_) if has_gone_on() => Tail::Torn("the record is being written"),
+        Tail::Corrupt(_) if has_grown() => Tail::Torn("the record is being written"),
         tail => tail,
     };
     Ok(LogFile {
@@ -536,8 +543,9 @@ pub(super) fn read_log<P: Payload, C: Codec<P>>(
     })
 }
 
-/// Where in a log file the transactions above `zxid` begin; `None` if it holds no other ones.
-pub(super) fn end_of<P: Payload, C: Codec<P>>(
+/// Returns the offset at which the transactions above `zxid` start in a log file, or `None` if all
+/// of its transactions are above `zxid`.
+pub(crate) fn end_of<P: Payload, C: Codec<P>>(
     path: &Path,
     codec: &C,
     zxid: Zxid,
@@ -553,70 +561,70 @@ pub(super) fn end_of<P: Payload, C: Codec<P>>(
         .map(|last| read.scan.records[last].end as u64 + 1))
 }
 
-/// Reads the epochs. Where a file is missing, the epoch is that of the history's last transaction,
-/// as in ZooKeeper, and the file is to be written: later it must not be guessed again.
+/// Reads the accepted and the current epoch.
+///
+/// If a file is missing, the epoch is that of the last transaction, as in ZooKeeper. A repair then
+/// writes the file, so that the epoch is never inferred again.
 fn read_epochs(
     layout: &Layout,
     last: Epoch,
-    reached: Reach,
-    mends: &mut Vec<Mend>,
+    mark: HighWaterMark,
+    repairs: &mut Vec<Repair>,
 ) -> Result<(Epoch, Epoch), StorageError> {
     let of_current = stored_epoch(&layout.current_epoch())?;
-    let stored = of_current.map_or(last.max(reached.current), |(epoch, _)| epoch);
+    let stored = of_current.map_or(last.max(mark.current), |(epoch, _)| epoch);
     let of_accepted = stored_epoch(&layout.accepted_epoch())?;
     let promised = of_accepted.map_or(stored, |(epoch, _)| epoch);
-    // Where both files are old copies, a crash may have fallen between the two that take their places.
-    if promised.max(reached.accepted) < stored {
+    // If both files were old copies, a previous recovery may have crashed between rewriting them.
+    if promised.max(mark.accepted) < stored {
         return Err(StorageError::Epoch {
             file: layout.accepted_epoch(),
             text: promised.to_string(),
             problem: format!("is below the current epoch {stored}"),
         });
     }
-    // No server goes back to an earlier epoch: the files are old copies.
-    let current = stored.max(reached.current);
-    // A transaction of an epoch proves that the epoch was promised; to promise more is always safe.
-    let accepted = promised.max(last).max(reached.accepted);
+    // Epochs never decrease, so a file below the high-water mark is an old copy.
+    let current = stored.max(mark.current);
+    // A transaction implies that its epoch was accepted. A higher accepted epoch is always safe.
+    let accepted = promised.max(last).max(mark.accepted);
     for (path, found, epoch) in [
         (layout.current_epoch(), of_current, current),
         (layout.accepted_epoch(), of_accepted, accepted),
     ] {
         if found != Some((epoch, true)) {
-            mends.push(Mend::WriteEpoch(path, epoch));
+            repairs.push(Repair::WriteEpoch(path, epoch));
         }
     }
     Ok((accepted, current))
 }
 
-/// The epoch in a file, if there is one, and whether it has a checksum.
-pub(super) fn stored_epoch(path: &Path) -> Result<Option<(Epoch, bool)>, StorageError> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StorageError::io("read", path)(error)),
+/// Reads an epoch file, if it exists. Returns the epoch and whether the file has a checksum.
+pub(crate) fn stored_epoch(path: &Path) -> Result<Option<(Epoch, bool)>, StorageError> {
+    let Some(bytes) = read_if_exists(path)? else {
+        return Ok(None);
     };
-    let refuse = |problem: &str| StorageError::Epoch {
+    let reject = |problem: &str| StorageError::Epoch {
         file: path.to_owned(),
         text: String::from_utf8_lossy(&bytes).trim().to_owned(),
         problem: problem.to_owned(),
     };
-    let (line, sealed) = match unseal(&bytes) {
-        Text::Sealed(line) => (line, true),
-        Text::Plain(line) => (line, false),
-        Text::Damaged => return Err(refuse("is damaged: its checksum does not fit")),
+    let (line, sealed) = match parse_line_file(&bytes) {
+        LineFile::Checksummed(line) => (line, true),
+        LineFile::Plain(line) => (line, false),
+        LineFile::Corrupt => return Err(reject("is corrupt: its checksum does not match")),
     };
     match line.parse() {
         Ok(epoch) => Ok(Some((Epoch(epoch), sealed))),
-        Err(_) => Err(refuse("is not an epoch")),
+        Err(_) => Err(reject("is not an epoch")),
     }
 }
 
-/// The file of an epoch, and what is to be in it.
-pub(super) fn epoch_file(path: PathBuf, epoch: Epoch) -> (PathBuf, Vec<u8>) {
-    (path, seal(&epoch.to_string()).into_bytes())
+/// Returns the path and the content of an epoch file.
+pub(crate) fn epoch_file(path: PathBuf, epoch: Epoch) -> (PathBuf, Vec<u8>) {
+    (path, with_checksum(&epoch.to_string()).into_bytes())
 }
 
-/// The snapshot of the empty state.
+/// Returns the path and the content of the snapshot of the empty state.
 fn first_snapshot<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,

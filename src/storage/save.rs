@@ -1,19 +1,21 @@
-//! What a save has to write: most often one transaction more than the one before.
+//! Reduces each save to its difference from the previous one, usually a single new transaction.
 //!
-//! Spec: `spec/6-server.md`, "Storage". The actor saves its whole state each time, which is what the checker explores. As long as such a save
-//! lives, it shares the end of the history with the actor, which must copy that to add to it, and the log writer would have to compare. So the
-//! event loop hands on the transaction alone where nothing else is new. What this must never do: take for one transaction more what is also
-//! something else.
+//! The actor saves its whole state each time, and that is what the model checker explores. While
+//! such a save exists, it shares the tail of the history with the actor, which must then copy the
+//! tail to append to it. The log writer would also have to compare histories. If only one
+//! transaction is new, the event loop therefore passes on just that transaction.
+//!
+//! Spec: `spec/6-server.md`.
 
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, Lineage, Payload, Storage};
 
-/// A save, as it comes to the log writer: each stands on the one before.
+/// A save as the log writer receives it. Each save builds on the previous one.
 #[derive(Debug)]
 pub enum Save<P: Payload> {
-    /// This transaction more, and nothing else.
+    /// One transaction was appended, and nothing else changed.
     Next(Entry<P::Txn>),
-    /// All that is to be kept.
+    /// The complete state to make durable.
     Whole(Box<Storage<P>>),
 }
 
@@ -23,13 +25,13 @@ impl<P: Payload> From<Storage<P>> for Save<P> {
     }
 }
 
-/// Finds what is new in each of a server's saves.
+/// Converts a server's sequence of states into [`Save`]s.
 #[derive(Debug, Default)]
 pub struct Saves {
     last: Option<Summary>,
 }
 
-/// What tells two saves of one server apart: a history is known by its last zxid.
+/// The fields that distinguish two saves of one server. The last zxid identifies the history.
 #[derive(Debug)]
 struct Summary {
     accepted_epoch: Epoch,
@@ -52,8 +54,8 @@ impl Summary {
         }
     }
 
-    /// Whether a save differs from this one in nothing but the end of its history.
-    fn is_all_but_end_of<P: Payload>(&self, storage: &Storage<P>) -> bool {
+    /// Returns whether `storage` matches this summary in everything except the last zxid.
+    fn matches_except_last_zxid<P: Payload>(&self, storage: &Storage<P>) -> bool {
         self.accepted_epoch == storage.accepted_epoch
             && self.current_epoch == storage.current_epoch
             && self.disk_state == storage.disk_state
@@ -63,7 +65,7 @@ impl Summary {
 }
 
 impl Saves {
-    /// The next save, as it is to be written.
+    /// Returns the save that makes `storage` durable, given the states passed before.
     pub fn next<P: Payload>(&mut self, storage: Storage<P>) -> Save<P> {
         let history = &storage.history;
         let entries = history.entries();
@@ -73,7 +75,7 @@ impl Saves {
         };
         if let Some(last) = &mut self.last
             && last.last_zxid == before
-            && last.is_all_but_end_of(&storage)
+            && last.matches_except_last_zxid(&storage)
             && let Some(entry) = entries.last()
         {
             last.last_zxid = entry.zxid;
@@ -86,11 +88,11 @@ impl Saves {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Numbers, Op, Script, script, snapshot_at};
     use super::*;
+    use crate::tests::{Numbers, Op, Script, script, snapshot_at};
 
     #[test]
-    fn what_is_more_than_one_transaction_is_saved_whole() {
+    fn only_a_single_appended_transaction_is_saved_incrementally() {
         let ops = [
             (Op::Append(1), false),
             (Op::Append(1), true),
@@ -104,14 +106,14 @@ mod tests {
             (Op::Append(1), true),
         ];
         let (mut saves, mut script) = (Saves::default(), Script::new());
-        for (place, (op, is_next)) in ops.into_iter().enumerate() {
+        for (index, (op, is_next)) in ops.into_iter().enumerate() {
             let save = saves.next(script.step(op));
-            assert_eq!(matches!(save, Save::Next(_)), is_next, "{place}: {op:?}");
+            assert_eq!(matches!(save, Save::Next(_)), is_next, "{index}: {op:?}");
         }
     }
 
     #[test]
-    fn a_transaction_with_anything_else_that_is_new_is_saved_whole() {
+    fn transaction_combined_with_another_change_is_saved_in_full() {
         let changes: [fn(&mut Storage<Numbers>); 6] = [
             |_| {},
             |storage| storage.accepted_epoch = Epoch(7),
@@ -128,12 +130,12 @@ mod tests {
                 storage.history.compact(snapshot, 9, last);
             },
         ];
-        for (place, change) in changes.into_iter().enumerate() {
+        for (index, change) in changes.into_iter().enumerate() {
             let (mut saves, mut script) = (Saves::default(), Script::new());
             saves.next(script.step(Op::Append(1)));
             change(&mut script.storage);
             let save = saves.next(script.step(Op::Append(1)));
-            assert_eq!(matches!(save, Save::Next(_)), place == 0, "{place}");
+            assert_eq!(matches!(save, Save::Next(_)), index == 0, "{index}");
         }
     }
 }

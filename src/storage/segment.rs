@@ -1,43 +1,48 @@
-//! The log file that is being written.
+//! The log file that is currently being written.
 //!
-//! Spec: `spec/6-server.md`, "The log". What it must never do: write zeros over a record.
+//! Flushing a file that has grown also writes its metadata and waits for the file system's journal.
+//! Like ZooKeeper, we therefore preallocate the file with zeros, so that most flushes only
+//! overwrite existing blocks. Preallocation never overwrites a record.
 //!
-//! To flush a file that has grown is to write its length and its blocks, too, and to wait for the journal of the file system. So zeros
-//! are written in advance, as ZooKeeper does, and most flushes only overwrite them.
+//! Spec: `spec/6-server.md`.
 
-use super::StorageError;
-use super::disk::Disk;
-use super::format::HEADER;
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::format::HEADER;
 use std::fs::File;
 use std::path::PathBuf;
 
-/// So many zeros are written in advance at most, in bytes: one flush in a thousand takes them along.
-const AHEAD: u64 = 256 << 10;
-/// A log that is shorter has none.
-const SHORT: u64 = 4 << 10;
-/// After a write of so many bytes there are none: the next flushes are likely to be as large, and all would be written twice.
-const LARGE: usize = 16 << 10;
+/// The maximum size of one preallocation. About one flush in a thousand includes one.
+const MAX_PREALLOCATION_BYTES: u64 = 256 << 10;
+/// A log that is shorter than this is not preallocated.
+const MIN_PREALLOCATED_LOG_BYTES: u64 = 4 << 10;
+/// No preallocation follows a write of at least this size. The next writes are likely to be as
+/// large, so every byte would be written twice.
+const LARGE_WRITE_BYTES: usize = 16 << 10;
 
-pub(super) struct Segment {
-    pub(super) file: File,
-    pub(super) path: PathBuf,
-    /// Where its records end, and where the zeros after them do.
-    pub(super) length: u64,
-    room: u64,
-    /// Whether it holds anything that is not flushed.
-    pub(super) dirty: bool,
-    /// Whether it was never flushed: its name may be lost, and nobody would miss it.
-    pub(super) is_new: bool,
+/// An open log file.
+pub(crate) struct Segment {
+    pub(crate) file: File,
+    pub(crate) path: PathBuf,
+    /// The offset just after the last record.
+    pub(crate) length: u64,
+    /// The offset just after the preallocated zeros.
+    allocated: u64,
+    /// Whether the file has unflushed writes.
+    pub(crate) dirty: bool,
+    /// Whether the file was never flushed. A crash may then lose it, but it contains no
+    /// acknowledged transaction.
+    pub(crate) is_new: bool,
 }
 
 impl Segment {
-    /// Begins a file that must not be there yet.
-    pub(super) fn begin(disk: &Disk, path: PathBuf) -> Result<Self, StorageError> {
+    /// Creates a log file, which must not exist yet, and writes its header.
+    pub(crate) fn begin(disk: &Disk, path: PathBuf) -> Result<Self, StorageError> {
         let mut segment = Self {
             file: disk.create(&path)?,
             path,
             length: 0,
-            room: 0,
+            allocated: 0,
             dirty: true,
             is_new: true,
         };
@@ -45,16 +50,18 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Writes after the last record, not yet durably.
-    pub(super) fn append(&mut self, disk: &Disk, bytes: &[u8]) -> Result<(), StorageError> {
+    /// Writes `bytes` after the last record without flushing them.
+    pub(crate) fn append(&mut self, disk: &Disk, bytes: &[u8]) -> Result<(), StorageError> {
         disk.write_at(&self.file, &self.path, self.length, bytes)?;
         self.length += bytes.len() as u64;
         self.dirty = true;
-        if self.length >= self.room.max(SHORT) && bytes.len() < LARGE {
-            let ahead = self.length.min(AHEAD);
+        if self.length >= self.allocated.max(MIN_PREALLOCATED_LOG_BYTES)
+            && bytes.len() < LARGE_WRITE_BYTES
+        {
+            let ahead = self.length.min(MAX_PREALLOCATION_BYTES);
             let zeros = vec![0; ahead as usize];
             disk.write_at(&self.file, &self.path, self.length, &zeros)?;
-            self.room = self.length + ahead;
+            self.allocated = self.length + ahead;
         }
         Ok(())
     }

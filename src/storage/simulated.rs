@@ -1,13 +1,18 @@
-//! The storage of a simulated machine: the store of the log writer without its threads, over real files and a disk with faults.
+//! Storage for a simulated machine: the production store without threads, on real files with fault
+//! injection.
 //!
-//! Spec: `spec/6-server.md`, "Storage"; `spec/11-simulation.md`. What it must never do: save in another way than the log writer does.
+//! Spec: `spec/6-server.md`, `spec/11-simulation.md`.
 
 pub use super::faults::{Fault, Faults, Plan};
 
-use super::disk::Disk;
-use super::snapshots::write_and_purge;
-use super::store::Store;
-use super::{DataDir, Layout, Save, StorageError, ZooKeeperCodec};
+use crate::data_dir::DataDir;
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::layout::Layout;
+use crate::save::Save;
+use crate::snapshots::write_and_purge;
+use crate::store::Store;
+use crate::zookeeper::ZooKeeperCodec;
 use service::ZooKeeper;
 use std::fs::File;
 use std::path::PathBuf;
@@ -16,10 +21,10 @@ use types::Zxid;
 use zab::Snapshot;
 use znode::Tree;
 
-/// A data directory as [`DataDir::open`] opens it, on a disk with these faults.
+/// Opens a data directory like [`DataDir::open`], on a disk with these faults.
 ///
 /// # Errors
-/// As there.
+/// Fails in the same cases as [`DataDir::open`].
 pub fn open(
     layout: Layout,
     digests: bool,
@@ -30,27 +35,27 @@ pub fn open(
     DataDir::open_on(layout, ZooKeeperCodec { digests }, disk)
 }
 
-/// The zxids in the names of the oldest snapshot and of the first log of a directory.
+/// Returns the zxids in the names of the oldest snapshot and the oldest log.
 ///
 /// # Errors
-/// If the directory cannot be read.
+/// Fails if a directory cannot be listed.
 pub fn oldest(layout: &Layout) -> Result<(Option<Zxid>, Option<Zxid>), StorageError> {
     let first = |files: Vec<(Zxid, PathBuf)>| files.first().map(|(zxid, _)| *zxid);
     Ok((first(layout.list_snapshots()?), first(layout.list_logs()?)))
 }
 
-/// What the threads of a log writer do, when they are told to.
+/// Does the work of the log writer and snapshot threads when the simulator calls it.
 pub struct Log {
     store: Store<ZooKeeper, ZooKeeperCodec>,
-    /// Whether the disk has failed: then the log writer is gone.
+    /// Whether the disk has failed. The real log writer exits in that case.
     failed: bool,
-    /// The snapshot that is to be written.
+    /// The snapshot that is waiting to be written.
     due: Option<Snapshot<Tree>>,
     _locks: Vec<File>,
 }
 
 impl Log {
-    /// The log writer of an open directory.
+    /// Creates the log writer for an open directory.
     pub fn new(dir: DataDir<ZooKeeper, ZooKeeperCodec>) -> Self {
         Self {
             store: dir.store,
@@ -60,10 +65,11 @@ impl Log {
         }
     }
 
-    /// Makes saves durable, and says how many they were. When the disk has failed once nothing happens any more.
+    /// Makes the saves durable and returns their number. After a disk failure it does nothing and
+    /// returns 0.
     ///
     /// # Errors
-    /// If the disk fails.
+    /// Returns the first disk failure.
     pub fn save(
         &mut self,
         saves: impl Iterator<Item = Save<ZooKeeper>>,
@@ -93,18 +99,18 @@ impl Log {
         Ok(count)
     }
 
-    /// Ends the log in order. If this fails, the log holds everything all the same.
+    /// Shuts the log down cleanly. A failure is ignored, because the log is still complete.
     pub fn close(&mut self) {
         self.write_snapshot();
         let _ = self.store.finish();
     }
 
-    /// Whether a snapshot is to be written.
-    pub fn owes_snapshot(&self) -> bool {
+    /// Returns whether a snapshot is waiting to be written.
+    pub fn has_pending_snapshot(&self) -> bool {
         self.due.is_some()
     }
 
-    /// Writes the snapshot, and removes what it makes superfluous.
+    /// Writes the waiting snapshot and purges the files that it makes obsolete.
     pub fn write_snapshot(&mut self) {
         if let Some(snapshot) = self.due.take() {
             let Store {

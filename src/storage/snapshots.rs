@@ -1,16 +1,17 @@
-//! Snapshot files, and the thread that writes those of a history that goes on.
+//! Snapshot files, and the background thread that writes and purges them.
 //!
-//! Spec: `spec/6-server.md`, "Snapshots". What it must never do: hold up the log or the event loop, or
-//! give a file its name before it is durable.
+//! A snapshot is an immutable value that shares structure with the live tree, so writing it blocks
+//! neither the log nor the event loop. A snapshot file gets its final name only after it is
+//! durable.
 //!
-//! A snapshot is a value that shares with the living tree what is equal: nobody waits while it is
-//! written.
+//! Spec: `spec/6-server.md`.
 
-use super::compress;
-use super::disk::Disk;
-use super::format::Codec;
-use super::purge::purge;
-use super::{Layout, StorageError};
+use crate::compress;
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::format::Codec;
+use crate::layout::Layout;
+use crate::purge::purge;
 use config::Purge;
 use metrics::Distribution;
 use std::fs::File;
@@ -24,8 +25,8 @@ use std::time::{Duration, Instant};
 use types::Zxid;
 use zab::{Payload, Snapshot};
 
-/// Writes a snapshot to a file, durably and under its name at once.
-pub(super) fn write<P: Payload, C: Codec<P>>(
+/// Writes a snapshot file atomically and durably.
+pub(crate) fn write<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
@@ -35,8 +36,8 @@ pub(super) fn write<P: Payload, C: Codec<P>>(
     disk.write_file(path, |file| encode(layout, codec, snapshot, file))
 }
 
-/// Writes the bytes of a snapshot file.
-pub(super) fn encode<P: Payload, C: Codec<P>>(
+/// Writes the content of a snapshot file, compressed as configured.
+pub(crate) fn encode<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     snapshot: &Snapshot<P::Snapshot>,
@@ -46,19 +47,21 @@ pub(super) fn encode<P: Payload, C: Codec<P>>(
     crate::compress::write(compression, file, |out| codec.write_snapshot(snapshot, out))
 }
 
-/// Reads a snapshot file, compressed or not. The error says what is wrong with it.
-pub(super) fn read<P: Payload, C: Codec<P>>(
+/// Reads a snapshot file, which may be compressed.
+pub(crate) fn read<P: Payload, C: Codec<P>>(
     codec: &C,
     zxid: Zxid,
     path: &Path,
-) -> Result<P::Snapshot, String> {
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    compress::read(file, |input| codec.read_snapshot(zxid, input))
+) -> io::Result<P::Snapshot> {
+    compress::read(File::open(path)?, |input| codec.read_snapshot(zxid, input))
 }
 
-/// Writes a snapshot and removes what it makes superfluous. A failure is no reason to stop: the log
-/// still holds everything. Says how long the snapshot took.
-pub(super) fn write_and_purge<P: Payload, C: Codec<P>>(
+/// Writes a snapshot and, if so configured, purges the files that it makes obsolete. Returns how
+/// long the write took.
+///
+/// A failure is logged and returns `None`. It is not fatal, because the log still contains every
+/// transaction.
+pub(crate) fn write_and_purge<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     disk: &Disk,
@@ -67,45 +70,45 @@ pub(super) fn write_and_purge<P: Payload, C: Codec<P>>(
     let path = layout.snapshot(snapshot.zxid);
     let begin = Instant::now();
     match write(layout, codec, disk, snapshot, &path) {
-        Ok(()) => tracing::info!("snapshot {} written", path.display()),
+        Ok(()) => tracing::info!(path = %path.display(), "wrote snapshot"),
         Err(error) => {
-            tracing::error!("no snapshot was written: {error}");
+            tracing::error!(%error, "failed to write snapshot");
             return None;
         }
     }
     let took = begin.elapsed();
     if layout.purge == Purge::WithSnapshots {
-        purge_and_tell(layout, disk);
+        purge_or_log(layout, disk);
     }
     Some(took)
 }
 
-fn purge_and_tell(layout: &Layout, disk: &Disk) {
+fn purge_or_log(layout: &Layout, disk: &Disk) {
     if let Err(error) = purge(layout, disk) {
-        tracing::error!("old snapshots and logs are not all removed: {error}");
+        tracing::error!(%error, "failed to purge old snapshots and logs");
     }
 }
 
-/// The thread that writes the snapshots of a history that goes on, and purges.
-pub(super) struct SnapshotWriter<S> {
+/// The handle of the thread that writes periodic snapshots and purges old files.
+pub(crate) struct SnapshotWriter<S> {
     queue: Option<Sender<Job<S>>>,
     thread: Option<JoinHandle<()>>,
-    /// How long snapshots took.
+    /// The durations of snapshot writes, in milliseconds.
     times: Arc<Mutex<Distribution>>,
-    /// How many snapshots are queued.
+    /// The number of queued snapshots.
     waiting: Arc<AtomicUsize>,
 }
 
 enum Job<S> {
     Write(Snapshot<S>),
-    /// Something large that nobody needs any more.
-    Forget(Box<dyn Send>),
-    /// Says when everything before is done.
+    /// Drops a large value that is no longer needed.
+    Drop(Box<dyn Send>),
+    /// Signals when all earlier jobs are done.
     Wait(Sender<()>),
 }
 
 impl<S: 'static> SnapshotWriter<S> {
-    pub(super) fn spawn<P: Payload<Snapshot = S>, C: Codec<P>>(
+    pub(crate) fn spawn<P: Payload<Snapshot = S>, C: Codec<P>>(
         layout: Layout,
         codec: C,
         disk: Disk,
@@ -129,31 +132,32 @@ impl<S: 'static> SnapshotWriter<S> {
         })
     }
 
-    pub(super) fn times(&self) -> Arc<Mutex<Distribution>> {
+    pub(crate) fn times(&self) -> Arc<Mutex<Distribution>> {
         Arc::clone(&self.times)
     }
 
-    /// Has a snapshot written, unless a newer one comes before it is begun.
-    pub(super) fn write(&self, snapshot: Snapshot<S>) {
+    /// Queues a snapshot. The thread skips it if a newer one is queued before the write starts.
+    pub(crate) fn write(&self, snapshot: Snapshot<S>) {
         if let Some(queue) = &self.queue {
             self.waiting.fetch_add(1, Ordering::Relaxed);
             let _ = queue.send(Job::Write(snapshot));
         }
     }
 
-    /// Drops something where nobody waits for it.
-    pub(super) fn forget(&self, outdated: impl Send + 'static) {
+    /// Drops a large value on the snapshot thread, so that the caller does not wait for it.
+    pub(crate) fn drop_in_background(&self, outdated: impl Send + 'static) {
         if let Some(queue) = &self.queue {
-            let _ = queue.send(Job::Forget(Box::new(outdated)));
+            let _ = queue.send(Job::Drop(Box::new(outdated)));
         }
     }
 
-    pub(super) fn wait(&self) {
+    /// Blocks until all queued jobs are done.
+    pub(crate) fn wait(&self) {
         let (done, wait) = channel();
         if let Some(queue) = &self.queue
             && queue.send(Job::Wait(done)).is_ok()
         {
-            // An error says that the thread is gone: then nothing is on its way either.
+            // An error means that the thread has exited, so no job is pending either.
             let _ = wait.recv();
         }
     }
@@ -168,7 +172,7 @@ impl<S> Drop for SnapshotWriter<S> {
     }
 }
 
-/// Does what is asked for, and purges at its interval, until the queue is closed.
+/// Runs jobs and periodic purges until the queue is closed.
 fn work<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
@@ -179,7 +183,7 @@ fn work<P: Payload, C: Codec<P>>(
 ) {
     let interval = match layout.purge {
         Purge::Every(interval) => {
-            purge_and_tell(layout, disk);
+            purge_or_log(layout, disk);
             interval
         }
         Purge::WithSnapshots | Purge::Never => Duration::MAX,
@@ -187,7 +191,7 @@ fn work<P: Payload, C: Codec<P>>(
     let mut purged = Instant::now();
     loop {
         match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
-            // Where many writes come, the next snapshot may be due before this one is begun, and holds all that it does.
+            // Under heavy load a newer snapshot may already be queued. It supersedes this one.
             Ok(Job::Write(_)) if waiting.fetch_sub(1, Ordering::Relaxed) > 1 => {}
             Ok(Job::Write(snapshot)) => {
                 if let Some(took) = write_and_purge(layout, codec, disk, &snapshot) {
@@ -195,11 +199,11 @@ fn work<P: Payload, C: Codec<P>>(
                     times.add(took.as_millis() as u64);
                 }
             }
-            Ok(Job::Forget(outdated)) => drop(outdated),
-            // Who asked may be gone.
+            Ok(Job::Drop(outdated)) => drop(outdated),
+            // The receiver may have been dropped.
             Ok(Job::Wait(done)) => drop(done.send(())),
             Err(RecvTimeoutError::Timeout) => {
-                purge_and_tell(layout, disk);
+                purge_or_log(layout, disk);
                 purged = Instant::now();
             }
             Err(RecvTimeoutError::Disconnected) => return,

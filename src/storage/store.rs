@@ -1,81 +1,83 @@
-//! Making saves durable.
+//! Makes saves durable.
 //!
-//! Spec: `spec/6-server.md`, "Storage". What it must never do: leave the directory, at any moment, in
-//! a state from which recovery would build what was neither the save before nor a step on the way to
-//! the one after.
+//! At every moment, recovery must find either the previous save or a safe intermediate state
+//! between it and the next save. A save is therefore written in this order:
 //!
-//! The order within one save, and why a crash between two steps is safe:
+//! 1. All earlier writes are flushed, so the disk always reflects a prefix of the saves.
+//! 2. The accepted epoch. This promise restricts only this server, so storing it early is safe.
+//! 3. The history. Removed transactions are durably truncated, starting with the last, before any
+//!    transaction is appended. The log is thus always a prefix of the old or of the new history.
+//! 4. The lineage, which stores the ids of the history's epochs, changes together with the history.
+//!    An epoch that starts after a truncated transaction is removed before the truncation.
+//!    Otherwise recovery would conclude that the end of the log is missing, and would refuse to
+//!    start. A new epoch is recorded before its transactions are appended.
+//! 5. The current epoch, after another flush, because it asserts that the history is synchronized.
 //!
-//! 1. Everything before is flushed. So what is on disk is always a prefix of the saves.
-//! 2. The accepted epoch. It is a promise that binds this server alone: to keep it too early harms
-//!    nobody.
-//! 3. The history. Transactions that it no longer holds are removed, from the last one backwards,
-//!    durably, before any is appended: at each moment the log is a prefix of the old history or of
-//!    the new one. If the log has nothing of use (SNAP), the snapshot is written and flushed under
-//!    a name that recovery ignores; then an order to replace is written, which is the moment of
-//!    change; then the snapshot gets its name, the old logs and snapshots go, and the order last.
-//!    Recovery begins by carrying out an order that it finds, so no tail of an old log outlives it.
-//! 4. The lineage, which names the epochs of the history, changes with it. An epoch that goes on from what is removed goes
-//!    before the removal: a history that ends before its current epoch has begun looks like one of which the end is missing, and
-//!    the start would be refused. What is appended has its name before. An order to replace holds the names, too: with those of the
-//!    old history the new one would be taken for another than it is.
-//! 5. The current epoch, after a flush: it vouches for the history.
+//! If the new history shares nothing with the log (SNAP), step 3 replaces the history instead:
 //!
-//! What may be found between two steps is said by [`zab::torn`], for the tests of this store and for the checker.
+//! 1. The snapshot is written and flushed under a name that recovery ignores.
+//! 2. A replacement marker is written. This is the commit point. The marker includes the new
+//!    lineage, because the old lineage would misidentify the new history.
+//! 3. The snapshot is renamed, the old logs and snapshots are removed, and finally the marker is
+//!    removed. Recovery first completes any replacement whose marker it finds, so no old log tail
+//!    survives.
 //!
-//! Consecutive saves that only append share one flush.
+//! [`zab::torn`] lists the intermediate states, for the tests of this module and for the model
+//! checker.
 //!
-//! A newer snapshot of the same history delays nothing, for the log still covers it: see
-//! [`super::writer`].
+//! Consecutive saves that only append share one flush. A newer snapshot of the same history delays
+//! no save, because the log still covers it (see [`crate::writer`]).
 //!
-//! Departs from ZooKeeper: D22 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
 
-use super::diff::{LogChange, diff};
-use super::disk::Disk;
-use super::flushed::Flushed;
-use super::format::{Codec, append_record};
-use super::lineage;
-use super::place::leads_to;
-use super::reach::{self, Reach};
-use super::recovery::{end_of, epoch_file, finish_replacement};
-use super::save::Save;
-use super::sealed::seal;
-use super::segment::Segment;
-use super::snapshots;
-use super::{Layout, StorageError};
+use crate::checksummed::with_checksum;
+use crate::diff::{LogChange, diff};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::flushed::FlushMarker;
+use crate::format::{Codec, append_record};
+use crate::high_water::{self, HighWaterMark};
+use crate::identity::ensure_same_file;
+use crate::layout::Layout;
+use crate::lineage;
+use crate::recovery::{end_of, epoch_file, finish_replacement};
+use crate::save::Save;
+use crate::segment::Segment;
+use crate::snapshots;
 use std::path::PathBuf;
 use types::{Epoch, Zxid};
 use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
 
-/// A new log file is begun when one has grown to this, in bytes.
-const SEGMENT: u64 = 64 << 20;
-/// So much is gathered before it is handed to the operating system, in bytes.
-const GATHERED: usize = 1 << 20;
+/// The store starts a new log file when the current one reaches this size.
+const MAX_SEGMENT_BYTES: u64 = 64 << 20;
+/// Records are buffered up to this size before they are written to the file.
+const WRITE_BUFFER_BYTES: usize = 1 << 20;
 
-pub(super) struct Store<P: Payload, C> {
-    pub(super) layout: Layout,
-    pub(super) codec: C,
-    pub(super) disk: Disk,
-    /// The save that was taken last.
+/// Writes saves to a recovered data directory.
+pub(crate) struct Store<P: Payload, C> {
+    pub(crate) layout: Layout,
+    pub(crate) codec: C,
+    pub(crate) disk: Disk,
+    /// The state after the last save that was applied.
     saved: Storage<P>,
-    /// How far the history reaches, as the disk says.
-    reached: Reach,
-    flushed: Flushed,
-    /// The last transaction that was taken.
+    /// The high-water mark that is on disk.
+    mark: HighWaterMark,
+    flushed: FlushMarker,
+    /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
-    /// Records that are not yet written.
-    gathered: Vec<u8>,
-    /// A snapshot that the history took in since it was last asked for.
+    /// Encoded records that are not yet written to the file.
+    buffer: Vec<u8>,
+    /// A new snapshot of the history that [`Self::snapshot_due`] has not yet returned.
     snapshot_due: Option<Snapshot<P::Snapshot>>,
-    /// The history before it. To drop a hundred thousand transactions and what only the old snapshot held takes so long that writes
-    /// would wait for it.
-    pub(super) outdated: Option<History<P>>,
+    /// The history before that snapshot. The log writer drops it on another thread, because freeing
+    /// 100,000 transactions and the old snapshot would delay writes.
+    pub(crate) outdated: Option<History<P>>,
 }
 
 impl<P: Payload, C: Codec<P>> Store<P, C> {
-    /// The store of a directory from which `saved` was recovered.
-    pub(super) fn new(
+    /// Creates the store for a directory from which `saved` was recovered.
+    pub(crate) fn new(
         layout: Layout,
         codec: C,
         disk: Disk,
@@ -83,30 +85,32 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     ) -> Result<Self, StorageError> {
         let end = saved.history.last_zxid();
         Ok(Self {
-            flushed: Flushed::open(&layout, end)?,
+            flushed: FlushMarker::open(&layout, end)?,
             layout,
             codec,
             disk,
-            reached: Reach::of(&saved),
+            mark: HighWaterMark::of(&saved),
             end,
             saved,
             log: None,
-            gathered: Vec::new(),
+            buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
         })
     }
 
-    pub(super) fn saved(&self) -> &Storage<P> {
+    pub(crate) fn saved(&self) -> &Storage<P> {
         &self.saved
     }
 
-    /// Makes saves durable by one flush, and says how many they were. `settle` is called before transactions are removed: then no
-    /// snapshot may be on its way.
-    pub(super) fn save_all(
+    /// Makes the saves durable with one final flush, and returns their number.
+    ///
+    /// `wait_for_snapshots` is called before transactions are removed. It must wait until no snapshot write is
+    /// in flight.
+    pub(crate) fn save_all(
         &mut self,
         saves: impl Iterator<Item = Save<P>>,
-        mut settle: impl FnMut(),
+        mut wait_for_snapshots: impl FnMut(),
     ) -> Result<usize, StorageError> {
         let mut count = 0;
         for save in saves {
@@ -114,9 +118,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 Save::Next(entry) => self.append(entry)?,
                 Save::Whole(storage) => {
                     if self.removes(&storage) {
-                        settle();
+                        wait_for_snapshots();
                     }
-                    self.take(*storage)?;
+                    self.apply(*storage)?;
                 }
             }
             count += 1;
@@ -125,7 +129,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(count)
     }
 
-    /// Whether taking this save would remove transactions.
+    /// Returns whether applying `next` would remove transactions.
     fn removes(&self, next: &Storage<P>) -> bool {
         !matches!(
             diff(&self.saved.history, &next.history),
@@ -133,8 +137,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         )
     }
 
-    /// Notes durably whether the disk remembers everything.
-    pub(super) fn set_memory(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
+    /// Durably records whether the disk is intact, new or wiped.
+    pub(crate) fn set_disk_state(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
         self.set_lineage(disk_state, self.saved.lineage.clone())
     }
 
@@ -148,33 +152,33 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Takes a save that is one transaction more.
+    /// Applies a save that only appends one transaction.
     fn append(&mut self, entry: Entry<P::Txn>) -> Result<(), StorageError> {
         self.log(&entry)?;
         self.saved.history.append(entry.zxid, entry.txn);
         Ok(())
     }
 
-    /// Writes a transaction at the end of the log.
+    /// Appends a transaction to the log without flushing it.
     fn log(&mut self, entry: &Entry<P::Txn>) -> Result<(), StorageError> {
         let codec = &self.codec;
-        append_record(&mut self.gathered, |bytes| codec.encode_entry(entry, bytes));
+        append_record(&mut self.buffer, |bytes| codec.encode_entry(entry, bytes));
         self.end = entry.zxid;
         if self.log.is_none() {
             self.log = Some(Segment::begin(&self.disk, self.layout.log(entry.zxid))?);
         }
-        match self.gathered.len() {
-            0..GATHERED => Ok(()),
-            _ => self.write_gathered(),
+        match self.buffer.len() {
+            0..WRITE_BUFFER_BYTES => Ok(()),
+            _ => self.write_buffer(),
         }
     }
 
-    /// Takes a whole save. It is durable after [`Self::flush`].
-    pub(super) fn take(&mut self, next: Storage<P>) -> Result<(), StorageError> {
+    /// Applies a full save. It is durable after the next [`Self::flush`].
+    pub(crate) fn apply(&mut self, next: Storage<P>) -> Result<(), StorageError> {
         if next.accepted_epoch != self.saved.accepted_epoch {
             self.flush()?;
             let epoch = epoch_file(self.layout.accepted_epoch(), next.accepted_epoch);
-            self.reach_and(next.accepted_epoch, self.end, Some(epoch))?;
+            self.write_mark_and(next.accepted_epoch, self.end, Some(epoch))?;
         }
         let change = diff(&self.saved.history, &next.history);
         let after = match change {
@@ -211,103 +215,105 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Makes everything that was taken durable.
-    pub(super) fn flush(&mut self) -> Result<(), StorageError> {
-        self.write_gathered()?;
+    /// Makes all applied saves durable.
+    pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
+        self.write_buffer()?;
         let Some(log) = &mut self.log else {
             return Ok(());
         };
         match (log.is_new, log.dirty) {
-            (true, _) => self.reach(self.reached.accepted, self.end)?,
+            (true, _) => self.write_mark(self.mark.accepted, self.end)?,
             (false, true) => self.disk.sync(&log.file, &log.path)?,
             (false, false) => {}
         }
         if let Some(log) = &mut self.log {
             (log.is_new, log.dirty) = (false, false);
         }
-        self.log.take_if(|log| log.length >= SEGMENT);
+        self.log.take_if(|log| log.length >= MAX_SEGMENT_BYTES);
         self.flushed.set(&self.disk, self.end)
     }
 
-    /// Makes it durable how far the log is flushed. That is cheaper than to note how far the history reaches.
-    pub(super) fn note_flushed(&self) -> Result<(), StorageError> {
+    /// Makes the flush marker durable. This is cheaper than writing the high-water mark.
+    pub(crate) fn sync_flush_marker(&self) -> Result<(), StorageError> {
         self.flushed.sync(&self.disk)
     }
 
-    /// Notes that nothing more will be written. Call it after a flush.
-    pub(super) fn finish(&mut self) -> Result<(), StorageError> {
-        self.close()?;
+    /// Records a clean shutdown. Call it after a flush.
+    pub(crate) fn finish(&mut self) -> Result<(), StorageError> {
+        self.raise_mark()?;
         self.disk.remove(&self.layout.flushed())
     }
 
-    /// Notes durably how far the history reaches, if that is not known: all of it, after a flush.
-    pub(super) fn close(&mut self) -> Result<(), StorageError> {
-        self.reach(self.reached.accepted, self.end)
+    /// Raises the high-water mark to the end of the history. Call it after a flush.
+    pub(crate) fn raise_mark(&mut self) -> Result<(), StorageError> {
+        self.write_mark(self.mark.accepted, self.end)
     }
 
-    fn reach(&mut self, accepted: Epoch, zxid: Zxid) -> Result<(), StorageError> {
-        self.reach_and(accepted, zxid, None)
+    fn write_mark(&mut self, accepted: Epoch, zxid: Zxid) -> Result<(), StorageError> {
+        self.write_mark_and(accepted, zxid, None)
     }
 
-    /// Notes how far the history reaches, and then writes another file, with one wait for the disk. A log that has just been begun is
-    /// durable before.
-    fn reach_and(
+    /// Writes the high-water mark and then `other`, with one shared flush. A newly created log file
+    /// becomes durable before both.
+    fn write_mark_and(
         &mut self,
         accepted: Epoch,
         zxid: Zxid,
         other: Option<(PathBuf, Vec<u8>)>,
     ) -> Result<(), StorageError> {
-        let reached = Reach {
+        let mark = HighWaterMark {
             accepted,
             current: self.saved.current_epoch,
             zxid,
         };
         let mut files = Vec::new();
-        if reached != self.reached {
-            // If this fails it may be written all the same: then the next one must not be left out.
-            self.reached.zxid = Zxid(u64::MAX);
+        if mark != self.mark {
+            // A failed write may still reach the disk, so make sure that the next write is not
+            // skipped.
+            self.mark.zxid = Zxid(u64::MAX);
             let last_log = self.log.as_ref().map(|log| &*log.path);
-            files.push(reach::file(&self.layout, &self.disk, reached, last_log)?);
+            files.push(high_water::file(&self.layout, &self.disk, mark, last_log)?);
         }
         files.extend(other);
         let new = self.log.as_ref().filter(|log| log.is_new);
         let new = new.map(|log| (&log.file, &*log.path));
         self.disk.write_files_after(new, &files)?;
-        self.reached = reached;
+        self.mark = mark;
         Ok(())
     }
 
-    /// Before transactions above `to` are removed: they are not to be missed.
-    fn lower(&mut self, to: Zxid) -> Result<(), StorageError> {
-        let kept = self.reached.zxid.min(self.end).min(to);
+    /// Lowers the flush marker and the high-water mark before the transactions above `to` are
+    /// removed. Otherwise recovery would report them as missing.
+    fn lower_marks(&mut self, to: Zxid) -> Result<(), StorageError> {
+        let kept = self.mark.zxid.min(self.end).min(to);
         self.flushed.set(&self.disk, self.end.min(to))?;
         self.end = to;
-        self.reach(self.reached.accepted, kept)
+        self.write_mark(self.mark.accepted, kept)
     }
 
-    /// The snapshot to write, if there is a new one; the log goes on in a new file, so that the old
-    /// one can be removed some day. Call it after a flush.
-    pub(super) fn snapshot_due(&mut self) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
+    /// Returns the new snapshot to write, if there is one. In that case the log continues in a new
+    /// file, so that the old file can be purged later. Call it after a flush.
+    pub(crate) fn snapshot_due(&mut self) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
         let due = self.snapshot_due.take();
         if due.is_some()
             && let Some(ended) = self.log.take()
         {
-            leads_to(&ended.path, &ended.file)?;
+            ensure_same_file(&ended.path, &ended.file)?;
         }
         Ok(due)
     }
 
-    fn write_gathered(&mut self) -> Result<(), StorageError> {
+    fn write_buffer(&mut self) -> Result<(), StorageError> {
         if let Some(log) = &mut self.log
-            && !self.gathered.is_empty()
+            && !self.buffer.is_empty()
         {
-            log.append(&self.disk, &self.gathered)?;
-            self.gathered.clear();
+            log.append(&self.disk, &self.buffer)?;
+            self.buffer.clear();
         }
         Ok(())
     }
 
-    /// Removes every transaction above `to` from the log, the last ones first.
+    /// Removes every transaction above `to` from the log, starting with the last.
     fn truncate(&mut self, to: Zxid) -> Result<(), StorageError> {
         self.log = None;
         if let Some((zxid, file)) = self.layout.list_snapshots()?.pop()
@@ -315,14 +321,14 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         {
             return Err(StorageError::BelowSnapshot { file, to: to.0 });
         }
-        self.lower(to)?;
+        self.lower_marks(to)?;
         for (first, path) in self.layout.list_logs()?.into_iter().rev() {
             if first > to {
                 self.disk.remove(&path)?;
                 continue;
             }
             match end_of(&path, &self.codec, to)? {
-                Some(length) => self.disk.cut(&path, length)?,
+                Some(length) => self.disk.truncate(&path, length)?,
                 None => self.disk.remove(&path)?,
             }
             break;
@@ -330,36 +336,37 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Puts the snapshot of the next save in the place of the whole history, and the names of its epochs in that of the old ones.
+    /// Replaces the whole history and its lineage with the snapshot and the lineage of `next`.
     fn replace(&mut self, next: &Storage<P>) -> Result<(), StorageError> {
         let snapshot = next.history.snapshot();
         self.log = None;
         self.snapshot_due = None;
         let incoming = self.layout.incoming();
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
-        self.lower(snapshot.zxid)?;
+        self.lower_marks(snapshot.zxid)?;
         let target = self.layout.snapshot(snapshot.zxid);
         let name = target.file_name().unwrap_or_default().to_string_lossy();
         let order = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
-        self.disk.write_file(&self.layout.replace_order(), |file| {
-            file.write_all(seal(&order).as_bytes())
-        })?;
+        self.disk
+            .write_file(&self.layout.replacement_marker(), |file| {
+                file.write_all(with_checksum(&order).as_bytes())
+            })?;
         finish_replacement(&self.layout, &self.disk)?;
         self.saved.disk_state = next.disk_state;
         self.saved.lineage = next.lineage.clone();
-        self.close()?;
-        tracing::info!("the history is replaced by a snapshot at {}", snapshot.zxid);
+        self.raise_mark()?;
+        tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Op, Script, layout, open, scratch, write};
     use super::*;
+    use crate::tests::{Op, Script, layout, open, scratch, write};
 
     #[test]
-    fn a_log_that_has_grown_large_is_followed_by_another_one() {
+    fn full_log_file_is_followed_by_a_new_one() {
         let dir = scratch();
         let layout = layout(&dir);
         let mut opened = open(&layout).unwrap();
@@ -369,7 +376,7 @@ mod tests {
             assert_eq!(write(&mut opened.store, &[save], 1), 1);
             if let Some(log) = &mut opened.store.log {
                 assert_eq!(log.length, log.file.metadata().unwrap().len());
-                log.length = SEGMENT;
+                log.length = MAX_SEGMENT_BYTES;
             }
         }
         let logs = layout.list_logs().unwrap().into_iter();

@@ -1,13 +1,16 @@
-//! The thread that writes the log.
+//! The thread that writes the transaction log, with group commit.
 //!
-//! Spec: `spec/6-server.md`, "Storage". What it must never do: report a save before it is flushed, or
-//! report anything after the disk has failed once.
+//! It reports a save only after the save is flushed. After the first disk error it reports nothing
+//! more.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::format::Codec;
-use super::save::Save;
-use super::snapshots::SnapshotWriter;
-use super::store::Store;
-use super::{DataDir, StorageError};
+use crate::data_dir::DataDir;
+use crate::error::StorageError;
+use crate::format::Codec;
+use crate::save::Save;
+use crate::snapshots::SnapshotWriter;
+use crate::store::Store;
 use metrics::Distribution;
 use std::fs::File;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -16,26 +19,28 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use zab::Payload;
 
-/// When a flush has so many saves, it takes those of no further turn: under endless load somebody must be told some time.
-const GROUP: usize = 1024;
-/// After so long without a save it is noted how far the history reaches; and so often among saves, how far the log is flushed.
-const IDLE: Duration = Duration::from_secs(1);
+/// The writer adds no further saves to a group commit of this size. Without a limit, sustained load
+/// could delay the flush forever.
+const MAX_GROUP_SAVES: usize = 1024;
+/// The idle time after which the writer updates the high-water mark. Under load, it flushes the
+/// flush marker at the same interval.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the log writer has to say.
+/// A notification from the log writer.
 #[derive(Debug)]
 pub enum LogEvent {
-    /// That many of the oldest saves that were pending are durable.
+    /// This number of the oldest pending saves became durable.
     Saved(usize),
-    /// The disk has failed: nothing more will ever be reported.
+    /// A disk operation failed. No further event follows.
     Failed(StorageError),
 }
 
-/// The log writer of a server. Dropping it flushes what is queued.
+/// The handle of a server's log writer thread. Dropping it flushes all queued saves.
 pub struct LogWriter<P: Payload> {
     queue: Option<Sender<Vec<Save<P>>>>,
     thread: Option<JoinHandle<()>>,
     snapshot_times: Arc<Mutex<Distribution>>,
-    /// Held until everything is written.
+    /// The directory locks, held until everything is written.
     _locks: Vec<File>,
 }
 
@@ -44,10 +49,10 @@ where
     P::Txn: Send + Sync,
     P::Snapshot: Send + Sync,
 {
-    /// Starts the threads over an open directory. `report` is called on the log writer's thread.
+    /// Starts the log writer and snapshot threads. `report` is called on the log writer thread.
     ///
     /// # Errors
-    /// If the operating system has no thread for it.
+    /// Fails if the operating system cannot create a thread.
     pub fn spawn<C: Codec<P>>(
         dir: DataDir<P, C>,
         report: impl FnMut(LogEvent) + Send + 'static,
@@ -71,20 +76,20 @@ where
         })
     }
 
-    /// How long snapshots took so far.
+    /// Returns the durations of the snapshot writes so far, in milliseconds.
     pub fn snapshot_times(&self) -> Distribution {
         let times = self.snapshot_times.lock();
         times.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Queues a save. Never waits.
+    /// Queues a save without blocking.
     pub fn save(&self, save: impl Into<Save<P>>) {
         self.save_all(vec![save.into()]);
     }
 
-    /// The same for those of a turn, which share a flush.
+    /// Queues several saves that share one flush, without blocking.
     pub fn save_all(&self, saves: Vec<Save<P>>) {
-        // The thread is gone only after it has reported the failure that ends this server.
+        // The thread exits early only after it has reported a failure that stops the server.
         if let Some(queue) = &self.queue {
             let _ = queue.send(saves);
         }
@@ -100,27 +105,29 @@ impl<P: Payload> Drop for LogWriter<P> {
     }
 }
 
-/// The saves of the next turn; `None` if there will be no more. Where nothing comes for a while, it is noted how far the history reaches.
+/// Waits for the next saves. Returns `None` when the queue is closed. Updates the high-water mark
+/// if no save arrives for a while.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
 ) -> Option<Vec<Save<P>>> {
-    match saves.recv_timeout(IDLE) {
+    match saves.recv_timeout(IDLE_INTERVAL) {
         Ok(save) => return Some(save),
         Err(RecvTimeoutError::Disconnected) => return None,
-        Err(RecvTimeoutError::Timeout) => bear(store.close()),
+        Err(RecvTimeoutError::Timeout) => log_marker_failure(store.raise_mark()),
     }
     saves.recv().ok()
 }
 
-/// The log holds everything all the same, so a failure stops nobody.
-fn bear(noted: Result<(), StorageError>) {
-    if let Err(error) = noted {
-        tracing::warn!("how far the log reaches is not noted: {error}");
+/// Logs a failure to update a marker file. It is not fatal, because the log itself is complete.
+fn log_marker_failure(recorded: Result<(), StorageError>) {
+    if let Err(error) = recorded {
+        tracing::warn!(%error, "failed to record the durable end of the log");
     }
 }
 
-/// Takes what is queued, flushes once, reports; until the queue is closed or the disk fails.
+/// Writes the queued saves, flushes once and reports them. Repeats until the queue is closed or the
+/// disk fails.
 fn write_log<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
@@ -130,9 +137,9 @@ fn write_log<P: Payload, C: Codec<P>>(
     P::Txn: Send + Sync,
     P::Snapshot: Send + Sync,
 {
-    let mut noted = Instant::now();
+    let mut recorded = Instant::now();
     while let Some(mut batch) = next(store, saves) {
-        while batch.len() < GROUP
+        while batch.len() < MAX_GROUP_SAVES
             && let Ok(more) = saves.try_recv()
         {
             batch.extend(more);
@@ -141,12 +148,12 @@ fn write_log<P: Payload, C: Codec<P>>(
             Ok(count) => report(LogEvent::Saved(count)),
             Err(error) => return report(LogEvent::Failed(error)),
         }
-        if noted.elapsed() >= IDLE {
-            bear(store.note_flushed());
-            noted = Instant::now();
+        if recorded.elapsed() >= IDLE_INTERVAL {
+            log_marker_failure(store.sync_flush_marker());
+            recorded = Instant::now();
         }
         if let Some(outdated) = store.outdated.take() {
-            snapshots.forget(outdated);
+            snapshots.drop_in_background(outdated);
         }
         match store.snapshot_due() {
             Ok(None) => {}
@@ -154,16 +161,16 @@ fn write_log<P: Payload, C: Codec<P>>(
             Err(error) => return report(LogEvent::Failed(error)),
         }
     }
-    bear(store.finish());
+    log_marker_failure(store.finish());
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Op, Plain, layout, open, scratch, script, write};
     use super::*;
+    use crate::tests::{Op, Plain, layout, open, scratch, script, write};
 
     #[test]
-    fn a_writer_keeps_no_outdated_history_and_notes_at_its_end_how_far_it_came() {
+    fn writer_drops_outdated_history_and_updates_the_high_water_mark_on_exit() {
         let dir = scratch();
         let layout = layout(&dir);
         let mut store = open(&layout).unwrap().store;
@@ -175,25 +182,27 @@ mod tests {
         let snapshots = SnapshotWriter::spawn(layout.clone(), Plain, store.disk.clone());
         write_log(&mut store, &queued, &snapshots.unwrap(), drop);
         assert!(store.outdated.is_none());
-        let (reached, _) = super::super::reach::read(&layout).unwrap();
-        assert_eq!(reached.zxid.counter(), 3);
+        let (mark, _) = crate::high_water::read(&layout).unwrap();
+        assert_eq!(mark.zxid.counter(), 3);
     }
 
     #[test]
-    fn turns_that_wait_share_a_flush_until_it_is_full() {
+    fn queued_saves_share_a_flush_up_to_the_group_limit() {
         let dir = scratch();
         let mut store = open(&layout(&dir)).unwrap().store;
         let (queue, queued) = channel();
-        for save in script(&[Op::Append(1); GROUP + 2]) {
+        for save in script(&[Op::Append(1); MAX_GROUP_SAVES + 2]) {
             queue.send(vec![save.into()]).unwrap();
         }
         drop(queue);
         let snapshots = SnapshotWriter::spawn(layout(&dir), Plain, store.disk.clone()).unwrap();
-        let mut told = Vec::new();
-        write_log(&mut store, &queued, &snapshots, |event| told.push(event));
+        let mut reported = Vec::new();
+        write_log(&mut store, &queued, &snapshots, |event| {
+            reported.push(event)
+        });
         assert!(matches!(
-            told[..],
-            [LogEvent::Saved(GROUP), LogEvent::Saved(2)]
+            reported[..],
+            [LogEvent::Saved(MAX_GROUP_SAVES), LogEvent::Saved(2)]
         ));
     }
 }

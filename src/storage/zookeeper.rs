@@ -1,10 +1,9 @@
-//! The bytes of ZooKeeper's transactions and snapshots, as [`jute`] has them.
+//! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on [`jute`].
 //!
-//! Spec: `spec/6-server.md`, "Storage". What it must never do: hand on a transaction or a snapshot
-//! that was not read whole.
+//! Spec: `spec/6-server.md`.
 
-use super::format::{Codec, Mismatch};
-use super::share::share_out;
+use crate::format::{Codec, Mismatch};
+use crate::parallel::parallel_map;
 use jute;
 use service::ZooKeeper;
 use std::io::{self, Read, Write};
@@ -13,10 +12,10 @@ use types::Zxid;
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn, TxnBody};
 
-/// ZooKeeper's own formats.
+/// Reads and writes ZooKeeper's file formats.
 #[derive(Clone, Copy, Debug)]
 pub struct ZooKeeperCodec {
-    /// Whether the digests of the tree are written and compared (`digest.enabled`).
+    /// Whether tree digests are written and verified (`digest.enabled`).
     pub digests: bool,
 }
 
@@ -31,8 +30,8 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         jute::append_txn(entry.zxid, &entry.txn, bytes);
     }
 
-    fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<Arc<Txn>>, String> {
-        let (zxid, txn) = jute::decode_txn(bytes).map_err(|error| error.to_string())?;
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<Arc<Txn>>> {
+        let (zxid, txn) = jute::decode_txn(bytes).map_err(io::Error::other)?;
         let txn = Arc::new(txn);
         Ok(Entry { zxid, txn })
     }
@@ -45,12 +44,13 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         jute::write_snapshot(&snapshot.state, self.digests, writer)
     }
 
-    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> Result<Tree, String> {
-        jute::read_snapshot_by(reader, zxid, share_out).map_err(|error| error.to_string())
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<Tree> {
+        jute::read_snapshot_by(reader, zxid, parallel_map).map_err(io::Error::other)
     }
 
-    /// A tree that ZooKeeper wrote while transactions went on is that of none of them; and a leader may have been
-    /// wrong, which the others have found out. So it counts where it ends.
+    /// Reports only a mismatch that lasts until the end of the history. A temporary mismatch is
+    /// harmless: ZooKeeper's fuzzy snapshots match no single transaction, and a leader with wrong
+    /// digests may have been replaced by a correct one.
     fn check_digests(&self, history: &History<ZooKeeper>) -> Result<Option<Tree>, Mismatch> {
         if !self.digests {
             return Ok(None);
@@ -60,7 +60,7 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         let mut mismatch = None;
         let mut some_agree = false;
         for Entry { zxid, txn } in history.after(snapshot.zxid) {
-            // What it says is the concern of who asked for it.
+            // The outcome mattered only to the client that sent the request.
             let _ = tree.apply(*zxid, txn);
             let Some(written) = txn.digest else { continue };
             let found = tree.digest();

@@ -1,11 +1,11 @@
-//! TLS on the secure client port.
+//! Builds the TLS acceptor for the secure client port and the AdminServer.
 //!
-//! Spec: `spec/6-server.md`, "TLS". What it must never do: start with a key or with authorities other
-//! than the files hold.
+//! Spec: `spec/6-server.md`.
 
 use super::certificate::{ClientVerifier, valid_until};
+use super::error::TlsError;
 use super::pem::PemFile;
-use config::{ClientAuth, Offered, Tls};
+use config::{ClientAuth, Tls, TlsProtocols};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
@@ -13,18 +13,15 @@ use rustls::{ProtocolVersion, ServerConfig, SupportedCipherSuite, SupportedProto
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
-/// What takes TLS connections.
+/// A TLS acceptor and the expiry time of its certificate.
 pub struct Acceptor {
     pub tls: TlsAcceptor,
-    /// When the certificate that it shows ends, in seconds since the Unix epoch.
+    /// The expiry time of the certificate, in seconds since the Unix epoch.
     pub valid_until: Option<i64>,
 }
 
-/// What takes TLS connections as the configuration says.
-///
-/// # Errors
-/// If a file cannot be used: which, and how to mend that.
-pub fn acceptor(tls: &Tls) -> Result<Acceptor, String> {
+/// Builds an acceptor from the configuration and the current content of its PEM files.
+pub fn acceptor(tls: &Tls) -> Result<Acceptor, TlsError> {
     let (provider, versions) = offered(&tls.offered)?;
     let provider = Arc::new(provider);
     let verifier = match (&tls.trust_store, tls.client_auth) {
@@ -32,7 +29,7 @@ pub fn acceptor(tls: &Tls) -> Result<Acceptor, String> {
             Arc::new(NoClientAuth)
         }
         (Some(file), asked) => {
-            let option = format!("{}.trustStore.location", tls.family);
+            let option = format!("{}.trustStore.location", tls.key_prefix);
             let path = file;
             let trust_store = PemFile {
                 option: &option,
@@ -41,7 +38,7 @@ pub fn acceptor(tls: &Tls) -> Result<Acceptor, String> {
             client_verifier(&provider, trust_store, asked)?
         }
     };
-    let option = format!("{}.keyStore.location", tls.family);
+    let option = format!("{}.keyStore.location", tls.key_prefix);
     let key_store = PemFile {
         option: &option,
         path: &tls.key_store,
@@ -50,7 +47,7 @@ pub fn acceptor(tls: &Tls) -> Result<Acceptor, String> {
     let valid_until = valid_until(&key.cert);
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
-        .map_err(|error| format!("TLS cannot be set up: {error}"))?
+        .map_err(TlsError::Setup)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     Ok(Acceptor {
@@ -59,60 +56,50 @@ pub fn acceptor(tls: &Tls) -> Result<Acceptor, String> {
     })
 }
 
-/// The suites and the versions that the configuration allows.
+/// Returns a provider with the enabled cipher suites, and the enabled protocol versions.
 fn offered(
-    offered: &Offered,
-) -> Result<(CryptoProvider, Vec<&'static SupportedProtocolVersion>), String> {
+    offered: &TlsProtocols,
+) -> Result<(CryptoProvider, Vec<&'static SupportedProtocolVersion>), TlsError> {
     let allows = |allowed: &[String], name: &str| {
         allowed.is_empty() || allowed.iter().any(|known| known.eq_ignore_ascii_case(name))
     };
-    let mut provider = ring::default_provider();
     let version = |suite: &SupportedCipherSuite| match suite.version().version {
         ProtocolVersion::TLSv1_3 => "TLSv1.3",
         _ => "TLSv1.2",
     };
+    let mut provider = ring::default_provider();
+    let supported = provider.cipher_suites.iter().map(java_name).collect();
     provider.cipher_suites.retain(|suite| {
-        // The names are Java's, but for this: what belongs to TLS 1.3 alone says so here.
-        let name = format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1);
-        allows(&offered.versions, version(suite)) && allows(&offered.suites, &name)
+        allows(&offered.versions, version(suite)) && allows(&offered.suites, &java_name(suite))
     });
-    let mut versions: Vec<_> = provider
-        .cipher_suites
-        .iter()
-        .map(SupportedCipherSuite::version)
-        .collect();
+    let suites = provider.cipher_suites.iter();
+    let mut versions: Vec<_> = suites.map(SupportedCipherSuite::version).collect();
     versions.dedup();
-    match versions.is_empty() {
-        false => Ok((provider, versions)),
-        true => {
-            let all = ring::default_provider().cipher_suites;
-            let all: Vec<String> = all
-                .iter()
-                .map(|suite| format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1))
-                .collect();
-            Err(format!(
-                "nothing is left of TLS by ssl.enabledProtocols, ssl.protocol and ssl.ciphersuites; there are TLSv1.3, TLSv1.2 and {}",
-                all.join(", ")
-            ))
-        }
+    if versions.is_empty() {
+        return Err(TlsError::NoCipherSuite { supported });
     }
+    Ok((provider, versions))
+}
+
+/// Returns Java's name for a suite. It differs from rustls's name only in the TLS 1.3 prefix.
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)
 }
 
 fn client_verifier(
     provider: &Arc<CryptoProvider>,
     trust_store: PemFile<'_>,
     asked: ClientAuth,
-) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, String> {
+) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
     let (authorities, roots) = trust_store.authorities()?;
     let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(provider));
     let builder = match asked {
         ClientAuth::Need => builder,
         ClientAuth::None | ClientAuth::Want => builder.allow_unauthenticated(),
     };
-    let strict = builder.build().map_err(|error| {
-        let place = trust_store.place();
-        format!("{place}: {error}; put certificates of authorities into it")
-    })?;
+    let strict = builder
+        .build()
+        .map_err(|error| trust_store.verifier_error(error))?;
     let algorithms = provider.signature_verification_algorithms;
     Ok(Arc::new(ClientVerifier::new(
         strict,
@@ -127,18 +114,21 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    /// What is said of a configuration whose key store is this file.
+    /// Returns the error for a configuration with this key store, or an empty string.
     fn problem(key_store: &Path) -> String {
         let tls = Tls {
             port: 1,
             address: None,
-            family: "ssl",
+            key_prefix: "ssl",
             key_store: key_store.into(),
             trust_store: None,
             client_auth: ClientAuth::None,
-            offered: Offered::default(),
+            offered: TlsProtocols::default(),
         };
-        acceptor(&tls).err().unwrap_or_default()
+        acceptor(&tls)
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default()
     }
 
     fn file(name: &str) -> std::path::PathBuf {
@@ -148,63 +138,64 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_pem_or_has_a_password_is_refused_with_the_command_that_mends_it() {
+    fn error_for_a_non_pem_or_encrypted_file_has_the_conversion_command() {
         assert_eq!(problem(&file("server.pem")), "");
         for (name, command) in [
             ("store.jks", "keytool -importkeystore -srckeystore "),
             ("store.p12", "store.p12 -nodes -out "),
             ("encrypted.pem", "openssl pkey -in "),
-            ("ca.pem", "holds no private key"),
+            ("ca.pem", "contains no private key"),
             ("none.pem", "cannot be read"),
         ] {
-            let said = problem(&file(name));
-            assert!(said.contains(command), "{name}: {said}");
+            let message = problem(&file(name));
+            assert!(message.contains(command), "{name}: {message}");
         }
     }
 
     #[test]
-    fn a_key_that_is_not_the_certificates_is_refused() {
+    fn key_that_does_not_match_the_certificate_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let mixed = dir.path().join("mixed.pem");
         let mut text = fs::read_to_string(file("ca.pem")).unwrap();
         text += &fs::read_to_string(file("server.pem")).unwrap();
         fs::write(&mixed, text).unwrap();
-        assert!(problem(&mixed).contains("not that of the private key"));
+        assert!(problem(&mixed).contains("does not match the private key"));
         fs::write(&mixed, "nothing").unwrap();
-        assert!(problem(&mixed).contains("holds no certificate"));
+        assert!(problem(&mixed).contains("contains no certificate"));
     }
 
     #[test]
-    fn a_trust_store_must_hold_what_it_is_for() {
-        for (name, said) in [
+    fn trust_store_must_contain_pem_certificates() {
+        for (name, message) in [
             ("store.jks", "-nokeys"),
-            ("make.sh", "holds no certificate"),
+            ("make.sh", "contains no certificate"),
         ] {
             let tls = Tls {
                 port: 1,
                 address: None,
-                family: "ssl",
+                key_prefix: "ssl",
                 key_store: file("server.pem"),
                 trust_store: Some(file(name)),
                 client_auth: ClientAuth::Want,
-                offered: Offered::default(),
+                offered: TlsProtocols::default(),
             };
-            let problem = acceptor(&tls).err().unwrap();
+            let problem = acceptor(&tls).err().unwrap().to_string();
             assert!(
-                problem.contains(said) && problem.contains("trustStore"),
+                problem.contains(message) && problem.contains("trustStore"),
                 "{problem}"
             );
         }
     }
 
     #[test]
-    fn what_the_configuration_does_not_name_is_not_offered() {
+    fn only_configured_versions_and_suites_are_offered() {
         let of = |versions: &str, suites: &str| {
             let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-            let found = offered(&Offered {
+            let found = offered(&TlsProtocols {
                 versions: list(versions),
                 suites: list(suites),
             });
+            let found = found.map_err(|error| error.to_string());
             found.map(|(provider, versions)| (provider.cipher_suites.len(), versions.len()))
         };
         let all = ring::default_provider().cipher_suites.len();
@@ -213,8 +204,8 @@ mod tests {
         assert_eq!(of("TLSv1.2 TLSv1.1", ""), Ok((all - 3, 1)));
         assert_eq!(of("", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"), Ok((1, 1)));
         assert_eq!(of("", "TLS_AES_128_GCM_SHA256"), Ok((1, 1)));
-        let refused = of("TLSv1.1", "").unwrap_err();
-        assert!(refused.contains("TLS_AES_128_GCM_SHA256"), "{refused}");
+        let rejected = of("TLSv1.1", "").unwrap_err();
+        assert!(rejected.contains("TLS_AES_128_GCM_SHA256"), "{rejected}");
         assert!(of("TLSv1.3", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384").is_err());
     }
 }

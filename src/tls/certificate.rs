@@ -1,16 +1,15 @@
-//! The certificates of clients: whom they name, and whether to believe them.
+//! Verifies client certificates and extracts their subjects.
 //!
-//! Spec: `spec/6-server.md`, "TLS". What it must never do: panic on what a client shows, or believe a
-//! certificate that no authority of the trust store has signed.
+//! A certificate is trusted only if it is in the trust store or chains to it. Two kinds of
+//! certificate that Java accepts are rejected by rustls, so they are verified here:
 //!
-//! Departs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! * X.509 version 1 certificates, which the `openssl` commands in many guides still produce. They
+//!   are accepted only as a client's own certificate, never as a CA, and only if a certificate in
+//!   the trust store signed them directly.
+//! * Certificates that are themselves in the trust store and may sign others, such as those from
+//!   `openssl req -x509`.
 //!
-//! rustls refuses certificates of X.509 version 1, which Java takes, and which the openssl commands of
-//! many guides still make. So those are checked here: only as a client's own certificate, never
-//! as that of an authority, and only directly under one of the trust store.
-//!
-//! It also refuses a certificate that stands in the trust store itself if it may sign others, as those of `openssl req -x509` may. Java
-//! takes it, and so does this.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -24,10 +23,10 @@ use x509_parser::prelude::{
     AttributeTypeAndValue, FromDer, X509Certificate, X509Name, X509Version,
 };
 
-/// Checks what clients show.
+/// Verifies client certificates, including the two kinds that rustls rejects.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    /// rustls's own.
+    /// The standard verifier of rustls.
     strict: Arc<dyn ClientCertVerifier>,
     authorities: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -46,18 +45,18 @@ impl ClientVerifier {
         }
     }
 
-    /// Checks a certificate of version 1.
-    fn verify_version_1(&self, shown: &X509Certificate, now: UnixTime) -> Result<(), Error> {
-        check_time(shown, now)?;
+    /// Verifies the validity period and the signature of an X.509 version 1 certificate.
+    fn verify_version_1(&self, presented: &X509Certificate, now: UnixTime) -> Result<(), Error> {
+        check_time(presented, now)?;
         let mut problem = CertificateError::UnknownIssuer;
         for authority in &self.authorities {
             let Some(authority) = parse(authority) else {
                 continue;
             };
-            if authority.subject().as_raw() != shown.issuer().as_raw() {
+            if authority.subject().as_raw() != presented.issuer().as_raw() {
                 continue;
             }
-            if self.has_signed(&authority, shown) {
+            if self.has_signed(&authority, presented) {
                 return Ok(());
             }
             problem = CertificateError::BadSignature;
@@ -65,9 +64,9 @@ impl ClientVerifier {
         Err(problem.into())
     }
 
-    fn has_signed(&self, authority: &X509Certificate, shown: &X509Certificate) -> bool {
+    fn has_signed(&self, authority: &X509Certificate, presented: &X509Certificate) -> bool {
         let key = SubjectPublicKeyInfoDer::from(authority.public_key().raw);
-        let (Ok(key), Some(algorithm)) = (RawPublicKeyEntity::try_from(&key), algorithm(shown))
+        let (Ok(key), Some(algorithm)) = (RawPublicKeyEntity::try_from(&key), algorithm(presented))
         else {
             return false;
         };
@@ -77,8 +76,8 @@ impl ClientVerifier {
             .any(|known| {
                 key.verify_signature(
                     *known,
-                    shown.tbs_certificate.as_ref(),
-                    &shown.signature_value.data,
+                    presented.tbs_certificate.as_ref(),
+                    &presented.signature_value.data,
                 )
                 .is_ok()
             })
@@ -100,18 +99,19 @@ impl ClientCertVerifier for ClientVerifier {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Some(parsed) = version_1(shown) {
+        if let Some(parsed) = version_1(presented) {
             self.verify_version_1(&parsed, now)?;
-        } else if self.authorities.contains(shown)
-            && let Some(parsed) = parse(shown)
+        } else if self.authorities.contains(presented)
+            && let Some(parsed) = parse(presented)
         {
             check_time(&parsed, now)?;
         } else {
-            self.strict.verify_client_cert(shown, intermediates, now)?;
+            self.strict
+                .verify_client_cert(presented, intermediates, now)?;
         }
         Ok(ClientCertVerified::assertion())
     }
@@ -119,11 +119,13 @@ impl ClientCertVerifier for ClientVerifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(parsed) = version_1(shown) else {
-            return self.strict.verify_tls12_signature(message, shown, signed);
+        let Some(parsed) = version_1(presented) else {
+            return self
+                .strict
+                .verify_tls12_signature(message, presented, signed);
         };
         let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
         let key = RawPublicKeyEntity::try_from(&key)
@@ -135,24 +137,27 @@ impl ClientCertVerifier for ClientVerifier {
             key.verify_signature(*algorithm, message, signed.signature())
                 .is_ok()
         };
-        match algorithms.any(valid) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        if algorithms.any(valid) {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
         }
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match version_1(shown) {
+        match version_1(presented) {
             Some(parsed) => {
                 let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
                 verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
             }
-            None => self.strict.verify_tls13_signature(message, shown, signed),
+            None => self
+                .strict
+                .verify_tls13_signature(message, presented, signed),
         }
     }
 
@@ -161,20 +166,20 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-fn check_time(shown: &X509Certificate, now: UnixTime) -> Result<(), Error> {
+fn check_time(presented: &X509Certificate, now: UnixTime) -> Result<(), Error> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < shown.validity().not_before.timestamp() {
+    if now < presented.validity().not_before.timestamp() {
         return Err(CertificateError::NotValidYet.into());
     }
-    if now > shown.validity().not_after.timestamp() {
+    if now > presented.validity().not_after.timestamp() {
         return Err(CertificateError::Expired.into());
     }
     Ok(())
 }
 
-/// The bytes that name the algorithm of a certificate's signature, as webpki knows them.
-fn algorithm(shown: &X509Certificate) -> Option<Vec<u8>> {
-    let used = &shown.signature_algorithm;
+/// Returns the DER encoding of a certificate's signature algorithm, in the form that webpki uses.
+fn algorithm(presented: &X509Certificate) -> Option<Vec<u8>> {
+    let used = &presented.signature_algorithm;
     let mut bytes = used.algorithm.to_der_vec().ok()?;
     if let Some(parameters) = &used.parameters {
         bytes.extend(parameters.to_der_vec().ok()?);
@@ -191,12 +196,13 @@ fn version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<
     parse(certificate).filter(|parsed| parsed.version() == X509Version::V1)
 }
 
-/// The public key of a certificate, as it stands there; `None` if that cannot be read.
+/// Returns the DER-encoded public key of a certificate, or `None` if it cannot be parsed.
 pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     parse(certificate).map(|parsed| parsed.public_key().raw.to_vec())
 }
 
-/// When the first of some certificates ends, in seconds since the Unix epoch; `None` if none can be read.
+/// Returns the earliest expiry time of the certificates in seconds since the Unix epoch, or `None`
+/// if no certificate can be parsed.
 pub fn valid_until(certificates: &[CertificateDer<'_>]) -> Option<i64> {
     let parsed = certificates.iter().filter_map(parse);
     parsed
@@ -204,12 +210,13 @@ pub fn valid_until(certificates: &[CertificateDer<'_>]) -> Option<i64> {
         .min()
 }
 
-/// Whom a certificate names, as Java writes it (RFC 2253); `None` if it cannot be read.
+/// Returns the subject of a certificate in Java's format (RFC 2253), or `None` if it cannot be
+/// parsed.
 pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    parse(certificate).map(|parsed| name_in_words(parsed.subject()))
+    parse(certificate).map(|parsed| format_name(parsed.subject()))
 }
 
-fn name_in_words(name: &X509Name) -> String {
+fn format_name(name: &X509Name) -> String {
     let parts = name.iter_rdn().map(|part| {
         let values: Vec<String> = part.iter().map(attribute).collect();
         values.join("+")
@@ -219,7 +226,7 @@ fn name_in_words(name: &X509Name) -> String {
     parts.join(",")
 }
 
-/// The names that RFC 2253 knows.
+/// The attribute types that have short names in RFC 2253.
 const NAMES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -245,7 +252,7 @@ fn attribute(attribute: &AttributeTypeAndValue) -> String {
     }
 }
 
-/// The text of a value, if it is one.
+/// Decodes an attribute value if it has a string type.
 fn text(value: &Any) -> Option<String> {
     match value.tag() {
         Tag::Utf8String | Tag::PrintableString | Tag::Ia5String => {
@@ -302,7 +309,7 @@ mod tests {
         Tls {
             port: 1,
             address: None,
-            family: "ssl",
+            key_prefix: "ssl",
             key_store: file("server.pem"),
             trust_store: Some(file("ca.pem")),
             client_auth,
@@ -310,10 +317,11 @@ mod tests {
         }
     }
 
-    /// What a client that shows this file comes to at a server: its subject, if it shows one.
+    /// Runs a handshake in which the client presents the certificate in this file. Returns the
+    /// subject that the server sees.
     fn handshake(
         client_auth: ClientAuth,
-        shown: Option<&str>,
+        presented: Option<&str>,
         version: &'static SupportedProtocolVersion,
     ) -> Result<Option<String>, Error> {
         let acceptor = acceptor(&tls(client_auth)).unwrap();
@@ -323,7 +331,7 @@ mod tests {
             .with_protocol_versions(&[version])
             .unwrap()
             .with_root_certificates(roots);
-        let config = match shown {
+        let config = match presented {
             None => builder.with_no_client_auth(),
             Some(name) => {
                 let key = PrivateKeyDer::from_pem_file(file(name)).unwrap();
@@ -357,20 +365,20 @@ mod tests {
             }
         }
         assert!(!client.is_handshaking() && !server.is_handshaking());
-        let shown = server.peer_certificates();
-        Ok(shown.and_then(|shown| subject(&shown[0])))
+        let presented = server.peer_certificates();
+        Ok(presented.and_then(|presented| subject(&presented[0])))
     }
 
     #[test]
-    fn a_client_is_whom_its_certificate_names_if_an_authority_has_signed_it() {
+    fn client_is_identified_by_the_subject_of_a_trusted_certificate() {
         for version in [&version::TLS12, &version::TLS13] {
             for asked in [ClientAuth::Need, ClientAuth::Want] {
                 let shows = |name| handshake(asked, Some(name), version);
                 let ann = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE";
                 assert_eq!(shows("client.pem"), Ok(Some(ann.into())));
                 assert_eq!(shows("client-v1.pem"), Ok(Some("CN=old".into())));
-                for stranger in ["stranger.pem", "stranger-v1.pem"] {
-                    let error = shows(stranger).unwrap_err();
+                for untrusted in ["stranger.pem", "stranger-v1.pem"] {
+                    let error = shows(untrusted).unwrap_err();
                     assert!(matches!(error, Error::InvalidCertificate(_)), "{error:?}");
                 }
             }
@@ -378,39 +386,45 @@ mod tests {
             assert!(nothing(ClientAuth::Need).is_err());
             assert_eq!(nothing(ClientAuth::Want), Ok(None));
             let shows = handshake(ClientAuth::None, Some("client.pem"), version);
-            assert_eq!(shows, Ok(None), "who is not asked is nobody");
+            assert_eq!(shows, Ok(None), "no certificate was requested");
         }
     }
 
     #[test]
-    fn a_certificate_of_version_1_that_was_changed_or_is_too_old_or_new_is_refused() {
+    fn modified_expired_or_future_version_1_certificate_is_rejected() {
         let provider = ring::default_provider();
         let strict = rustls::server::WebPkiClientVerifier::no_client_auth();
         let authorities = vec![certificate("ca.pem")];
         let algorithms = provider.signature_verification_algorithms;
         let verifier = ClientVerifier::new(strict, authorities, algorithms);
-        let shown = certificate("client-v1.pem");
-        let judge = |shown: &CertificateDer, seconds| {
+        let presented = certificate("client-v1.pem");
+        let verify = |presented: &CertificateDer, seconds| {
             let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
-            verifier.verify_client_cert(shown, &[], now).map(|_| ())
+            verifier.verify_client_cert(presented, &[], now).map(|_| ())
         };
         let now = 1_800_000_000;
-        assert_eq!(judge(&shown, now), Ok(()));
-        assert_eq!(judge(&shown, 0), Err(CertificateError::NotValidYet.into()));
-        let late = judge(&shown, 10_000_000_000);
+        assert_eq!(verify(&presented, now), Ok(()));
+        assert_eq!(
+            verify(&presented, 0),
+            Err(CertificateError::NotValidYet.into())
+        );
+        let late = verify(&presented, 10_000_000_000);
         assert_eq!(late, Err(CertificateError::Expired.into()));
-        // The subject's name, and the signature.
-        let old = shown.windows(3).position(|bytes| bytes == b"old").unwrap();
-        for at in [old, shown.len() - 1] {
-            let mut changed = shown.to_vec();
+        // Modify the subject, and then the signature.
+        let old = presented
+            .windows(3)
+            .position(|bytes| bytes == b"old")
+            .unwrap();
+        for at in [old, presented.len() - 1] {
+            let mut changed = presented.to_vec();
             changed[at] ^= 1;
-            let error = judge(&changed.into(), now).unwrap_err();
+            let error = verify(&changed.into(), now).unwrap_err();
             assert_eq!(error, CertificateError::BadSignature.into());
         }
     }
 
     #[test]
-    fn a_subject_is_written_as_java_writes_it() {
+    fn subject_is_formatted_as_in_java() {
         let cases = [
             (
                 "CN=a\\=b\\#c,O=x\\, y",
@@ -451,13 +465,13 @@ mod tests {
         for (java, der) in cases {
             let der = bytes(der);
             let (_, name) = x509_parser::x509::X509Name::from_der(&der).unwrap();
-            assert_eq!(name_in_words(&name), java);
+            assert_eq!(format_name(&name), java);
         }
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_reader_panic(at in any::<prop::sample::Index>(), byte in any::<u8>(), keep in any::<prop::sample::Index>()) {
+        fn parser_never_panics(at in any::<prop::sample::Index>(), byte in any::<u8>(), keep in any::<prop::sample::Index>()) {
             let mut bytes = certificate("client-v1.pem").to_vec();
             let index = at.index(bytes.len());
             bytes[index] = byte;

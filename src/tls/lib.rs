@@ -1,13 +1,15 @@
-//! TLS: what clients and other servers prove themselves by, from PEM files.
+//! TLS for clients and peers: loads PEM files and verifies certificates.
 //!
-//! Spec: `spec/6-server.md`, "TLS" and "Strangers".
+//! Spec: `spec/6-server.md`.
 
 mod acceptor;
 mod certificate;
-mod fresh;
+mod error;
 mod peers;
 pub mod pem;
+mod reload;
 
 pub use certificate::{subject, valid_until};
-pub use fresh::FreshAcceptor;
+pub use error::{PemProblem, TlsError};
 pub use peers::PeerVerifier;
+pub use reload::ReloadingAcceptor;

@@ -1,6 +1,8 @@
-//! Whom a server takes for another one of its ensemble, whoever of the two has begun.
+//! Authenticates another server of the ensemble, in either role of the TLS handshake.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: judge by a name that anybody may choose.
+//! Trust depends only on keys and signatures, never on a name that the peer could choose freely.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::certificate::ClientVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -12,27 +14,30 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// Checks what another server shows, be it the client or the server of TLS.
+/// Verifies the credentials of a peer, which may be the TLS client or the TLS server.
 #[derive(Debug)]
-pub struct PeerVerifier(Believes);
+pub struct PeerVerifier(Trust);
 
 #[derive(Debug)]
-enum Believes {
-    /// Who has the secret of one of these public keys.
+enum Trust {
+    /// Trusts a peer that has the private key for one of these public keys.
     Keys(
         Vec<SubjectPublicKeyInfoDer<'static>>,
         WebPkiSupportedAlgorithms,
     ),
-    /// Whom an authority has signed.
+    /// Trusts a peer whose certificate chains to the trust store.
     Certificates(ClientVerifier),
 }
 
 impl PeerVerifier {
+    /// Creates a verifier that accepts only these raw public keys (RFC 7250).
     pub fn of_keys(keys: Vec<SubjectPublicKeyInfoDer<'static>>, provider: &CryptoProvider) -> Self {
         let algorithms = provider.signature_verification_algorithms;
-        Self(Believes::Keys(keys, algorithms))
+        Self(Trust::Keys(keys, algorithms))
     }
 
+    /// Creates a verifier that accepts certificates from these authorities. `strict` is the
+    /// standard rustls verifier for the same authorities.
     pub fn of_certificates(
         strict: Arc<dyn ClientCertVerifier>,
         authorities: Vec<CertificateDer<'static>>,
@@ -40,23 +45,23 @@ impl PeerVerifier {
     ) -> Self {
         let algorithms = provider.signature_verification_algorithms;
         let verifier = ClientVerifier::new(strict, authorities, algorithms);
-        Self(Believes::Certificates(verifier))
+        Self(Trust::Certificates(verifier))
     }
 
     fn verify(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
         match &self.0 {
-            Believes::Keys(keys, _) => {
-                let is_known = keys.iter().any(|key| key.as_ref() == shown.as_ref());
-                let refusal = CertificateError::UnknownIssuer.into();
-                is_known.then_some(()).ok_or(refusal)
+            Trust::Keys(keys, _) => {
+                let is_known = keys.iter().any(|key| key.as_ref() == presented.as_ref());
+                let rejection = CertificateError::UnknownIssuer.into();
+                is_known.then_some(()).ok_or(rejection)
             }
-            Believes::Certificates(verifier) => verifier
-                .verify_client_cert(shown, intermediates, now)
+            Trust::Certificates(verifier) => verifier
+                .verify_client_cert(presented, intermediates, now)
                 .map(|_| ()),
         }
     }
@@ -64,36 +69,36 @@ impl PeerVerifier {
     fn verify_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match &self.0 {
-            Believes::Keys(_, algorithms) => {
-                let key = SubjectPublicKeyInfoDer::from(shown.as_ref());
+            Trust::Keys(_, algorithms) => {
+                let key = SubjectPublicKeyInfoDer::from(presented.as_ref());
                 verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
             }
-            Believes::Certificates(verifier) => {
-                verifier.verify_tls13_signature(message, shown, signed)
+            Trust::Certificates(verifier) => {
+                verifier.verify_tls13_signature(message, presented, signed)
             }
         }
     }
 
     fn schemes(&self) -> Vec<SignatureScheme> {
         match &self.0 {
-            Believes::Keys(..) => vec![SignatureScheme::ED25519],
-            Believes::Certificates(verifier) => verifier.supported_verify_schemes(),
+            Trust::Keys(..) => vec![SignatureScheme::ED25519],
+            Trust::Certificates(verifier) => verifier.supported_verify_schemes(),
         }
     }
 
-    fn believes_keys(&self) -> bool {
-        matches!(self.0, Believes::Keys(..))
+    fn uses_raw_keys(&self) -> bool {
+        matches!(self.0, Trust::Keys(..))
     }
 }
 
-/// Only TLS 1.3 is spoken.
-const OLD: &str = "a signature of TLS 1.2";
+/// The error for TLS 1.2, because peers use only TLS 1.3.
+const TLS12_UNSUPPORTED: &str = "TLS 1.2 signatures are not supported between servers";
 
-/// What both traits ask about signatures.
+/// Implements the signature methods that both verifier traits require.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -102,16 +107,16 @@ macro_rules! signatures {
             _: &CertificateDer<'_>,
             _: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            Err(Error::General(OLD.to_owned()))
+            Err(Error::General(TLS12_UNSUPPORTED.to_owned()))
         }
 
         fn verify_tls13_signature(
             &self,
             message: &[u8],
-            shown: &CertificateDer<'_>,
+            presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.verify_signature(message, shown, signed)
+            self.verify_signature(message, presented, signed)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -119,7 +124,7 @@ macro_rules! signatures {
         }
 
         fn requires_raw_public_keys(&self) -> bool {
-            self.believes_keys()
+            self.uses_raw_keys()
         }
     };
 }
@@ -127,13 +132,13 @@ macro_rules! signatures {
 impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(shown, intermediates, now)?;
+        self.verify(presented, intermediates, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -147,11 +152,11 @@ impl ClientCertVerifier for PeerVerifier {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(shown, intermediates, now)?;
+        self.verify(presented, intermediates, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

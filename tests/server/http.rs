@@ -75,10 +75,10 @@ fn the_admin_server_uses_tls_and_reloads_its_certificate() {
 
     // An invalid file is ignored. The client certificate is loaded, but is not for `localhost`.
     fs::write(&own, "half of a file").unwrap();
-    server.wait_until(|server| server.log().contains("the old certificate stays in use"));
+    server.wait_until(|server| server.log().contains("failed to reload certificate"));
     assert!(ask_securely(port, "GET /live").is_ok());
     fs::copy(tls_file("client.pem"), &own).unwrap();
-    server.wait_until(|server| server.log().contains("shows the new certificate"));
+    server.wait_until(|server| server.log().contains("loaded new certificate"));
     let refused = ask_securely(port, "GET /live").unwrap_err().to_string();
     assert!(refused.contains("invalid peer certificate"), "{refused}");
 }

@@ -305,7 +305,7 @@ fn a_corrupt_or_too_short_backup_is_rejected() {
     fs::write(&file, &whole).unwrap();
     assert_eq!(run(&["restore", &file, &target], "").2, 0);
     let (_, error, code) = run(&["restore", &file, &target], "");
-    assert!(code == 1 && error.contains("holds data"), "{error}");
+    assert!(code == 1 && error.contains("contains data"), "{error}");
     // A second restore needs another epoch, so that the two resulting histories differ.
     let data = PathBuf::from(&target);
     fs::rename(data.join("version-2"), data.join("version-2.old")).unwrap();
@@ -320,7 +320,7 @@ fn a_corrupt_or_too_short_backup_is_rejected() {
     packed.write_all(&[0; 1024]).unwrap(); // An empty tar archive.
     fs::write(&file, packed.finish().unwrap()).unwrap();
     let (_, error, code) = run(&["restore", &file, &none], "");
-    assert!(code == 1 && error.contains("is no backup"), "{error}");
+    assert!(code == 1 && error.contains("is not a backup"), "{error}");
     assert_eq!(run(&["fsck", &target], "").2, 0);
 }
 

@@ -103,7 +103,7 @@ fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
     let before = fs::read(&file).unwrap();
     let again = keygen();
     assert!(!again.status.success());
-    assert!(String::from_utf8_lossy(&again.stderr).contains("name a new file"));
+    assert!(String::from_utf8_lossy(&again.stderr).contains("specify a new file"));
     assert_eq!(fs::read(&file).unwrap(), before);
     // An invalid key prevents startup, and the error names its line.
     fs::write(&file, "# old\nsecret\n").unwrap();

@@ -124,7 +124,10 @@ fn a_configuration_is_examined_without_a_start() {
         pem("ca.pem")
     );
     let (said, code) = check(&tls, &[]);
-    assert!(code == 2 && said.contains("holds no private key"), "{said}");
+    assert!(
+        code == 2 && said.contains("contains no private key"),
+        "{said}"
+    );
     assert!(!dir.path().join("version-2").exists());
 }
 

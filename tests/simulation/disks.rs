@@ -32,10 +32,10 @@ impl Machine {
         let report = fsck(&layout).map_err(|error| error.to_string())?;
         for finding in &report.findings {
             let is_sound = match (&finding.state, &finding.zookeeper) {
-                (FileState::Sound(_), Some(theirs)) => is_read(theirs),
+                (FileState::Valid(_), Some(theirs)) => is_read(theirs),
                 // Nobody reads what is left of an interrupted write.
-                (FileState::Sound(_) | FileState::Note(_), None) => true,
-                (FileState::Note(_) | FileState::Damaged { .. }, _) => false,
+                (FileState::Valid(_) | FileState::Repairable(_), None) => true,
+                (FileState::Repairable(_) | FileState::Corrupt { .. }, _) => false,
             };
             if !is_sound {
                 return Err(format!("{finding:?}"));

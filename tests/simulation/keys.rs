@@ -69,7 +69,7 @@ impl World {
         if let Some(rest) = self.is_still(sid) {
             return self.later(rest, Event::Keys(sid));
         }
-        let Some(proof) = self.machines[&sid].configure().peers.proof else {
+        let Some(proof) = self.machines[&sid].configure().peers.credentials else {
             return;
         };
         match Identity::load(&proof, RANDOM) {

@@ -295,7 +295,7 @@ impl Machine {
         let refused = |error: StorageError| error.to_string();
         let digests = config.service.digests;
         let mut dir = open(storage::Layout::from(&config), digests, &self.disk).map_err(refused)?;
-        for note in dir.notes() {
+        for note in dir.warnings() {
             tracing::warn!("{note}");
         }
         bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
@@ -326,9 +326,9 @@ impl Machine {
             peers: None,
         };
         let throttling = &config.throttling;
-        let scheduler = Scheduler::new(throttling.outstanding, throttling.at_a_time);
+        let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);
         let seed = rng.next_u64();
-        let end = dir.take_end();
+        let end = dir.take_final_state();
         let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, io);
         event_loop.set_recovered_state(end);
         self.process = Some(Process {
@@ -405,7 +405,7 @@ impl Machine {
     /// Puts the data of the machine, which does not run, aside, as `keepright reset-data` does.
     pub fn adopt(&mut self) {
         let layout = storage::Layout::from(&self.configure());
-        let moved = layout.put_aside();
+        let moved = layout.move_aside();
         moved.expect("nobody uses the directory of a server that does not run");
         self.disk = Arc::new(Faults::new(&self.dir(), Plan::None));
         self.stranger = None;
@@ -461,7 +461,7 @@ impl World {
         };
         match process.write_log() {
             Ok(count) => {
-                if process.log.owes_snapshot() {
+                if process.log.has_pending_snapshot() {
                     self.write_snapshot_later(sid);
                 }
                 self.turn(sid, |server| server.on_saved(count));

@@ -22,9 +22,9 @@ pub const HOLE: &str = "a sector is missing";
 ///
 /// First by words of the log, then by why an input was ignored.
 pub const MARKS: [&str; 22] = [
-    "is left of an interrupted write",
-    "no snapshot was written",
-    "the history is replaced by a snapshot",
+    "left by an interrupted write",
+    "failed to write snapshot",
+    "history replaced by a snapshot",
     "too few servers follow this one",
     "it does not lead any more",
     "it was not established within initLimit",

@@ -1,4 +1,5 @@
-//! Whether what ZooKeeper starts with starts here, and what it refuses is refused, but for reasons that are listed.
+//! Tests that keepright accepts and rejects the same configurations as ZooKeeper, except for listed
+//! deviations.
 
 use super::*;
 use serde_json::Deserializer;
@@ -12,19 +13,20 @@ const USUAL: [(&str, &str); 6] = [
     ("clientPortAddress", "127.0.0.1"),
 ];
 
-/// Whether a configuration can be used. `row` has `myid` and the lines, as the list says.
+/// Returns whether a configuration loads. `row` has the content of `myid` and the extra lines, in
+/// the format of `as_zookeeper.txt`.
 fn starts(row: &str) -> bool {
     let texts = Deserializer::from_str(row).into_iter::<Option<String>>();
     let texts: Vec<_> = texts.map(|text| text.expect("two texts")).collect();
     let [my_id, Some(lines)] = &texts[..] else {
         panic!("{row}");
     };
-    let is_named = |key: &str| {
-        let mut places = lines.match_indices(key);
-        places.any(|(at, _)| !lines[at + key.len()..].starts_with(char::is_alphabetic))
+    let is_explicit = |key: &str| {
+        let mut matches = lines.match_indices(key);
+        matches.any(|(at, _)| !lines[at + key.len()..].starts_with(char::is_alphabetic))
     };
     let mut text = format!("{lines}\n");
-    for (key, value) in USUAL.iter().filter(|(key, _)| !is_named(key)) {
+    for (key, value) in USUAL.iter().filter(|(key, _)| !is_explicit(key)) {
         text += &format!("{key}={value}\n");
     }
     let dir = tempfile::tempdir().unwrap();
@@ -43,7 +45,7 @@ fn starts(row: &str) -> bool {
 }
 
 #[test]
-fn what_zookeeper_starts_with_starts_or_a_reason_is_listed() {
+fn configurations_load_as_in_zookeeper_unless_a_deviation_is_listed() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let list = fs::read_to_string(here.join("tests/as_zookeeper.txt")).unwrap();
     let deviations = fs::read_to_string(here.join("../../spec/deviations.toml")).unwrap();

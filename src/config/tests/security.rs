@@ -1,9 +1,9 @@
-//! What the file says of who may connect, and by what servers and clients prove themselves.
+//! Tests of the authentication and TLS keys for clients and peers.
 
 use super::*;
 
 #[test]
-fn the_secure_port_has_a_key_and_what_to_check_clients_by() {
+fn secure_port_needs_a_key_store_and_a_trust_store() {
     let text = "dataDir=DIR\nsecureClientPort=2281\nsecureClientPortAddress=[::1]\n\
                 ssl.keyStore.location=/k.pem\nssl.trustStore.location=/t.pem\n\
                 serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
@@ -27,9 +27,9 @@ fn the_secure_port_has_a_key_and_what_to_check_clients_by() {
 }
 
 #[test]
-fn what_must_be_proved_can_be_proved() {
-    for (lines, said) in [
-        ("enforce.auth.enabled=true\n", "no scheme is named"),
+fn enforced_schemes_must_be_usable() {
+    for (lines, message) in [
+        ("enforce.auth.enabled=true\n", "no scheme is specified"),
         ("enforce.auth.enabled=yes\n", "true or false"),
         (
             "enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl\n",
@@ -59,7 +59,7 @@ fn what_must_be_proved_can_be_proved() {
         ),
     ] {
         let problem = problem(lines);
-        assert!(problem.contains(said), "{lines}: {problem}");
+        assert!(problem.contains(message), "{lines}: {problem}");
     }
     let text = "dataDir=DIR\nclientPort=1\nenforce.auth.enabled=true\nenforce.auth.schemes=digest, ip\n\
                 authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n";
@@ -74,8 +74,8 @@ fn what_must_be_proved_can_be_proved() {
     assert_eq!(enforced, ["digest", "ip"]);
     let ensemble = |lines: &str| {
         let config = load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None).unwrap();
-        let names = config.security.ensemble?;
-        Some(names.into_iter().collect::<Vec<_>>())
+        let verify_hostnames = config.security.ensemble?;
+        Some(verify_hostnames.into_iter().collect::<Vec<_>>())
     };
     let provider =
         "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n";
@@ -86,44 +86,47 @@ fn what_must_be_proved_can_be_proved() {
 }
 
 #[test]
-fn servers_prove_themselves_by_what_the_file_says_and_warn_if_they_speak_in_clear() {
+fn peer_credentials_are_parsed_and_plaintext_causes_a_warning() {
     let peers = |lines: &str| load(&format!("{THREE}{lines}"), Some("1")).unwrap();
-    let warns = |config: &Config| config.warnings.iter().any(|w| w.contains("in clear"));
+    let warns = |config: &Config| config.warnings.iter().any(|w| w.contains("in plaintext"));
     let clear = peers("sslQuorum=false\nquorum.auth.enableSasl=false\n");
-    assert!(warns(&clear) && clear.peers.proof.is_none() && clear.peers.are_exposed);
+    assert!(warns(&clear) && clear.peers.credentials.is_none() && clear.peers.is_exposed);
     let key = peers("ensembleKeyFile=/key\n");
-    assert_eq!(key.peers.proof, Some(Proof::Secret("/key".into())));
+    assert_eq!(
+        key.peers.credentials,
+        Some(Credentials::Secret("/key".into()))
+    );
     assert!(!warns(&key));
     assert!(warns(&peers(
         "ensembleKeyFile=/key\nportUnification=true\n"
     )));
     let tls =
         "sslQuorum=true\nssl.quorum.keyStore.location=/own\nssl.quorum.trustStore.location=/all\n";
-    let names = |lines: &str| match peers(&format!("{tls}{lines}")).peers.proof {
-        Some(Proof::Certificates(files)) => files.names,
+    let verify_hostnames = |lines: &str| match peers(&format!("{tls}{lines}")).peers.credentials {
+        Some(Credentials::Certificates(files)) => files.verify_hostnames,
         other => panic!("{other:?}"),
     };
     assert_eq!(
-        names("ssl.quorum.enabledProtocols=TLSv1.2, TLSv1.3\n"),
+        verify_hostnames("ssl.quorum.enabledProtocols=TLSv1.2, TLSv1.3\n"),
         [true, true]
     );
     assert_eq!(
-        names("ssl.quorum.clientHostnameVerification=false\n"),
+        verify_hostnames("ssl.quorum.clientHostnameVerification=false\n"),
         [false, true]
     );
     assert_eq!(
-        names("ssl.quorum.hostnameVerification=false\n"),
+        verify_hostnames("ssl.quorum.hostnameVerification=false\n"),
         [false, false]
     );
     let local = load(
         "dataDir=DIR\nclientPort=1\nserver.1=localhost:1:2\nserver.2=127.0.0.1:3:4\n",
         Some("1"),
     );
-    assert!(!warns(&local.unwrap()), "nobody else hears it");
+    assert!(!warns(&local.unwrap()), "loopback traffic is not exposed");
 }
 
 #[test]
-fn what_would_protect_servers_from_strangers_and_is_not_served_stops_the_start() {
+fn unsupported_peer_protection_is_an_error() {
     let tls =
         "sslQuorum=true\nssl.quorum.keyStore.location=/own\nssl.quorum.trustStore.location=/all\n";
     for (lines, problem) in [
@@ -141,7 +144,7 @@ fn what_would_protect_servers_from_strangers_and_is_not_served_stops_the_start()
         ),
         (
             format!("{tls}ensembleKeyFile=/key\n"),
-            "either by a key or by certificates",
+            "either with a key or with certificates",
         ),
         (format!("{tls}ssl.quorum.crl=true\n"), "revocation"),
         (format!("{tls}ssl.quorum.protocol=TLSv1.2\n"), "TLSv1.3"),

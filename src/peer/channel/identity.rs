@@ -8,7 +8,7 @@
 use crate::transport::PROTOCOL;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use config::{Certificates, Proof};
+use config::{Certificates, Credentials};
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::{CryptoProvider, SecureRandom, ring};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer};
@@ -55,10 +55,10 @@ impl Identity {
     ///
     /// # Errors
     /// If one cannot be used: which, and how to mend that.
-    pub fn load(proof: &Proof, random: Random) -> Result<Self, String> {
-        match proof {
-            Proof::Secret(file) => Self::of_secrets(&secrets(file)?, random),
-            Proof::Certificates(files) => Self::of_certificates(files, random),
+    pub fn load(credentials: &Credentials, random: Random) -> Result<Self, String> {
+        match credentials {
+            Credentials::Secret(file) => Self::of_secrets(&secrets(file)?, random),
+            Credentials::Certificates(files) => Self::of_certificates(files, random),
         }
     }
 
@@ -98,9 +98,9 @@ impl Identity {
         let files = Certificates {
             key_store: folder.join(key_store),
             trust_store: folder.join("ca.pem"),
-            names,
+            verify_hostnames: names,
         };
-        Self::load(&Proof::Certificates(files), system_random()).expect("PEM files")
+        Self::load(&Credentials::Certificates(files), system_random()).expect("PEM files")
     }
 
     fn of_certificates(files: &Certificates, random: Random) -> Result<Self, String> {
@@ -113,18 +113,27 @@ impl Identity {
             option: "ssl.quorum.trustStore.location",
             path: &files.trust_store,
         };
-        let own = key_store.certified_key(&provider)?;
+        let own = key_store
+            .certified_key(&provider)
+            .map_err(|error| error.to_string())?;
         let valid_until = valid_until(&own.cert);
         let own = Arc::new(SingleCertAndKey::from(own));
-        let (authorities, roots) = trust_store.authorities()?;
+        let (authorities, roots) = trust_store
+            .authorities()
+            .map_err(|error| error.to_string())?;
         let strict =
             WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
         let strict = strict
             .build()
-            .map_err(|error| format!("{}: {error}", trust_store.place()))?;
+            .map_err(|error| trust_store.verifier_error(error).to_string())?;
         let verifier = PeerVerifier::of_certificates(strict, authorities, &provider);
         let resolvers = (Arc::clone(&own) as _, own as _);
-        let identity = Self::new(&provider, Arc::new(verifier), resolvers, files.names)?;
+        let identity = Self::new(
+            &provider,
+            Arc::new(verifier),
+            resolvers,
+            files.verify_hostnames,
+        )?;
         Ok(Self {
             valid_until,
             ..identity

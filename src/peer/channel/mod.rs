@@ -52,7 +52,7 @@ pub struct Channels {
     own: ServerId,
     identity: Identity,
     /// Whether who has no channel may speak in clear.
-    also_clear: bool,
+    allow_plaintext: bool,
     /// Where members are expected.
     hosts: BTreeMap<ServerId, String>,
     lines: BTreeMap<ServerId, Line>,
@@ -119,11 +119,11 @@ pub enum Opened {
 }
 
 impl Channels {
-    pub fn new(own: ServerId, identity: Identity, also_clear: bool) -> Self {
+    pub fn new(own: ServerId, identity: Identity, allow_plaintext: bool) -> Self {
         Self {
             own,
             identity,
-            also_clear,
+            allow_plaintext,
             hosts: BTreeMap::new(),
             lines: BTreeMap::new(),
             channels: BTreeMap::new(),
@@ -162,7 +162,7 @@ impl Channels {
         let sealer = self.lines.get(&peer).and_then(|line| line.sealer.as_ref());
         match sealer {
             Some((_, sealer)) => Ok(Some(sealer)),
-            None if self.also_clear => Ok(None),
+            None if self.allow_plaintext => Ok(None),
             None => Err(NoChannel),
         }
     }
@@ -184,7 +184,7 @@ impl Channels {
                 }
                 None => Opened::Refused,
             },
-            _ if self.also_clear => Opened::Clear,
+            _ if self.allow_plaintext => Opened::Clear,
             _ => Opened::Refused,
         }
     }
@@ -224,7 +224,7 @@ impl Channels {
             let line = self.lines.entry(peer).or_default();
             let is_silent = line.heard.is_none_or(|heard| heard + SILENCE < now);
             let is_due = line.renewal.is_some_and(|renewal| renewal <= now);
-            if is_silent && self.also_clear {
+            if is_silent && self.allow_plaintext {
                 line.sealer = None; // It may speak in clear again.
             }
             match &mut line.attempt {
@@ -436,11 +436,11 @@ impl Channels {
         if part.head != expected {
             return Ok(());
         }
-        let Some(proof) = response.rest.take(part) else {
+        let Some(credentials) = response.rest.take(part) else {
             return Ok(());
         };
         let mut response = self.responses.remove(&index).expect("it is there");
-        hear(&mut response.tls, &proof)?;
+        hear(&mut response.tls, &credentials)?;
         let peer = part.head.initiator;
         let host = self.hosts.get(&peer).map(String::as_str);
         self.identity

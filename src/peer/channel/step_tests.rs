@@ -57,8 +57,8 @@ impl Channels {
 }
 
 fn shake_hands(one: &mut Channels, two: &mut Channels, now: Instant) {
-    let proof = one.proof_for(now, two);
-    two.answer(now, &proof);
+    let credentials = one.proof_for(now, two);
+    two.answer(now, &credentials);
     assert!(one.hears(now, &two.hello()));
 }
 
@@ -165,9 +165,9 @@ fn new_keys_are_used_when_the_peer_has_used_them_or_is_silent() {
     for (after, is_silent) in [(MOMENT, false), (SILENCE, false), (SILENCE + MOMENT, true)] {
         let (mut one, mut two, start) = linked();
         let (now, late, old) = (start + after, two.hello(), seal::index(&one.hello()));
-        let proof = one.proof_for(now, &mut two);
+        let credentials = one.proof_for(now, &mut two);
         assert_eq!(seal::index(&one.hello()) != old, is_silent);
-        two.answer(now, &proof);
+        two.answer(now, &credentials);
         assert!(one.hears(now, &two.hello()) && one.hears(now, &late));
         assert_ne!(seal::index(&one.hello()), old);
     }
@@ -197,10 +197,10 @@ fn old_keys_are_forgotten_a_minute_after_their_last_use_and_a_copy_is_no_use() {
 #[test]
 fn another_identity_ends_the_handshakes_that_are_under_way_and_begins_one() {
     let (mut one, mut two, now) = linked();
-    let proof = one.proof_for(now, &mut two);
+    let credentials = one.proof_for(now, &mut two);
     one.set_identity(now, Identity::for_tests());
     two.set_identity(now, Identity::for_tests());
-    two.answer(now, &proof);
+    two.answer(now, &credentials);
     assert_eq!(two.channels.len(), 1);
     assert!(one.says(now).is_some());
 }

@@ -2,7 +2,7 @@
 
 use super::{BUFFERS, Door, GROWTH, pieces};
 use ::config::Config;
-use ::config::{ClientAuth, Offered, Tls, jaas};
+use ::config::{ClientAuth, TlsProtocols, Tls, jaas};
 use members::Members;
 use rustls::pki_types::CertificateDer;
 use std::fs;
@@ -56,7 +56,7 @@ pub const ZOO_CFG: Door = Door {
                     assert_eq!(Members::parse(&members.to_string()).as_ref(), Ok(&members));
                 }
             }
-            Err(error) => assert!(!error.remedy.is_empty(), "{error}"),
+            Err(error) => assert!(!error.hint.is_empty(), "{error}"),
         }
     },
     room: (BUFFERS, 4 * GROWTH),
@@ -138,13 +138,13 @@ pub const PEM: Door = Door {
         let tls = Tls {
             port: 0,
             address: None,
-            family: "ssl",
+            key_prefix: "ssl",
             key_store: dir.path().join("key"),
             trust_store: Some(dir.path().join("trust")),
             client_auth: ClientAuth::Need,
-            offered: Offered::default(),
+            offered: TlsProtocols::default(),
         };
-        let _ = tls::FreshAcceptor::new(&tls);
+        let _ = tls::ReloadingAcceptor::new(&tls);
     },
     room: (4 * BUFFERS, GROWTH),
 };

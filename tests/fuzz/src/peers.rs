@@ -2,7 +2,7 @@
 
 use super::ensemble::SERVERS;
 use super::{BUFFERS, Door, GROWTH, pieces};
-use config::Proof;
+use config::Credentials;
 use peer::channel::{Channels, Identity};
 use peer::transport::{PROTOCOL, Request, Transport};
 use service::replica::Timer;
@@ -141,7 +141,7 @@ fn channels(own: ServerId) -> Channels {
         let key = format!("{}=", "A".repeat(43));
         std::fs::write(file.path(), key).expect("a key");
         Identity::load(
-            &Proof::Secret(file.path().to_owned()),
+            &Credentials::Secret(file.path().to_owned()),
             peer::channel::system_random(),
         )
         .expect("an identity")

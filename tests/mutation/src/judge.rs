@@ -93,10 +93,10 @@ pub const SUBJECTS: &[Subject] = &[
             "src/storage/format.rs",
             "src/storage/lineage.rs",
             "src/storage/pairing.rs",
-            "src/storage/place.rs",
+            "src/storage/identity.rs",
             "src/storage/purge.rs",
-            "src/storage/reach.rs",
-            "src/storage/readers.rs",
+            "src/storage/high_water.rs",
+            "src/storage/purge_lock.rs",
             "src/storage/recovery.rs",
             "src/storage/save.rs",
             "src/storage/segment.rs",
@@ -227,17 +227,17 @@ const OF_STORAGE: &[Suite] = &[
     },
 ];
 
-const FAULTS: &str = "fault_tests";
+const FAULTS: &str = "disk_faults";
 const STARTS: &[&str] = &[
-    "what_the_log_writer_has_reported_survives",
-    "a_server_of_zookeeper_that_was_killed",
-    "a_replaced_history_does_not_come_back",
+    "reported_saves_survive_a_power_loss_at_any_moment",
+    "zookeeper_killed_during_a_record_loses_only_that_record",
+    "replaced_history_is_never_recovered_even_if_it_was_longer",
     "at_every_save_boundary",
-    "a_server_that_has_nothing_to_write",
-    "a_start_on_old_copies_of_both_epochs",
-    "a_log_cut_at_any_byte",
-    "the_end_is_missed_wherever",
-    "saves_that_share_a_flush",
+    "idle_writer_updates_the_high_water_mark",
+    "recovery_from_old_epoch_files_can_be_interrupted_at_any_call",
+    "log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record",
+    "missing_tail_is_detected_after_a_crash_while_accepting_an_epoch",
+    "saves_that_share_a_flush_become_durable_in_order",
 ];
 
 const OF_PORT: &[Suite] = &[Suite {

@@ -1,9 +1,9 @@
-//! Directories as ZooKeeper leaves them, byte by byte: where it starts, this server starts on the same tree.
+//! Tests with directories that are built byte by byte in ZooKeeper's format. If ZooKeeper starts on
+//! one, keepright must start with the same tree.
 
-use super::dump::{Selection, dump};
-use super::inspect::{FileState, fsck};
-use super::tests::{layout, scratch};
 use super::*;
+use crate::dump::{Selection, dump};
+use crate::inspect::{FileState, fsck};
 use service::ZooKeeper;
 use std::fs;
 use std::io::Write;
@@ -13,7 +13,7 @@ use znode::{Acl, AuthId, ErrorCode, Perms, SessionId, Tree, TxnBody, acl};
 
 const OWNER: i64 = 0x0100_0000_0000_0007;
 
-// What ZooKeeper writes, as far as it is needed here.
+// A minimal encoder for ZooKeeper's formats.
 
 fn text(value: &str) -> Vec<u8> {
     buffer(value.as_bytes())
@@ -33,7 +33,7 @@ fn acl_bytes(acl: &[Acl]) -> Vec<u8> {
     bytes
 }
 
-/// A znode of a snapshot: where its ACL is in the list, and who owns it.
+/// Encodes a znode of a snapshot. `acl` is its key in the ACL table, and `owner` its session.
 fn node(path: &str, zxid: i64, acl: i64, owner: i64) -> Vec<u8> {
     let mut bytes = [text(path), buffer(b"data")].concat();
     for number in [acl, zxid, zxid, 0, 0] {
@@ -130,13 +130,17 @@ fn directory(files: &[(&str, Vec<u8>)]) -> (TempDir, Layout) {
     (dir, layout)
 }
 
-/// The tree that a server has that starts on these files: it starts twice on them, and finds the same.
+/// Recovers the tree from these files, and checks that `fsck` and a second recovery agree.
 fn tree(files: &[(&str, Vec<u8>)]) -> Result<Tree, StorageError> {
     let (_dir, layout) = directory(files);
-    let looked = fsck(&layout).unwrap();
+    let checked = fsck(&layout).unwrap();
     let open = || DataDir::<ZooKeeper, _>::open(layout.clone(), ZooKeeperCodec::default());
     let first = open().map(|found| replayed(found.storage()));
-    assert_eq!(looked.start.is_ok(), first.is_ok(), "fsck says the same");
+    assert_eq!(
+        checked.start.is_ok(),
+        first.is_ok(),
+        "fsck must agree with recovery"
+    );
     let first = first?;
     assert_eq!(replayed(open()?.storage()), first);
     Ok(first)
@@ -152,7 +156,7 @@ fn replayed(storage: &Storage<ZooKeeper>) -> Tree {
 }
 
 #[test]
-fn an_acl_that_came_to_be_while_the_snapshot_was_written_comes_from_the_log() {
+fn acl_created_during_a_fuzzy_snapshot_is_taken_from_the_log() {
     let listed = [Acl {
         perms: Perms::READ,
         who: AuthId::anyone(),
@@ -183,7 +187,7 @@ fn an_acl_that_came_to_be_while_the_snapshot_was_written_comes_from_the_log() {
     assert_eq!(of("/old"), listed);
     assert_eq!((of("/created"), of("/set")), (&came[..], &came[..]));
     assert_eq!(tree.node("/set").unwrap().aversion, 1);
-    // What no transaction brings is lost: nobody gets what only some may have had.
+    // An ACL that no transaction supplies is lost, so only the superuser has access.
     let ids = [AuthId::digest(b"ann:hash"), AuthId::anyone()].into();
     assert!(!acl::permits(of("/never"), Perms::ALL, &ids));
     assert!(acl::permits(
@@ -193,20 +197,20 @@ fn an_acl_that_came_to_be_while_the_snapshot_was_written_comes_from_the_log() {
     ));
     let (_dir, layout) = directory(&files);
     let report = fsck(&layout).unwrap();
-    assert!(report.is_sound());
-    let FileState::Sound(words) = &report.findings[0].state else {
+    assert!(report.is_valid());
+    let FileState::Valid(text) = &report.findings[0].state else {
         panic!("{report:?}");
     };
     assert!(
-        words.contains("3 znodes have an ACL that is not listed"),
-        "{words}"
+        text.contains("3 znodes refer to an ACL that is not in the snapshot"),
+        "{text}"
     );
 }
 
 #[test]
-fn a_server_of_zookeeper_that_was_killed_in_a_record_lacks_that_record_alone() {
-    // The first is a record of which the length ends with the byte of the end mark; the second is larger than
-    // ZooKeeper's buffer.
+fn zookeeper_killed_during_a_record_loses_only_that_record() {
+    // The length of the first record ends in the same byte as the end marker. The second record is
+    // larger than ZooKeeper's buffer.
     let small = (0..400)
         .map(|length| create_with(3, "/torn", &vec![7; length], &acl::open_unsafe(), false))
         .find(|body| body.len() & 0xff == 0x42)
@@ -214,10 +218,10 @@ fn a_server_of_zookeeper_that_was_killed_in_a_record_lacks_that_record_alone() {
     let large = create_with(3, "/torn", &[7; 9000], &acl::open_unsafe(), false);
     for last in [small, large] {
         let whole = log(&[open_session(1), create(2, "/told"), last.clone()]);
-        let sound = whole.len() - record(&last).len();
+        let valid = whole.len() - record(&last).len();
         let body = whole.len() - 1 - last.len();
-        // All of the head, the first and the last of the body, and all but the end mark.
-        for cut in (sound..body + 20).chain(whole.len() - 20..whole.len()) {
+        // Truncate within the header, near both ends of the body, and just before the end marker.
+        for cut in (valid..body + 20).chain(whole.len() - 20..whole.len()) {
             let mut bytes = whole[..cut].to_vec();
             bytes.resize(whole.len() + 4096, 0);
             let files = [("snapshot.0", snapshot(&[], &[], &[])), ("log.1", bytes)];
@@ -228,7 +232,7 @@ fn a_server_of_zookeeper_that_was_killed_in_a_record_lacks_that_record_alone() {
 }
 
 #[test]
-fn a_close_without_paths_is_one_whatever_the_digest_after_it_is() {
+fn close_session_without_paths_is_decoded_with_any_digest() {
     let digests = [
         0xfdee_8ee6_1234_5678_u64,
         0,
@@ -251,7 +255,8 @@ fn a_close_without_paths_is_one_whatever_the_digest_after_it_is() {
                 ("snapshot.0", snapshot(&[], &[], &[])),
                 ("log.1", log(&bodies)),
             ];
-            // The digests are those of no tree, and this server has never written here.
+            // The digests match no tree. That is tolerated, because keepright has never written
+            // here.
             let (_dir, layout) = directory(&files);
             let codec = ZooKeeperCodec::default();
             let opened = DataDir::<ZooKeeper, _>::open(layout, codec).unwrap();
@@ -263,7 +268,7 @@ fn a_close_without_paths_is_one_whatever_the_digest_after_it_is() {
 }
 
 #[test]
-fn a_last_log_whose_digests_are_not_those_of_the_snapshot_before_it_is_of_another_ensemble() {
+fn log_whose_digests_do_not_match_the_snapshot_is_rejected() {
     let digest = [&2_i32.to_be_bytes()[..], &7_u64.to_be_bytes()].concat();
     let files = [
         ("snapshot.5", snapshot(&[], &[], &[])),
@@ -272,16 +277,16 @@ fn a_last_log_whose_digests_are_not_those_of_the_snapshot_before_it_is_of_anothe
     let (_dir, layout) = directory(&files);
     let opened = DataDir::<ZooKeeper, _>::open(layout, ZooKeeperCodec::default());
     assert!(
-        matches!(opened, Err(StorageError::Differs { .. })),
-        "it is refused"
+        matches!(opened, Err(StorageError::DigestMismatch { .. })),
+        "recovery must fail"
     );
 }
 
 #[test]
-fn a_failure_at_the_zxid_of_another_transaction_is_passed_over_and_a_change_there_is_damage() {
+fn repeated_zxid_is_skipped_for_a_failure_and_corrupt_for_a_change() {
     let start = || ("snapshot.5", snapshot(&[], &[], &[]));
     let second = 0x1_0000_0000;
-    // In one file; at the beginning of the next; before the first transaction of an epoch.
+    // The failure is within a file, at the start of the next file, and at the start of an epoch.
     let files = [
         start(),
         (
@@ -301,7 +306,7 @@ fn a_failure_at_the_zxid_of_another_transaction_is_passed_over_and_a_change_ther
     for path in ["/a", "/b", "/c", "/d"] {
         assert!(found.contains(path), "{path}");
     }
-    // As the last of all, and alone in the last file.
+    // The failure is the last record, and the only record of the last file.
     let files = [
         start(),
         ("log.6", log(&[create(6, "/a"), failure(6, -5)])),
@@ -314,14 +319,14 @@ fn a_failure_at_the_zxid_of_another_transaction_is_passed_over_and_a_change_ther
     for bodies in [&two_changes[..], &backwards] {
         assert!(matches!(
             tree(&[start(), ("log.6", log(bodies))]),
-            Err(StorageError::Damaged { .. })
+            Err(StorageError::Corrupt { .. })
         ));
     }
 }
 
 #[test]
-fn a_failure_of_a_number_that_is_not_known_is_a_failure() {
-    // A multi is a vector of kinds and buffers.
+fn unknown_error_code_is_read_as_a_system_error() {
+    // A multi is a vector of operation types and buffers.
     let multi = |code: i32| {
         let kind = (-1_i32).to_be_bytes();
         let count = 1_i32.to_be_bytes();
@@ -353,8 +358,9 @@ fn a_failure_of_a_number_that_is_not_known_is_a_failure() {
 }
 
 #[test]
-fn a_failed_multi_that_was_applied_before_it_was_logged_is_one() {
-    // The failure is the third: what stood before it and after it is called an error, and left as it was.
+fn failed_multi_that_was_applied_before_it_was_logged_is_decoded() {
+    // The third operation fails. ZooKeeper marks the others as errors but leaves their bytes
+    // unchanged.
     let operations = [
         create(2, "/a")[32..].to_vec(),
         [text("/a"), 1_i32.to_be_bytes().to_vec()].concat(),
@@ -388,7 +394,7 @@ fn a_failed_multi_that_was_applied_before_it_was_logged_is_one() {
 }
 
 #[test]
-fn the_owner_of_an_ephemeral_is_known_to_have_no_session_unless_the_log_opens_it() {
+fn ephemeral_owner_has_no_session_unless_the_snapshot_or_log_creates_it() {
     let (known, unknown) = (OWNER + 1, OWNER + 2);
     let nodes = [
         node("/known", 3, -1, known),
@@ -405,7 +411,7 @@ fn the_owner_of_an_ephemeral_is_known_to_have_no_session_unless_the_log_opens_it
 }
 
 #[test]
-fn without_a_snapshot_a_log_counts_only_from_the_first_transaction_on() {
+fn log_without_a_snapshot_must_start_at_the_first_transaction() {
     let log_from = |first: u64| log(&[open_session(first), create(first + 1, "/a")]);
     for first in [1, Zxid::new(Epoch(1), 1).0] {
         let name = format!("log.{first:x}");
@@ -420,7 +426,7 @@ fn without_a_snapshot_a_log_counts_only_from_the_first_transaction_on() {
                 .collect();
             let error = tree(&files).unwrap_err();
             assert!(
-                matches!(error, StorageError::NoBeginning { found, .. } if found == first),
+                matches!(error, StorageError::MissingPrefix { found, .. } if found == first),
                 "{error}"
             );
             assert!(error.to_string().contains(&name), "{error}");
@@ -429,7 +435,7 @@ fn without_a_snapshot_a_log_counts_only_from_the_first_transaction_on() {
 }
 
 #[test]
-fn a_server_of_zookeeper_that_stands_alone_counts_on_over_the_end_of_the_counter() {
+fn standalone_zookeeper_counts_past_the_end_of_the_counter() {
     let last = u64::from(u32::MAX);
     let txns = [
         create(last, "/a"),
@@ -454,7 +460,7 @@ fn a_server_of_zookeeper_that_stands_alone_counts_on_over_the_end_of_the_counter
 }
 
 #[test]
-fn a_snapshot_of_zookeeper_3_4_gets_the_znode_of_the_members() {
+fn snapshot_from_zookeeper_3_4_gets_the_config_znode() {
     let files = [("snapshot.5", snapshot(&[node("/a", 3, -1, 0)], &[], &[]))];
     let tree = tree(&files).unwrap();
     let (config, new) = (tree.node("/zookeeper/config"), Tree::default());
@@ -462,8 +468,8 @@ fn a_snapshot_of_zookeeper_3_4_gets_the_znode_of_the_members() {
 }
 
 #[test]
-fn fsck_says_of_each_file_what_zookeeper_would() {
-    let sound = log(&[open_session(1), create(2, "/a")]);
+fn fsck_reports_how_zookeeper_would_treat_each_file() {
+    let valid = log(&[open_session(1), create(2, "/a")]);
     let second = log(&[create(3, "/b")]);
     let changed = |bytes: &[u8], at: usize| {
         let mut bytes = bytes.to_vec();
@@ -473,44 +479,48 @@ fn fsck_says_of_each_file_what_zookeeper_would() {
     let zeros = |bytes: &[u8]| [bytes, &[0; 100]].concat();
     let cut = |bytes: &[u8], by: usize| bytes[..bytes.len() - by].to_vec();
     let cases = [
-        ("log.1", sound.clone(), "reads 2 records"),
-        ("log.1", zeros(&sound), "reads 2 records"),
-        ("log.1", zeros(&cut(&sound, 1)), "the last one was partial"),
-        ("log.1", cut(&sound, 2), "reads 1 records, and drops"),
-        ("log.1", changed(&sound, 30), "CRC check failed"),
-        ("log.1", changed(&sound, 0), "no log by its first bytes"),
-        ("log.1", Vec::new(), "removes it if it is the last one"),
-        ("log.1", [sound, second].concat(), "drops the rest"),
+        ("log.1", valid.clone(), "reads 2 records"),
+        ("log.1", zeros(&valid), "reads 2 records"),
+        ("log.1", zeros(&cut(&valid, 1)), "the last one was partial"),
+        (
+            "log.1",
+            cut(&valid, 2),
+            "reads 1 records, and silently drops",
+        ),
+        ("log.1", changed(&valid, 30), "CRC check failed"),
+        ("log.1", changed(&valid, 0), "the magic number is wrong"),
+        ("log.1", Vec::new(), "removes it if it is the last log"),
+        ("log.1", [valid, second].concat(), "drops the rest"),
         ("snapshot.0", snapshot(&[], &[], &[]), "reads it"),
         (
             "snapshot.0.gz",
             snapshot(&[], &[], &[]),
-            "its name does not say",
+            "its suffix does not match",
         ),
         (
             "snapshot.0",
             cut(&snapshot(&[], &[], &[]), 3),
-            "passes over it for an older one",
+            "skips it for an older one",
         ),
         ("currentEpoch", b"7\nx\n".to_vec(), "reads 7"),
-        ("acceptedEpoch", b"seven".to_vec(), "it is no number"),
+        ("acceptedEpoch", b"seven".to_vec(), "is not a number"),
     ];
-    for (name, bytes, words) in cases {
+    for (name, bytes, text) in cases {
         let (_dir, layout) = directory(&[(name, bytes)]);
         let report = fsck(&layout).unwrap();
         let finding = report
             .findings
             .iter()
             .find(|finding| finding.file.ends_with(name));
-        let told = finding
+        let reported = finding
             .and_then(|finding| finding.zookeeper.clone())
             .unwrap();
-        assert!(told.contains(words), "{name}: {words}: {told}");
+        assert!(reported.contains(text), "{name}: {text}: {reported}");
     }
 }
 
 #[test]
-fn copies_that_somebody_keeps_beside_the_files_are_none_of_them() {
+fn copies_next_to_the_data_files_are_ignored() {
     let files = [(
         "log.1",
         log(&[create_with(1, "/a", b"", &acl::open_unsafe(), false)]),
@@ -524,13 +534,13 @@ fn copies_that_somebody_keeps_beside_the_files_are_none_of_them() {
     assert!(replayed(found.unwrap().storage()).contains("/a"));
 }
 
-/// Takes what is shown, while a server removes a file.
-struct Screen {
+/// An output that removes a file when it is written to, like a concurrent purge.
+struct PurgingOutput {
     shown: Vec<u8>,
     removed: PathBuf,
 }
 
-impl Write for Screen {
+impl Write for PurgingOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let _ = fs::remove_file(&self.removed);
         self.shown.write(bytes)
@@ -542,14 +552,14 @@ impl Write for Screen {
 }
 
 #[test]
-fn a_log_that_a_server_removes_while_others_are_shown_is_not_missed() {
+fn dump_skips_a_log_that_is_purged_meanwhile() {
     let logs = [
         ("log.1", log(&[create(1, "/first")])),
         ("log.2", log(&[create(2, "/second")])),
         ("log.3", log(&[create(3, "/third")])),
     ];
     let (_dir, layout) = directory(&logs);
-    let mut screen = Screen {
+    let mut screen = PurgingOutput {
         shown: Vec::new(),
         removed: layout.logs().join("log.2"),
     };

@@ -1,21 +1,20 @@
-//! Looking at a directory while a server works on it: what it writes meanwhile is no damage.
+//! Tests of reading a directory while a server writes to it. Concurrent writes are not corruption.
 
-use super::disk::Disk;
-use super::purge::purge;
-use super::readers::Lock;
-use super::recovery::{examine, read_log};
-use super::tests::{Numbers, Op, Plain, Script, all, layout, one_log, open, scratch, write};
 use super::*;
+use crate::disk::Disk;
+use crate::purge::purge;
+use crate::purge_lock::PurgeLock;
+use crate::recovery::{examine, read_log};
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use types::persistent::Vector;
 use zab::{Entry, Snapshot};
 
-/// What a server does at some moment.
+/// An action of the concurrent server.
 type Work = Box<dyn FnOnce() + Send>;
 
-/// Reads as [`Plain`] does. When the log is read, a server goes on.
+/// A codec like [`Plain`] that runs an action when it decodes its first transaction.
 #[derive(Clone)]
 struct Busy(Arc<Mutex<Option<Work>>>);
 
@@ -24,7 +23,7 @@ impl Codec<Numbers> for Busy {
         Plain.encode_entry(entry, bytes);
     }
 
-    fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<u64>, String> {
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<u64>> {
         if let Some(work) = self.0.lock().unwrap().take() {
             work();
         }
@@ -39,17 +38,13 @@ impl Codec<Numbers> for Busy {
         Plain.write_snapshot(snapshot, writer)
     }
 
-    fn read_snapshot(
-        &self,
-        zxid: Zxid,
-        reader: &mut dyn Read,
-    ) -> Result<Vector<(Zxid, u64)>, String> {
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<Vector<(Zxid, u64)>> {
         Plain.read_snapshot(zxid, reader)
     }
 }
 
 #[test]
-fn a_log_that_grows_while_it_is_read_lacks_nothing() {
+fn log_that_grows_during_a_read_is_not_reported_as_incomplete() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut opened = open(&layout).unwrap();
@@ -58,7 +53,7 @@ fn a_log_that_grows_while_it_is_read_lacks_nothing() {
         write(&mut opened.store, &[script.step(Op::Append(3))], 1),
         1
     );
-    // After a snapshot there is another log, and a mark says that it holds something.
+    // A snapshot starts a new log, and the high-water mark then points into that log.
     let more = [script.step(Op::Compact(3, 0)), script.step(Op::Append(2))];
     let work = move || assert_eq!(write(&mut opened.store, &more, 1), 2);
     let busy = Busy(Arc::new(Mutex::new(Some(Box::new(work)))));
@@ -69,7 +64,7 @@ fn a_log_that_grows_while_it_is_read_lacks_nothing() {
 }
 
 #[test]
-fn a_record_that_is_being_written_over_zeros_is_no_damage() {
+fn record_being_written_over_zeros_is_not_corrupt() {
     let dir = scratch();
     let (log, lengths) = one_log(&layout(&dir), 3);
     let whole = fs::read(&log).unwrap();
@@ -84,7 +79,7 @@ fn a_record_that_is_being_written_over_zeros_is_no_damage() {
 }
 
 #[test]
-fn what_somebody_reads_is_removed_when_that_is_done() {
+fn purge_is_skipped_while_a_reader_holds_the_lock() {
     let dir = scratch();
     let layout = layout(&dir);
     for dir in [layout.snapshots(), layout.logs()] {
@@ -98,14 +93,14 @@ fn what_somebody_reads_is_removed_when_that_is_done() {
         purge(&layout, &Disk::default()).unwrap();
         [layout.snapshot(Zxid(1)), layout.log(Zxid(1))].map(|file| file.exists())
     };
-    let reader = Lock::to_read(&layout);
+    let reader = PurgeLock::for_reading(&layout);
     assert_eq!(left_by_purge(), [true; 2]);
     drop(reader);
     assert_eq!(left_by_purge(), [false; 2]);
 }
 
 #[test]
-fn a_large_file_that_is_removed_stays_whole_under_its_other_names() {
+fn removing_a_large_file_does_not_truncate_its_links() {
     const LENGTH: u64 = 10 << 20;
     let dir = scratch();
     let (kept, removed) = (dir.path().join("kept"), dir.path().join("removed"));

@@ -1,16 +1,15 @@
-//! What a start finds in a directory, and what was noted there for it.
+//! Tests of the state that startup recovers, and of the marker files that it relies on.
 
-use super::faults::{Fault, Faults, Plan};
-use super::tests::*;
 use super::*;
+use crate::faults::{Fault, Faults, Plan};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use types::Epoch;
 
-/// A directory in its place can be found, and not read.
+/// The test makes a file unreadable by replacing it with a directory.
 #[test]
-fn a_file_that_cannot_be_read_is_not_taken_for_one_that_is_not_there() {
+fn unreadable_file_is_not_treated_as_missing() {
     let dir = scratch();
     let layout = layout(&dir);
     one_log(&layout, 2);
@@ -19,18 +18,18 @@ fn a_file_that_cannot_be_read_is_not_taken_for_one_that_is_not_there() {
         layout.accepted_epoch(),
         layout.current_epoch(),
         layout.lineage(),
-        layout.reached(),
-        layout.replace_order(),
+        layout.high_water_mark(),
+        layout.replacement_marker(),
         layout.snapshots().join("keepright.snapshots"),
         layout.logs().join("keepright.logs"),
     ] {
         let bytes = fs::read(&file).ok();
         let _ = fs::remove_file(&file);
         fs::create_dir(&file).unwrap();
-        let refused = open(&layout).map(drop);
+        let rejected = open(&layout).map(drop);
         assert!(
-            matches!(&refused, Err(StorageError::Io { path, .. }) if *path == file),
-            "{refused:?}"
+            matches!(&rejected, Err(StorageError::Io { path, .. }) if *path == file),
+            "{rejected:?}"
         );
         fs::remove_dir(&file).unwrap();
         if let Some(bytes) = bytes {
@@ -40,9 +39,9 @@ fn a_file_that_cannot_be_read_is_not_taken_for_one_that_is_not_there() {
     assert_eq!(all(&open(&layout).unwrap().storage().history).len(), 2);
 }
 
-/// Only who is new may count in the first quorum without having been brought up to date.
+/// Only a new server may count toward the first quorum before it has synchronized.
 #[test]
-fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
+fn disk_with_a_transaction_or_a_current_epoch_is_not_new() {
     for (ops, disk_state) in [
         (&[][..], DiskState::New),
         (&[Op::Append(1)], DiskState::Intact),
@@ -50,7 +49,7 @@ fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
     ] {
         let dir = scratch();
         let layout = layout(&dir);
-        // As a ZooKeeper that stands alone numbers them.
+        // Standalone ZooKeeper uses epoch 0.
         let mut script = Script {
             epoch: Epoch(0),
             ..Script::new()
@@ -67,18 +66,18 @@ fn who_has_a_transaction_or_has_been_in_an_epoch_is_not_new() {
 }
 
 #[test]
-fn what_is_said_about_the_memory_of_a_disk_is_found_again() {
+fn disk_state_is_recovered() {
     let dir = scratch();
     let layout = layout(&dir);
     for disk_state in [DiskState::Wiped, DiskState::Intact] {
-        open(&layout).unwrap().set_memory(disk_state).unwrap();
+        open(&layout).unwrap().set_disk_state(disk_state).unwrap();
         assert_eq!(open(&layout).unwrap().storage().disk_state, disk_state);
     }
 }
 
-/// Learners that lack no more than these are brought up to date without a snapshot.
+/// A learner that lacks only these transactions can catch up without a snapshot.
 #[test]
-fn of_the_transactions_before_the_snapshot_a_start_keeps_the_last_500() {
+fn recovery_keeps_500_transactions_before_the_snapshot() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut script = Script::new();
@@ -97,7 +96,7 @@ fn of_the_transactions_before_the_snapshot_a_start_keeps_the_last_500() {
 }
 
 #[test]
-fn how_far_the_history_reaches_is_said_again_if_it_was_said_in_vain() {
+fn truncation_lowers_a_high_water_mark_whose_write_reported_failure() {
     for call in 0.. {
         let dir = scratch();
         let layout = layout(&dir);
@@ -107,10 +106,10 @@ fn how_far_the_history_reaches_is_said_again_if_it_was_said_in_vain() {
         assert_eq!(write(&mut opened.store, &saves, 1), 2);
         let faults = Arc::new(Faults::new(dir.path(), Plan::Once(call, Fault::FailsLate)));
         opened.store.disk.faults = Some(Arc::clone(&faults));
-        let has_failed = opened.store.close().is_err();
+        let has_failed = opened.store.raise_mark().is_err();
         assert_eq!(has_failed, faults.is_hit());
         opened.store.disk.faults = None;
-        // What is removed now may have been noted, or not.
+        // The mark on disk may or may not cover the transactions that are truncated now.
         let cut = script.step(Op::TruncateAndAppend(1, 0));
         assert_eq!(write(&mut opened.store, &[cut], 1), 1);
         drop(opened);
@@ -122,7 +121,7 @@ fn how_far_the_history_reaches_is_said_again_if_it_was_said_in_vain() {
 }
 
 #[test]
-fn a_server_that_has_nothing_to_write_notes_how_far_its_history_reaches() {
+fn idle_writer_updates_the_high_water_mark() {
     let dir = scratch();
     let layout = layout(&dir);
     let (report, events) = std::sync::mpsc::channel();
@@ -136,10 +135,10 @@ fn a_server_that_has_nothing_to_write_notes_how_far_its_history_reaches() {
         assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
     }
     let last = saves[1].history.last_zxid();
-    let is_noted = || reach::read(&layout).unwrap().0.zxid == last;
+    let is_recorded = || high_water::read(&layout).unwrap().0.zxid == last;
     let mut waits = 0..6000;
-    while !is_noted() {
-        assert!(waits.next().is_some(), "it is not noted");
+    while !is_recorded() {
+        assert!(waits.next().is_some(), "the mark was not updated");
         std::thread::sleep(Duration::from_millis(10));
     }
     drop(writer);

@@ -1,9 +1,8 @@
-//! The threads behind the data directory: one writes the log and reports what is durable, one writes snapshots
-//! and holds up no save.
+//! Tests of the log writer thread, which reports durable saves, and of the snapshot thread, which
+//! must not delay them.
 
-use super::faults::{Fault, Faults, Plan};
-use super::tests::*;
 use super::*;
+use crate::faults::{Fault, Faults, Plan};
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::mpsc::{Receiver, channel};
@@ -62,7 +61,7 @@ fn the_log_writer_reports_every_save_once_and_in_order_and_stops_at_the_first_er
 }
 
 #[test]
-fn what_the_log_writer_has_reported_survives_a_power_cut_at_any_moment() {
+fn reported_saves_survive_a_power_loss_at_any_moment() {
     let ops = [
         Op::Append(2),
         Op::AcceptEpoch,
@@ -72,11 +71,11 @@ fn what_the_log_writer_has_reported_survives_a_power_cut_at_any_moment() {
         Op::Append(3),
     ];
     let saves = script(&ops);
-    for fuse in 0..60 {
+    for failing_call in 0..60 {
         let dir = scratch();
         let layout = layout(&dir);
         let mut opened = open(&layout).unwrap();
-        let faults = Faults::new(dir.path(), Plan::Last(fuse, Fault::Torn(10)));
+        let faults = Faults::new(dir.path(), Plan::Last(failing_call, Fault::Torn(10)));
         let faults = Arc::new(faults);
         opened.store.disk.faults = Some(Arc::clone(&faults));
         let (report, events) = std::sync::mpsc::channel();
@@ -91,7 +90,7 @@ fn what_the_log_writer_has_reported_survives_a_power_cut_at_any_moment() {
         }
         drop(writer);
         let left = scratch();
-        faults.power_cut(&mut |below| fuse % below, false, left.path());
+        faults.power_cut(&mut |below| failing_call % below, false, left.path());
         let found = open(&self::layout(&left)).unwrap();
         let found = found.storage();
         if let Some(last) = reported.checked_sub(1) {
@@ -103,7 +102,7 @@ fn what_the_log_writer_has_reported_survives_a_power_cut_at_any_moment() {
     }
 }
 
-/// A codec whose snapshots are written when the gate opens.
+/// A codec that blocks snapshot writes until its gate is opened.
 #[derive(Clone)]
 struct Gated(Arc<(Mutex<bool>, Condvar)>);
 
@@ -114,7 +113,7 @@ impl Gated {
     }
 }
 
-/// Lets the other threads get on. It is never enough.
+/// Sleeps briefly so that other threads can run. Always returns `false`, for use in polling loops.
 fn pause() -> bool {
     std::thread::sleep(std::time::Duration::from_millis(10));
     false
@@ -125,7 +124,7 @@ impl Codec<Numbers> for Gated {
         Plain.encode_entry(entry, bytes);
     }
 
-    fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<u64>, String> {
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<u64>> {
         Plain.decode_entry(bytes)
     }
 
@@ -140,16 +139,12 @@ impl Codec<Numbers> for Gated {
         Plain.write_snapshot(snapshot, writer)
     }
 
-    fn read_snapshot(
-        &self,
-        zxid: Zxid,
-        reader: &mut dyn Read,
-    ) -> Result<Vector<(Zxid, u64)>, String> {
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<Vector<(Zxid, u64)>> {
         Plain.read_snapshot(zxid, reader)
     }
 }
 
-/// Who writes to a new directory, with a gate for its snapshots and what is reported.
+/// Starts a log writer on a new directory. Returns the snapshot gate, the events and the writer.
 fn gated(layout: &Layout) -> (Gated, Receiver<LogEvent>, LogWriter<Numbers>) {
     drop(open(layout).unwrap());
     let gate = Gated(Arc::new((Mutex::new(false), Condvar::new())));
@@ -160,7 +155,7 @@ fn gated(layout: &Layout) -> (Gated, Receiver<LogEvent>, LogWriter<Numbers>) {
 }
 
 #[test]
-fn a_snapshot_that_is_being_written_holds_up_no_save_and_is_of_its_point_in_time() {
+fn snapshot_write_delays_no_save_and_captures_its_point_in_time() {
     let dir = scratch();
     let layout = layout(&dir);
     let (gate, events, writer) = gated(&layout);
@@ -172,7 +167,7 @@ fn a_snapshot_that_is_being_written_holds_up_no_save_and_is_of_its_point_in_time
     ]);
     for save in &saves {
         writer.save(save.clone());
-        // If it waited for the snapshot, this would wait for ever.
+        // This would block forever if the save waited for the snapshot.
         assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
     }
     let snapshot = layout.snapshot(Zxid::new(Epoch(1), 4));
@@ -189,7 +184,7 @@ fn a_snapshot_that_is_being_written_holds_up_no_save_and_is_of_its_point_in_time
 }
 
 #[test]
-fn what_is_to_be_removed_stays_until_the_snapshot_on_its_way_is_written() {
+fn truncation_waits_until_the_pending_snapshot_is_written() {
     let dir = scratch();
     let layout = layout(&dir);
     let (gate, events, writer) = gated(&layout);
@@ -201,18 +196,21 @@ fn what_is_to_be_removed_stays_until_the_snapshot_on_its_way_is_written() {
     }
     writer.save(saves[3].clone());
     assert!(!(0..5).any(|_| pause()));
-    assert!(events.try_recv().is_err(), "the snapshot is not there yet");
+    assert!(
+        events.try_recv().is_err(),
+        "the snapshot is not written yet"
+    );
     gate.open();
     assert!(matches!(events.recv().unwrap(), LogEvent::Saved(1)));
 }
 
 #[test]
-fn of_the_snapshots_that_are_due_while_one_is_written_only_the_last_follows() {
+fn only_the_newest_queued_snapshot_is_written() {
     let dir = scratch();
     let layout = layout(&dir);
     let (gate, events, writer) = gated(&layout);
     let mut ops = [Op::Append(1), Op::Compact(1, 0)].repeat(4);
-    // When this one is saved the last snapshot is queued.
+    // Once this save is reported, the last snapshot has been queued.
     ops.push(Op::Append(1));
     let saves = script(&ops);
     for save in &saves {
@@ -223,11 +221,11 @@ fn of_the_snapshots_that_are_due_while_one_is_written_only_the_last_follows() {
     drop(writer);
     let snapshots = layout.list_snapshots().unwrap().into_iter();
     let left: Vec<u32> = snapshots.map(|(zxid, _)| zxid.counter()).collect();
-    // Three stay: were all four written, the empty one would be gone.
+    // A purge keeps three snapshots. If all four had been written, the empty one would be gone.
     assert_eq!((left[0], left[left.len() - 1]), (0, 4), "{left:?}");
 }
 
-/// How many snapshots are left of seven when a server starts and stops, under this setting.
+/// Returns how many of seven snapshots remain after a server with this setting starts and stops.
 fn snapshots_left(purge: Purge) -> usize {
     let dir = scratch();
     let mut layout = Layout {
@@ -247,16 +245,16 @@ fn snapshots_left(purge: Purge) -> usize {
 }
 
 #[test]
-fn old_snapshots_stay_until_the_setting_says_that_they_go() {
+fn only_an_interval_setting_purges_at_startup() {
     assert_eq!(snapshots_left(Purge::Never), 7);
     assert_eq!(snapshots_left(Purge::WithSnapshots), 7);
     let day = std::time::Duration::from_secs(86_400);
     assert_eq!(snapshots_left(Purge::Every(day)), 3);
 }
 
-/// However slow the machine is, it cannot do it more often than the clock allows.
+/// The test checks only an upper bound, which holds on a machine of any speed.
 #[test]
-fn between_two_purges_there_is_the_interval() {
+fn purges_are_at_least_one_interval_apart() {
     let interval = std::time::Duration::from_millis(10);
     let dir = scratch();
     let layout = Layout {
@@ -267,7 +265,7 @@ fn between_two_purges_there_is_the_interval() {
     for zxid in 1..=3 {
         std::fs::write(layout.snapshot(Zxid(zxid)), "").unwrap();
     }
-    // The oldest one cannot be removed: each purge is one call.
+    // Removing the oldest snapshot fails, so each purge makes exactly one call.
     let faults = Arc::new(Faults::new(dir.path(), Plan::Last(0, Fault::Fails)));
     disk.faults = Some(Arc::clone(&faults));
     let begun = std::time::Instant::now();
@@ -279,7 +277,7 @@ fn between_two_purges_there_is_the_interval() {
 }
 
 #[test]
-fn a_directory_gets_a_first_snapshot_without_which_zookeeper_refuses_its_log() {
+fn new_directory_gets_the_empty_snapshot_that_zookeeper_requires() {
     let dir = scratch();
     let layout = layout(&dir);
     drop(open(&layout).unwrap());
@@ -288,7 +286,7 @@ fn a_directory_gets_a_first_snapshot_without_which_zookeeper_refuses_its_log() {
     assert_eq!(snapshots[0].0, Zxid::ZERO);
 }
 
-/// What a write costs the disk does not depend on the machine here.
+/// The test counts disk calls, so its result does not depend on the machine.
 #[test]
 fn a_thousand_saves_that_come_together_are_one_write_and_one_flush() {
     let dir = scratch();
@@ -298,9 +296,13 @@ fn a_thousand_saves_that_come_together_are_one_write_and_one_flush() {
         let saves: Vec<_> = (0..count).map(|_| script.step(Op::Append(1))).collect();
         assert_eq!(write(store, &saves, count), count);
     };
-    save(&mut opened.store, 1); // It begins a file, and the next save is no first one.
+    save(&mut opened.store, 1); // The first save creates the log file, which takes extra calls.
     let faults = Arc::new(Faults::new(dir.path(), Plan::None));
     opened.store.disk.faults = Some(Arc::clone(&faults));
     save(&mut opened.store, 1000);
-    assert_eq!(faults.calls(), 2 + 1, "and it is noted how far that went");
+    assert_eq!(
+        faults.calls(),
+        2 + 1,
+        "the third call writes the flush marker"
+    );
 }

@@ -1,6 +1,6 @@
-//! Work that several threads share: a snapshot is read on all processors, as nobody else needs them yet.
+//! A parallel map for decoding a snapshot at startup, when the other processors are still idle.
 //!
-//! Spec: `spec/6-server.md`, "Recovery". What it must never do: start threads for what one does in a moment.
+//! Spec: `spec/6-server.md`.
 
 use std::iter;
 use std::num::NonZero;
@@ -9,11 +9,12 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// More do not help: the parts are found by one thread.
-const MOST: usize = 8;
+/// More threads do not help, because a single thread produces the parts.
+const MAX_THREADS: usize = 8;
 
-/// Does the same with each part, and returns what comes of them, in no order.
-pub(super) fn share_out<T: Send, R: Send>(
+/// Applies `work` to each part in parallel, and returns the results in arbitrary order. Starts no
+/// thread for fewer than two parts.
+pub(crate) fn parallel_map<T: Send, R: Send>(
     parts: &mut dyn Iterator<Item = T>,
     work: &(dyn Fn(T) -> R + Sync),
 ) -> Vec<R> {
@@ -22,7 +23,7 @@ pub(super) fn share_out<T: Send, R: Send>(
         return first.into_iter().map(work).collect();
     }
     let count = thread::available_parallelism().map_or(1, NonZero::get);
-    let count = count.min(MOST);
+    let count = count.min(MAX_THREADS);
     let (queue, waiting) = sync_channel(2 * count);
     let waiting = Arc::new(Mutex::new(waiting));
     thread::scope(|scope| {
@@ -37,7 +38,7 @@ pub(super) fn share_out<T: Send, R: Send>(
                 })
             })
             .collect();
-        // It is refused only if no worker is left: then one tells why below.
+        // Sending fails only if all workers have panicked. The join below propagates the panic.
         let _ = first
             .into_iter()
             .chain(parts)
@@ -52,12 +53,12 @@ pub(super) fn share_out<T: Send, R: Send>(
 
 #[cfg(test)]
 mod tests {
-    use super::share_out;
+    use super::parallel_map;
 
     #[test]
-    fn every_part_is_done_once_however_many_there_are() {
+    fn every_part_is_processed_exactly_once() {
         for count in [0, 1, 2, 3, 1000] {
-            let mut done = share_out(&mut (0..count), &|part| part * 2);
+            let mut done = parallel_map(&mut (0..count), &|part| part * 2);
             done.sort_unstable();
             assert!(done.into_iter().eq((0..count).map(|part| part * 2)));
         }

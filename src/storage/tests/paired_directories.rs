@@ -1,14 +1,14 @@
-//! Which directories a server starts on: those that belong together, wherever they are, and no others.
+//! Tests that a server starts only on a `dataDir` and a `dataLogDir` that belong together, even
+//! after they are moved.
 
-use super::tests::*;
 use super::*;
 use std::fs;
 use tempfile::TempDir;
 
-/// What the directories of a server hold in the end.
+/// All transactions of a server.
 type Content = Vec<(Zxid, u64)>;
 
-/// A server with directories of these names below `dir`, and what it has written.
+/// Writes a history to these subdirectories of `dir`. Returns their layout and the transactions.
 fn server(dir: &TempDir, data: &str, logs: &str) -> (Layout, Content) {
     let layout = at(dir, data, logs);
     let mut script = Script::new();
@@ -33,7 +33,7 @@ fn at(dir: &TempDir, data: &str, logs: &str) -> Layout {
     }
 }
 
-/// The files of a directory whose names begin so, to another one.
+/// Moves the files whose names have one of the prefixes `starts`.
 fn move_files(from: &Path, to: &Path, starts: &[&str]) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -45,18 +45,18 @@ fn move_files(from: &Path, to: &Path, starts: &[&str]) {
     }
 }
 
-/// A start that is refused, with these words in what it says; and a look at the directory says the same.
-fn refused(layout: &Layout, words: &[&str]) {
+/// Asserts that recovery and `fsck` fail with the same error, which contains all of `text`.
+fn rejected(layout: &Layout, text: &[&str]) {
     for dir in [layout.snapshots(), layout.logs()] {
         fs::create_dir_all(dir).unwrap();
     }
-    let looked = pairing::examine(layout).unwrap_err().to_string();
+    let checked = pairing::examine(layout).unwrap_err().to_string();
     let error = match open(layout) {
-        Err(error @ StorageError::Apart { .. }) => error.to_string(),
+        Err(error @ StorageError::DirectoryMismatch { .. }) => error.to_string(),
         other => panic!("{:?}", other.map(|found| all(&found.storage().history))),
     };
-    assert_eq!(looked, error);
-    for word in words {
+    assert_eq!(checked, error);
+    for word in text {
         assert!(error.contains(word), "{word}: {error}");
     }
 }
@@ -69,29 +69,33 @@ fn starts(layout: &Layout, content: &Content) {
 }
 
 #[test]
-fn a_log_directory_that_is_added_taken_away_swapped_or_another_one_is_refused_with_the_mend() {
+fn mismatched_log_directory_is_rejected_with_a_hint() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "data");
-    refused(
+    rejected(
         &at(&dir, "data", "logs"),
-        &["dataDir holds logs", "move the files log.*", "dataLogDir"],
+        &[
+            "dataDir contains logs",
+            "move the files log.*",
+            "dataLogDir",
+        ],
     );
     starts(&layout, &content);
 
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
-    refused(&at(&dir, "logs", "data"), &["swap dataDir and dataLogDir"]);
+    rejected(&at(&dir, "logs", "data"), &["swap dataDir and dataLogDir"]);
     let home = layout.logs().display().to_string();
-    refused(&at(&dir, "data", "data"), &["set dataLogDir", &home]);
-    refused(&at(&dir, "data", "others"), &["set dataLogDir", &home]);
+    rejected(&at(&dir, "data", "data"), &["set dataLogDir", &home]);
+    rejected(&at(&dir, "data", "others"), &["set dataLogDir", &home]);
     let (_, _) = server(&dir, "data2", "logs2");
-    refused(&at(&dir, "data", "logs2"), &["are not those", &home]);
-    refused(&at(&dir, "new", "logs2"), &["logs of another dataDir"]);
+    rejected(&at(&dir, "data", "logs2"), &["do not belong to", &home]);
+    rejected(&at(&dir, "new", "logs2"), &["logs of another dataDir"]);
     starts(&layout, &content);
 }
 
 #[test]
-fn an_operator_may_move_both_directories_or_the_logs_with_their_mark() {
+fn directories_and_logs_can_be_moved_with_their_markers() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
     fs::create_dir(dir.path().join("disk")).unwrap();
@@ -101,23 +105,23 @@ fn an_operator_may_move_both_directories_or_the_logs_with_their_mark() {
     }
     let moved = at(&dir, "disk/data", "disk/logs");
     starts(&moved, &content);
-    // The next error names the new place.
+    // The next error mentions the new path.
     let home = moved.logs().display().to_string();
-    refused(&at(&dir, "disk/data", "others"), &[&home]);
+    rejected(&at(&dir, "disk/data", "others"), &[&home]);
 
     let single = at(&dir, "disk/data", "disk/data");
     move_files(&moved.logs(), &single.logs(), &["log.", "keepright.logs"]);
     starts(&single, &content);
     let split = at(&dir, "disk/data", "disk/more");
     move_files(&single.logs(), &split.logs(), &["log."]);
-    refused(&split, &["move the files log.* and keepright.logs"]);
+    rejected(&split, &["move the files log.* and keepright.logs"]);
     move_files(&single.logs(), &split.logs(), &["keepright.logs"]);
     starts(&split, &content);
     drop(layout);
 }
 
 #[test]
-fn a_directory_without_marks_is_taken_over_by_zookeepers_rule() {
+fn directory_without_markers_is_checked_by_zookeepers_rule() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
     let forget = || {
@@ -125,20 +129,20 @@ fn a_directory_without_marks_is_taken_over_by_zookeepers_rule() {
         fs::remove_file(layout.logs().join("keepright.logs")).unwrap();
     };
     forget();
-    refused(&at(&dir, "logs", "data"), &["swap"]);
+    rejected(&at(&dir, "logs", "data"), &["swap"]);
     starts(&layout, &content);
-    // One log that stayed behind.
+    // One log was left behind in dataDir.
     forget();
     fs::write(layout.snapshots().join("log.1"), b"").unwrap();
-    refused(&layout, &["dataDir holds logs"]);
+    rejected(&layout, &["dataDir contains logs"]);
 }
 
 #[test]
-fn a_server_that_is_to_learn_anew_needs_both_directories_away() {
+fn resynchronizing_requires_emptying_both_directories() {
     let dir = scratch();
     let (layout, _) = server(&dir, "data", "logs");
     fs::remove_dir_all(layout.snapshots()).unwrap();
-    refused(&layout, &["move", "logs", "as well"]);
+    rejected(&layout, &["move", "logs", "as well"]);
     for (_, path) in layout.list_logs().unwrap() {
         fs::remove_file(path).unwrap();
     }
@@ -146,14 +150,14 @@ fn a_server_that_is_to_learn_anew_needs_both_directories_away() {
 }
 
 #[test]
-fn a_mark_that_was_being_made_is_made_again() {
+fn interrupted_pairing_is_completed() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
     let mark = layout.snapshots().join("keepright.snapshots");
     let text = fs::read_to_string(&mark).unwrap();
     let line = text.lines().next().unwrap().replace("joined", "joining");
     for with_logs in [true, false] {
-        fs::write(&mark, sealed::seal(&line)).unwrap();
+        fs::write(&mark, checksummed::with_checksum(&line)).unwrap();
         if !with_logs {
             fs::remove_file(layout.logs().join("keepright.logs")).unwrap();
         }
@@ -163,7 +167,7 @@ fn a_mark_that_was_being_made_is_made_again() {
 }
 
 #[test]
-fn missing_directories_are_told_to_who_forbids_to_make_them() {
+fn must_exist_reports_each_missing_directory() {
     let dir = scratch();
     let layout = layout(&dir);
     for missing in [layout.logs(), layout.snapshots()] {
@@ -178,18 +182,17 @@ fn missing_directories_are_told_to_who_forbids_to_make_them() {
 }
 
 #[test]
-fn a_mark_beside_the_logs_that_is_no_name_is_refused_at_the_first_start_and_not_only_at_the_second()
-{
+fn invalid_log_marker_is_rejected_on_every_startup() {
     let dir = scratch();
     let layout = at(&dir, "data", "data");
     fs::create_dir_all(layout.logs()).unwrap();
     let mark = layout.logs().join("keepright.logs");
-    fs::write(&mark, sealed::seal("two words")).unwrap();
+    fs::write(&mark, checksummed::with_checksum("two words")).unwrap();
     for _ in 0..2 {
-        let refused = open(&layout).map(drop);
+        let rejected = open(&layout).map(drop);
         assert!(
-            matches!(&refused, Err(StorageError::Damaged { file, .. }) if *file == mark),
-            "{refused:?}"
+            matches!(&rejected, Err(StorageError::Corrupt { file, .. }) if *file == mark),
+            "{rejected:?}"
         );
     }
 }

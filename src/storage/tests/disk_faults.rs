@@ -1,10 +1,9 @@
-//! Whatever call of the disk fails or is torn, and wherever the power is cut: a restart finds what was
-//! reported. And every changed byte is found.
+//! Fault injection tests. After any failed call, torn write or power loss, recovery must find every
+//! reported save. It must also detect every corrupt byte.
 
-use super::disk::Disk;
-use super::faults::{Fault, Faults, Plan};
-use super::tests::*;
 use super::*;
+use crate::disk::Disk;
+use crate::faults::{Fault, Faults, Plan};
 use proptest::prelude::*;
 use std::fs;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use tempfile::TempDir;
 use types::Epoch;
 use zab::{Mutant, torn};
 
-/// Numbers that follow from a seed.
+/// Returns a deterministic generator of numbers below a given bound.
 fn choices(seed: u64) -> impl FnMut(usize) -> usize {
     let mut state = seed;
     move |below| {
@@ -23,7 +22,7 @@ fn choices(seed: u64) -> impl FnMut(usize) -> usize {
     }
 }
 
-/// A server on a disk with faults, and everything that it reported.
+/// A store on a faulty disk, and the number of saves that it reported as durable.
 struct Run {
     dir: TempDir,
     faults: Arc<Faults>,
@@ -32,7 +31,7 @@ struct Run {
 }
 
 impl Run {
-    /// Starts on an empty directory and writes the saves, as far as it comes.
+    /// Opens an empty directory and writes the saves until the first failure.
     fn new(plan: Plan, saves: &[Storage<Numbers>], batch: usize) -> Self {
         let dir = scratch();
         let faults = Arc::new(Faults::new(dir.path(), plan));
@@ -55,7 +54,7 @@ impl Run {
         DataDir::open_on(layout(&self.dir), Plain, disk)
     }
 
-    /// What may be left after a power cut.
+    /// Returns one possible state of the directory after a power loss.
     fn power_cut(&self, seed: u64, holes: bool) -> TempDir {
         let left = scratch();
         self.faults
@@ -63,7 +62,8 @@ impl Run {
         left
     }
 
-    /// Whether a restart may find this: a save that was reported or a later one, or what lies between two.
+    /// Returns whether recovery may find this state: the last reported save, a later save, or an
+    /// intermediate state between two of them.
     fn explains(&self, found: &Storage<Numbers>) -> bool {
         let mut steps = vec![Script::new().storage];
         steps.extend_from_slice(&self.saves);
@@ -78,7 +78,7 @@ impl Run {
             .any(|storage| is_found(found, &storage))
     }
 
-    /// Cuts the power and starts again. `Err` says what is wrong.
+    /// Simulates a power loss and checks the recovered state.
     fn check_power_cut(&self, seed: u64, holes: bool) -> Result<(), String> {
         let left = self.power_cut(seed, holes);
         match open(&layout(&left)) {
@@ -92,8 +92,8 @@ impl Run {
         }
     }
 
-    /// Starts again as after kill -9, on what the operating system knows; goes on; and then the power is
-    /// cut: what the second start found and was told may not be lost either.
+    /// Simulates a restart after `kill -9`, which keeps the page cache, followed by more writes and
+    /// a power loss. Neither the recovered state nor the new saves may be lost.
     fn check_restart(&mut self, seed: u64) -> Result<(), String> {
         self.faults.arm(Plan::None);
         let mut opened = self.open().map_err(|error| error.to_string())?;
@@ -112,13 +112,13 @@ impl Run {
         self.check_power_cut(seed, false)?;
         self.reported += write(&mut opened.store, &self.saves[1..], 1);
         if self.reported != 2 {
-            return Err("the second start cannot write".to_owned());
+            return Err("cannot write after the restart".to_owned());
         }
         self.check_power_cut(seed, false)
     }
 }
 
-/// Something of everything that a server does to its storage.
+/// Returns saves that cover every kind of storage operation.
 fn everything() -> Vec<Storage<Numbers>> {
     script(&[
         Op::Append(3),
@@ -144,7 +144,7 @@ const FAULTS: [Fault; 5] = [
 ];
 
 #[test]
-fn whatever_call_fails_and_however_a_restart_finds_what_was_reported() {
+fn reported_saves_survive_any_failure_of_any_call() {
     let saves = everything();
     let all = Run::new(Plan::None, &saves, 1);
     assert_eq!(all.reported, saves.len());
@@ -167,9 +167,10 @@ fn whatever_call_fails_and_however_a_restart_finds_what_was_reported() {
     }
 }
 
-/// A log that is long enough to have zeros in advance, and flushes of many sectors: before a truncation, and after it.
+/// The log is long enough to be preallocated, and its flushes span many sectors, both before and
+/// after a truncation.
 #[test]
-fn whichever_sectors_of_a_flush_are_written_a_restart_finds_what_was_reported() {
+fn reported_saves_survive_the_loss_of_any_unflushed_sectors() {
     let saves = script(&[
         Op::Append(120),
         Op::Append(60),
@@ -189,11 +190,11 @@ fn whichever_sectors_of_a_flush_are_written_a_restart_finds_what_was_reported() 
     }
 }
 
-/// The start finds all of the log, and nothing of it is durable until it is written anew.
+/// Recovery reads the whole log from the page cache. It is durable only after recovery rewrites it.
 #[test]
-fn a_start_after_a_kill_may_lose_the_power_and_any_sector_of_the_last_write() {
+fn power_loss_during_recovery_from_a_kill_loses_no_reported_save() {
     let saves = script(&[Op::Append(1), Op::Append(100)]);
-    // The last two calls flush the log, and note that.
+    // The last two calls flush the log and write the flush marker.
     let flush = Run::new(Plan::None, &saves, 1).faults.calls() - 2;
     for at in 0..20 {
         let run = Run::new(Plan::Last(flush, Fault::Fails), &saves, 1);
@@ -205,9 +206,9 @@ fn a_start_after_a_kill_may_lose_the_power_and_any_sector_of_the_last_write() {
     }
 }
 
-/// Each step finds transactions before it that are not flushed yet.
+/// Each step is preceded by transactions that are not yet flushed.
 #[test]
-fn saves_that_share_a_flush_become_durable_in_their_order() {
+fn saves_that_share_a_flush_become_durable_in_order() {
     let mut saves = script(&[
         Op::Append(2),
         Op::AcceptEpoch,
@@ -233,15 +234,15 @@ fn saves_that_share_a_flush_become_durable_in_their_order() {
 }
 
 #[test]
-fn a_log_is_torn_at_every_byte_of_what_is_not_flushed() {
+fn unflushed_write_may_be_torn_at_any_byte() {
     let saves = script(&[Op::Append(2), Op::Append(3)]);
     let calls = Run::new(Plan::None, &saves, 1).faults.calls();
     for at in 0..calls {
-        // The write of the second save is 3 records of 29 bytes.
+        // The second save writes 3 records of 29 bytes.
         for torn in 0..=87 {
             let run = Run::new(Plan::Last(at, Fault::Torn(torn)), &saves, 1);
             run.check_power_cut(at as u64, false).unwrap();
-            // All of it is there, as after kill -9.
+            // Also recover with all written bytes present, as after `kill -9`.
             let found = open(&layout(&run.dir)).unwrap();
             assert!(run.explains(found.storage()));
         }
@@ -249,18 +250,18 @@ fn a_log_is_torn_at_every_byte_of_what_is_not_flushed() {
 }
 
 #[test]
-fn a_full_disk_ends_the_reports_and_a_restart_with_more_room_finds_all_of_them() {
+fn full_disk_stops_reports_and_loses_no_reported_save() {
     let saves = everything();
     let mut ended = 0;
-    for room in 0.. {
-        let mut run = Run::new(Plan::Full(room), &saves, 1);
+    for capacity in 0.. {
+        let mut run = Run::new(Plan::Full(capacity), &saves, 1);
         if run.reported < saves.len() {
             ended += 1;
         }
         let full = run.faults.is_hit();
-        run.check_power_cut(room as u64, false).unwrap();
-        run.check_restart(room as u64)
-            .unwrap_or_else(|problem| panic!("room for {room}: {problem}"));
+        run.check_power_cut(capacity as u64, false).unwrap();
+        run.check_restart(capacity as u64)
+            .unwrap_or_else(|problem| panic!("capacity {capacity}: {problem}"));
         if !full {
             break;
         }
@@ -269,7 +270,7 @@ fn a_full_disk_ends_the_reports_and_a_restart_with_more_room_finds_all_of_them()
 }
 
 #[test]
-fn a_full_disk_is_named_in_the_error_that_stops_the_server() {
+fn full_disk_error_names_the_file_and_the_fix() {
     let dir = scratch();
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     let mut opened = open(&layout(&dir)).unwrap();
@@ -280,15 +281,15 @@ fn a_full_disk_is_named_in_the_error_that_stops_the_server() {
     assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
     writer.save(saves[1].clone());
     let Ok(LogEvent::Failed(error)) = events.recv() else {
-        panic!("nothing failed");
+        panic!("expected a disk failure");
     };
     let error = error.to_string();
     assert!(error.contains("log.100000001"), "{error}");
-    assert!(error.contains("make room"), "{error}");
+    assert!(error.contains("free some disk space"), "{error}");
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_written_leaves_no_file_behind_and_the_server_goes_on() {
+fn failed_snapshot_leaves_no_file_and_is_not_fatal() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut opened = open(&layout).unwrap();
@@ -311,7 +312,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 200 } else { 2000 }))]
 
     #[test]
-    fn any_fault_in_any_run_and_any_power_cut_loses_nothing_that_was_reported(
+    fn random_faults_and_power_losses_lose_no_reported_save(
         ops in prop::collection::vec(op(), 1..12),
         batch in 1..4usize,
         at in any::<prop::sample::Index>(),
@@ -332,7 +333,8 @@ proptest! {
     }
 }
 
-/// Each byte with each of its bits changed, and with all of them.
+/// Calls `check` for each byte with each single bit flipped, with all bits flipped, and set to
+/// zero.
 fn each_change(bytes: &[u8], mut check: impl FnMut(usize, &[u8])) {
     for at in 0..bytes.len() {
         for change in [1, 2, 4, 8, 16, 32, 64, 128, 0xff, bytes[at]] {
@@ -346,7 +348,7 @@ fn each_change(bytes: &[u8], mut check: impl FnMut(usize, &[u8])) {
 }
 
 #[test]
-fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
+fn corrupt_byte_in_any_file_is_detected_and_never_served() {
     for compression in [Compression::None, Compression::Gzip, Compression::Snappy] {
         let dir = scratch();
         let layout = Layout {
@@ -365,7 +367,7 @@ fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
         let mut opened = open(&layout).unwrap();
         assert_eq!(write(&mut opened.store, &saves, 1), saves.len());
         drop(opened);
-        // Whatever a start rewrites, it writes the same bytes.
+        // Run recovery once. Later recoveries rewrite files with identical bytes.
         drop(open(&layout).unwrap());
         let mut files = Vec::new();
         for dir in [layout.snapshots(), layout.logs()] {
@@ -373,7 +375,7 @@ fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
                 files.push(entry.unwrap().path());
             }
         }
-        // That one holds nothing that is served.
+        // The flush marker contains no data that is served.
         files.retain(|file| *file != layout.flushed());
         assert_eq!(files.len(), 10, "{files:?}");
         let expected = all(&saves[4].history);
@@ -389,15 +391,15 @@ fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
                         assert!(!name.starts_with("log.") || error.contains("at offset"));
                     }
                     Ok(found) => {
-                        let found = (found.notes().join("\n"), all(&found.storage().history));
+                        let found = (found.warnings().join("\n"), all(&found.storage().history));
                         assert_eq!(found.1, expected, "{name}, {at}");
-                        // A newer snapshot makes the empty one superfluous; the log reaches the newer
-                        // one; and a gzip file has bits that say nothing.
-                        let told = found.0.contains(&name);
+                        // Only a corrupt snapshot is tolerated: the empty one is unused, the log
+                        // covers the newer one, and a gzip file has some bits without meaning.
+                        let reported = found.0.contains(&name);
                         let unused = name.starts_with("snapshot.0");
                         let idle = compression == Compression::Gzip;
                         assert!(name.starts_with("snapshot."), "{name}, {at}");
-                        assert!(told || unused || idle, "{name}, {at}: {}", found.0);
+                        assert!(reported || unused || idle, "{name}, {at}: {}", found.0);
                     }
                 }
                 fs::write(&file, &bytes).unwrap();
@@ -407,7 +409,7 @@ fn a_changed_byte_at_any_place_of_any_file_is_found_and_never_served() {
 }
 
 #[test]
-fn a_changed_byte_of_a_preallocated_log_is_found() {
+fn corrupt_byte_in_a_preallocated_log_is_detected() {
     let dir = scratch();
     let layout = layout(&dir);
     let (path, _) = one_log(&layout, 3);
@@ -419,14 +421,14 @@ fn a_changed_byte_of_a_preallocated_log_is_found() {
         fs::write(&path, changed).unwrap();
         match open(&layout) {
             Err(error) => assert!(error.to_string().contains("at offset"), "{error}"),
-            // As if a record had been begun, of which there was nothing more; or as if ZooKeeper had ended between
-            // a record and its end mark: it takes two changed bits to look so.
+            // These changes look like a torn write: either the start of a new record, or a crash of
+            // ZooKeeper just before an end marker. The latter needs two changed bits.
             Ok(found) => {
                 let unmarked = at == end - 1 && changed[at] == 0;
                 assert!(unmarked || (end..end + 12).contains(&at), "at {at}");
-                let sound = 3 - usize::from(unmarked);
-                assert_eq!(all(&found.storage().history).len(), sound);
-                assert_eq!(found.notes().len(), 1);
+                let valid = 3 - usize::from(unmarked);
+                assert_eq!(all(&found.storage().history).len(), valid);
+                assert_eq!(found.warnings().len(), 1);
                 cut += 1;
             }
         }
@@ -449,11 +451,15 @@ fn a_large_file_is_flushed_while_it_is_written() {
         faults.calls()
     };
     let more = calls(20) - calls(2);
-    assert_eq!(more, 18 + 18, "18 calls write, and as many flush 1 MB each");
+    assert_eq!(
+        more,
+        18 + 18,
+        "expected 18 writes and 18 flushes of 1 MB each"
+    );
 }
 
 #[test]
-fn a_large_file_is_removed_by_pieces_and_found_whole_or_not_at_all() {
+fn large_file_is_removed_in_steps_and_never_recovered_partially() {
     let length = 9 << 20;
     let mut counts = Vec::new();
     for last in 0.. {
@@ -478,6 +484,6 @@ fn a_large_file_is_removed_by_pieces_and_found_whole_or_not_at_all() {
         }
         counts.push(faults.calls());
     }
-    // It gets another name, is cut twice, and goes; each change of a name is flushed.
+    // The calls are one rename, two truncations, one removal and two directory flushes.
     assert_eq!(counts.len(), 6);
 }

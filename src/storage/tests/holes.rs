@@ -1,20 +1,20 @@
-//! A sector of zeros in a log: what a power cut leaves is cut, and what was flushed is missed.
+//! Tests of zeroed sectors (holes) in a log. Recovery truncates a hole in unflushed data, and
+//! reports a hole in flushed data as corruption.
 
-use super::faults::{Faults, Plan};
-use super::format::SECTOR;
-use super::tests::*;
 use super::*;
+use crate::faults::{Faults, Plan};
+use crate::format::SECTOR_BYTES;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use types::Epoch;
 
-/// The bytes of the header, and of a record.
+/// The sizes of the file header and of one record, in bytes.
 const START: usize = 16;
 const RECORD: usize = 29;
 
-/// A log of 300 transactions. Its server has reported 200 of them, and was killed when it had written the others.
+/// Creates a log of 300 transactions whose server was killed after it had reported only 200.
 fn interrupted() -> (TempDir, Layout, PathBuf) {
     let dir = scratch();
     let layout = layout(&dir);
@@ -35,24 +35,26 @@ fn change(file: &Path, how: impl FnOnce(&mut [u8])) {
 }
 
 fn wipe(log: &Path, sector: usize) {
-    change(log, |bytes| bytes[sector * SECTOR..][..SECTOR].fill(0));
+    change(log, |bytes| {
+        bytes[sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0)
+    });
 }
 
-/// How many transactions a start finds, or at which offset it finds damage.
+/// Runs recovery. Returns the number of transactions, or the offset of the corruption.
 fn start(layout: &Layout) -> Result<usize, u64> {
     match open(layout) {
         Ok(found) => Ok(all(&found.storage().history).len()),
-        Err(StorageError::Damaged { offset, .. }) => Err(offset),
+        Err(StorageError::Corrupt { offset, .. }) => Err(offset),
         Err(other) => panic!("{other}"),
     }
 }
 
 #[test]
-fn a_hole_is_cut_where_nothing_was_flushed_and_stops_the_start_anywhere_else() {
-    for sector in 1..(START + 300 * RECORD) / SECTOR {
+fn hole_is_truncated_only_after_the_flush_marker() {
+    for sector in 1..(START + 300 * RECORD) / SECTOR_BYTES {
         let (_dir, layout, log) = interrupted();
         wipe(&log, sector);
-        let whole = (sector * SECTOR - START) / RECORD;
+        let whole = (sector * SECTOR_BYTES - START) / RECORD;
         let expected = match whole {
             200.. => Ok(whole),
             _ => Err((START + whole * RECORD) as u64),
@@ -62,18 +64,18 @@ fn a_hole_is_cut_where_nothing_was_flushed_and_stops_the_start_anywhere_else() {
 }
 
 #[test]
-fn a_first_sector_that_was_flushed_is_missed() {
+fn hole_in_a_flushed_first_sector_is_corruption() {
     let (_dir, layout, log) = interrupted();
     wipe(&log, 0);
     assert_eq!(start(&layout), Err(0));
 }
 
 #[test]
-fn a_changed_bit_is_no_hole_even_where_nothing_was_flushed() {
+fn flipped_bit_in_unflushed_data_is_not_a_hole() {
     let (_dir, layout, log) = interrupted();
-    let sound = fs::read(&log).unwrap();
+    let valid = fs::read(&log).unwrap();
     for at in START + 200 * RECORD..START + 300 * RECORD {
-        fs::write(&log, &sound).unwrap();
+        fs::write(&log, &valid).unwrap();
         change(&log, |bytes| bytes[at] ^= 0x80);
         let record = at - (at - START) % RECORD;
         assert_eq!(start(&layout), Err(record as u64), "at {at}");
@@ -81,9 +83,9 @@ fn a_changed_bit_is_no_hole_even_where_nothing_was_flushed() {
 }
 
 #[test]
-fn a_log_that_another_program_may_have_written_has_no_holes() {
+fn hole_after_a_clean_shutdown_is_corruption() {
     let (_dir, layout, log) = interrupted();
-    // It goes on after an orderly end.
+    // Another program appends to the log after a clean shutdown.
     let whole = fs::read(&log).unwrap();
     fs::write(&log, &whole[..START + 200 * RECORD]).unwrap();
     drop(LogWriter::spawn(open(&layout).unwrap(), |_| {}).unwrap());
@@ -93,7 +95,7 @@ fn a_log_that_another_program_may_have_written_has_no_holes() {
 }
 
 #[test]
-fn a_note_that_cannot_be_read_leaves_what_is_known_to_have_been_reached() {
+fn unreadable_flush_marker_falls_back_to_the_high_water_mark() {
     for (sector, starts) in [(0, false), (14, true)] {
         let (_dir, layout, log) = interrupted();
         change(&layout.flushed(), |bytes| bytes[3] ^= 1);
@@ -102,7 +104,7 @@ fn a_note_that_cannot_be_read_leaves_what_is_known_to_have_been_reached() {
     }
 }
 
-/// An open directory on a disk that keeps account.
+/// Opens a directory on a disk that tracks which changes are durable.
 fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
     let mut opened = open(&layout(dir)).unwrap();
     let faults = Arc::new(Faults::new(dir.path(), Plan::None));
@@ -110,7 +112,7 @@ fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
     (opened, faults)
 }
 
-/// How many transactions are known to be flushed after a power cut that leaves nothing else.
+/// Returns the flush marker's transaction count after a power loss that drops all unflushed data.
 fn known_after_power_cut(faults: &Faults) -> Option<u32> {
     let left = scratch();
     faults.power_cut(&mut |_| 0, false, left.path());
@@ -118,19 +120,19 @@ fn known_after_power_cut(faults: &Faults) -> Option<u32> {
 }
 
 #[test]
-fn the_note_goes_back_durably_with_a_truncation() {
+fn truncation_lowers_the_flush_marker_durably() {
     let dir = scratch();
     let (mut opened, faults) = watched(&dir);
     let saves = script(&[Op::Append(1), Op::Append(8), Op::TruncateAndAppend(5, 0)]);
     write(&mut opened.store, &saves[..2], 1);
-    opened.store.note_flushed().unwrap();
+    opened.store.sync_flush_marker().unwrap();
     assert_eq!(known_after_power_cut(&faults), Some(9));
     write(&mut opened.store, &saves[2..], 1);
     assert_eq!(known_after_power_cut(&faults), Some(5));
 }
 
 #[test]
-fn the_note_becomes_durable_though_saves_never_pause_for_a_second() {
+fn flush_marker_becomes_durable_under_continuous_load() {
     let dir = scratch();
     let (opened, faults) = watched(&dir);
     let (report, events) = std::sync::mpsc::channel();
@@ -144,7 +146,7 @@ fn the_note_becomes_durable_though_saves_never_pause_for_a_second() {
 }
 
 #[test]
-fn most_flushes_of_a_log_leave_its_length_as_it_is() {
+fn most_flushes_do_not_change_the_length_of_the_log() {
     let dir = scratch();
     let layout = layout(&dir);
     let (mut opened, mut script) = (open(&layout).unwrap(), Script::new());

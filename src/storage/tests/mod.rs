@@ -1,22 +1,39 @@
-//! What the data directory keeps, whatever is interrupted or damaged.
+//! Shared test helpers, and tests of what a data directory retains after interruption or
+//! corruption.
 
-use super::faults::{Fault, Faults, Plan};
-use super::snapshots::write_and_purge;
-use super::store::Store;
-use super::*;
+mod concurrent_reads;
+mod digests;
+mod disk_faults;
+mod handmade_directories;
+mod holes;
+mod moved_files;
+mod paired_directories;
+mod startup;
+mod stored_files;
+mod threads;
+mod zookeeper_files;
+
+use crate::faults::{Fault, Faults, Plan};
+use crate::snapshots::write_and_purge;
+use crate::store::Store;
+use crate::*;
 use proptest::prelude::*;
 use std::fs;
+use std::io;
 use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
+use types::Zxid;
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId};
+use zab::{DiskState, Payload, Storage};
 use zab::{Entry, EpochRecord, History, Snapshot};
 
-/// A payload whose state is the list of everything that happened: nothing can be lost unseen.
+/// A payload whose state lists every transaction, so that any loss is visible.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Numbers;
+pub(crate) struct Numbers;
 
 impl Payload for Numbers {
     type Txn = u64;
@@ -24,7 +41,7 @@ impl Payload for Numbers {
 }
 
 #[derive(Clone)]
-pub(super) struct Plain;
+pub(crate) struct Plain;
 
 impl Codec<Numbers> for Plain {
     fn encode_entry(&self, entry: &Entry<u64>, bytes: &mut Vec<u8>) {
@@ -32,11 +49,16 @@ impl Codec<Numbers> for Plain {
         bytes.extend(entry.txn.to_be_bytes());
     }
 
-    fn decode_entry(&self, bytes: &[u8]) -> Result<Entry<u64>, String> {
-        let (zxid, txn) = bytes.split_at_checked(8).ok_or("short")?;
+    fn decode_entry(&self, mut bytes: &[u8]) -> io::Result<Entry<u64>> {
+        let (mut zxid, mut txn) = ([0; 8], [0; 8]);
+        bytes.read_exact(&mut zxid)?;
+        bytes.read_exact(&mut txn)?;
+        if !bytes.is_empty() {
+            return Err(io::Error::other("trailing bytes"));
+        }
         Ok(Entry {
-            zxid: Zxid(u64::from_be_bytes(zxid.try_into().map_err(|_| "short")?)),
-            txn: u64::from_be_bytes(txn.try_into().map_err(|_| "short")?),
+            zxid: Zxid(u64::from_be_bytes(zxid)),
+            txn: u64::from_be_bytes(txn),
         })
     }
 
@@ -50,29 +72,29 @@ impl Codec<Numbers> for Plain {
         writer.write_all(&bytes)
     }
 
-    fn read_snapshot(&self, _: Zxid, reader: &mut dyn Read) -> Result<Vector<(Zxid, u64)>, String> {
-        let mut bytes = Vec::new();
-        reader
-            .read_to_end(&mut bytes)
-            .map_err(|error| error.to_string())?;
-        let (checksum, bytes) = bytes.split_at_checked(4).ok_or("short")?;
-        if checksum != simd_adler32::adler32(&bytes).to_be_bytes() {
-            return Err("wrong checksum".to_owned());
+    fn read_snapshot(&self, _: Zxid, reader: &mut dyn Read) -> io::Result<Vector<(Zxid, u64)>> {
+        let (mut checksum, mut bytes) = ([0; 4], Vec::new());
+        reader.read_exact(&mut checksum)?;
+        reader.read_to_end(&mut bytes)?;
+        if checksum != simd_adler32::adler32(&&bytes[..]).to_be_bytes() {
+            return Err(io::Error::other("wrong checksum"));
         }
-        postcard::from_bytes(bytes).map_err(|error| error.to_string())
+        postcard::from_bytes(&bytes).map_err(io::Error::other)
     }
 }
 
-/// A directory for a test: in memory if there is such a place and `TMPDIR` names no other, because these tests flush a lot.
-pub(super) fn scratch() -> TempDir {
+/// Creates a temporary directory. These tests flush often, so it is in `/dev/shm` unless `TMPDIR`
+/// is set.
+pub(crate) fn scratch() -> TempDir {
     let disk_state = Path::new("/dev/shm");
-    match disk_state.is_dir() && std::env::var_os("TMPDIR").is_none() {
-        true => tempfile::tempdir_in(disk_state).unwrap(),
-        false => tempfile::tempdir().unwrap(),
+    if disk_state.is_dir() && std::env::var_os("TMPDIR").is_none() {
+        tempfile::tempdir_in(disk_state).unwrap()
+    } else {
+        tempfile::tempdir().unwrap()
     }
 }
 
-pub(super) fn layout(dir: &TempDir) -> Layout {
+pub(crate) fn layout(dir: &TempDir) -> Layout {
     Layout {
         data_dir: dir.path().join("data"),
         log_dir: dir.path().join("logs"),
@@ -82,12 +104,12 @@ pub(super) fn layout(dir: &TempDir) -> Layout {
     }
 }
 
-pub(super) fn open(layout: &Layout) -> Result<DataDir<Numbers, Plain>, StorageError> {
+pub(crate) fn open(layout: &Layout) -> Result<DataDir<Numbers, Plain>, StorageError> {
     DataDir::open(layout.clone(), Plain)
 }
 
-/// Everything that a history says happened.
-pub(super) fn all(history: &History<Numbers>) -> Vec<(Zxid, u64)> {
+/// Returns all transactions of a history, including those in its snapshot.
+pub(crate) fn all(history: &History<Numbers>) -> Vec<(Zxid, u64)> {
     let snapshot = history.snapshot();
     let after = history
         .after(snapshot.zxid)
@@ -95,7 +117,7 @@ pub(super) fn all(history: &History<Numbers>) -> Vec<(Zxid, u64)> {
     snapshot.state.iter().copied().chain(after).collect()
 }
 
-pub(super) fn snapshot_at(history: &History<Numbers>, zxid: Zxid) -> Snapshot<Vector<(Zxid, u64)>> {
+pub(crate) fn snapshot_at(history: &History<Numbers>, zxid: Zxid) -> Snapshot<Vector<(Zxid, u64)>> {
     let state = all(history)
         .into_iter()
         .filter(|(at, _)| *at <= zxid)
@@ -103,9 +125,9 @@ pub(super) fn snapshot_at(history: &History<Numbers>, zxid: Zxid) -> Snapshot<Ve
     Snapshot { zxid, state }
 }
 
-/// What a server might do to its storage in one step.
+/// One change that a server makes to its storage.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Op {
+pub(crate) enum Op {
     Append(u8),
     AcceptEpoch,
     AdoptEpoch,
@@ -114,7 +136,7 @@ pub(super) enum Op {
     Replace(u8, bool),
 }
 
-pub(super) fn op() -> impl Strategy<Value = Op> {
+pub(crate) fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         4 => (1..5u8).prop_map(Op::Append),
         1 => Just(Op::AcceptEpoch),
@@ -125,19 +147,19 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Makes saves out of operations. Transactions never share a zxid: what is removed is told from what
-/// takes its place.
-pub(super) struct Script {
-    pub(super) storage: Storage<Numbers>,
-    pub(super) epoch: Epoch,
-    pub(super) counter: u32,
-    pub(super) txn: u64,
+/// Turns operations into saves. No two transactions share a zxid, so a removed transaction is
+/// distinguishable from its replacement.
+pub(crate) struct Script {
+    pub(crate) storage: Storage<Numbers>,
+    pub(crate) epoch: Epoch,
+    pub(crate) counter: u32,
+    pub(crate) txn: u64,
 }
 
 impl Script {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
-            // As a new directory has it.
+            // This is the state of a new directory.
             storage: Storage {
                 disk_state: DiskState::New,
                 ..Storage::default()
@@ -153,9 +175,9 @@ impl Script {
         self.counter = 0;
     }
 
-    /// The epoch goes on from here, by name.
+    /// Records in the lineage that the script's epoch starts after `after`.
     fn begin(&mut self, after: Zxid) {
-        let term = EpochRecord {
+        let record = EpochRecord {
             epoch: self.epoch,
             id: EpochId {
                 leader: ServerId(1),
@@ -164,10 +186,10 @@ impl Script {
             after,
             voters: ServerSet::of(ServerId(1)),
         };
-        self.storage.lineage = self.storage.lineage.begin(term);
+        self.storage.lineage = self.storage.lineage.begin(record);
     }
 
-    /// Takes over the epoch that was accepted last.
+    /// Sets the current epoch to the accepted epoch.
     fn adopt(&mut self) {
         let (accepted, last) = (
             self.storage.accepted_epoch,
@@ -190,7 +212,7 @@ impl Script {
         }
     }
 
-    /// One of the zxids from the snapshot on.
+    /// Selects a zxid at or after the snapshot.
     fn pick(&self, at: u8) -> Zxid {
         let history = &self.storage.history;
         let snapshot = history.snapshot().zxid;
@@ -199,7 +221,7 @@ impl Script {
         zxids[usize::from(at) % zxids.len()]
     }
 
-    pub(super) fn step(&mut self, op: Op) -> Storage<Numbers> {
+    pub(crate) fn step(&mut self, op: Op) -> Storage<Numbers> {
         match op {
             Op::Append(count) => self.append(count),
             Op::AcceptEpoch => {
@@ -224,7 +246,8 @@ impl Script {
                 let end = self.storage.history.last_zxid();
                 self.next_epoch();
                 self.begin(end);
-                // The leader's history has at least one transaction more, which is only in its snapshot.
+                // The leader's history has at least one more transaction, which exists only in its
+                // snapshot.
                 let mut history = self.storage.history.clone();
                 self.txn += 1;
                 let zxid = Zxid::new(self.epoch, 1);
@@ -238,20 +261,20 @@ impl Script {
                 }
             }
         }
-        // No server has a transaction of an epoch that it has not promised.
+        // A server never has a transaction from an epoch that it has not accepted.
         let last = self.storage.history.last_zxid().epoch();
         self.storage.accepted_epoch = self.storage.accepted_epoch.max(last);
         self.storage.clone()
     }
 }
 
-pub(super) fn script(ops: &[Op]) -> Vec<Storage<Numbers>> {
+pub(crate) fn script(ops: &[Op]) -> Vec<Storage<Numbers>> {
     let mut script = Script::new();
     ops.iter().map(|op| script.step(*op)).collect()
 }
 
-/// Writes saves in batches as the log writer does. Returns how many were reported.
-pub(super) fn write(
+/// Writes saves in batches like the log writer. Returns how many were reported as durable.
+pub(crate) fn write(
     store: &mut Store<Numbers, Plain>,
     saves: &[Storage<Numbers>],
     batch: usize,
@@ -270,8 +293,8 @@ pub(super) fn write(
     reported
 }
 
-/// Whether a restart has found this storage. Which of its transactions the snapshot holds makes no difference.
-pub(super) fn is_found(found: &Storage<Numbers>, storage: &Storage<Numbers>) -> bool {
+/// Returns whether the recovered state equals `storage`, regardless of where the snapshot is.
+pub(crate) fn is_found(found: &Storage<Numbers>, storage: &Storage<Numbers>) -> bool {
     let rest = |storage: &Storage<Numbers>| Storage {
         history: History::default(),
         ..storage.clone()
@@ -298,8 +321,9 @@ proptest! {
     }
 }
 
-/// A log of `count` transactions in one file, each save with its length when it was reported.
-pub(super) fn one_log(layout: &Layout, count: u8) -> (PathBuf, Vec<(u64, usize)>) {
+/// Writes one log with `count` transactions. Returns its path and, for each save, the file length
+/// and the number of transactions.
+pub(crate) fn one_log(layout: &Layout, count: u8) -> (PathBuf, Vec<(u64, usize)>) {
     let mut opened = open(layout).unwrap();
     let mut script = Script::new();
     let path = layout.log(Zxid::new(Epoch(1), 1));
@@ -313,7 +337,7 @@ pub(super) fn one_log(layout: &Layout, count: u8) -> (PathBuf, Vec<(u64, usize)>
 }
 
 #[test]
-fn a_log_cut_at_any_byte_is_recovered_up_to_what_was_reported_before_the_cut() {
+fn log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record() {
     let dir = scratch();
     let layout = layout(&dir);
     let (path, lengths) = one_log(&layout, 6);
@@ -321,10 +345,11 @@ fn a_log_cut_at_any_byte_is_recovered_up_to_what_was_reported_before_the_cut() {
     for cut in 0..=bytes.len() {
         fs::write(&path, &bytes[..cut]).unwrap();
         if (cut as u64) < lengths[0].0 {
-            // The first one was noted to be durable: no power cut takes it.
+            // The high-water mark covers the first transaction, so a power loss cannot explain
+            // this.
             assert!(matches!(
                 open(&layout).err(),
-                Some(StorageError::EndMissing { .. })
+                Some(StorageError::MissingTail { .. })
             ));
             continue;
         }
@@ -349,7 +374,7 @@ fn a_preallocated_log_ends_at_its_zeros() {
     let file = fs::File::options().write(true).open(&path).unwrap();
     file.set_len(100_000).unwrap();
     let mut opened = open(&layout).unwrap();
-    assert_eq!(opened.notes(), [""; 0]);
+    assert_eq!(opened.warnings(), [""; 0]);
     assert_eq!(opened.storage().history.entries().len(), 3);
     let mut script = Script {
         storage: opened.storage().clone(),
@@ -367,15 +392,15 @@ fn a_preallocated_log_ends_at_its_zeros() {
 }
 
 #[test]
-fn a_flipped_bit_stops_the_start_with_the_offset_of_its_record() {
+fn flipped_bit_fails_recovery_with_the_offset_of_its_record() {
     let dir = scratch();
     let layout = layout(&dir);
     let (path, lengths) = one_log(&layout, 4);
     let bytes = fs::read(&path).unwrap();
     for flip in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[flip] ^= 0x10;
-        fs::write(&path, &damaged).unwrap();
+        let mut corrupt = bytes.clone();
+        corrupt[flip] ^= 0x10;
+        fs::write(&path, &corrupt).unwrap();
         let record = lengths
             .iter()
             .rev()
@@ -383,7 +408,7 @@ fn a_flipped_bit_stops_the_start_with_the_offset_of_its_record() {
             .find(|end| *end <= flip as u64);
         let expected = record.unwrap_or(if flip < 16 { 0 } else { 16 });
         match open(&layout).map(|found| all(&found.storage().history)) {
-            Err(StorageError::Damaged { file, offset, .. }) => {
+            Err(StorageError::Corrupt { file, offset, .. }) => {
                 assert_eq!((file, offset), (path.clone(), expected), "flip at {flip}");
             }
             other => panic!("flip at {flip}: {other:?}"),
@@ -400,16 +425,16 @@ fn a_torn_end_before_the_last_file_is_dropped_only_if_the_next_file_continues() 
         let save = script.step(Op::Append(2));
         write(&mut open(&layout).unwrap().store, &[save], 1);
     }
-    // ZooKeeper leaves what an interrupted write left, and goes on in another file.
+    // ZooKeeper keeps a torn tail and continues in a new file.
     let first = layout.log(Zxid::new(Epoch(1), 1));
     let bytes = fs::read(&first).unwrap();
     fs::write(&first, [&bytes[..], &[0, 0, 0, 0, 7, 7]].concat()).unwrap();
     let found = open(&layout).unwrap();
     assert_eq!(all(&found.storage().history), all(&script.storage.history));
     assert!(
-        found.notes()[0].contains("offset 74"),
+        found.warnings()[0].contains("offset 74"),
         "{:?}",
-        found.notes()
+        found.warnings()
     );
     drop(found);
     fs::write(&first, &bytes[..bytes.len() - 3]).unwrap();
@@ -420,12 +445,12 @@ fn a_torn_end_before_the_last_file_is_dropped_only_if_the_next_file_continues() 
 }
 
 #[test]
-fn a_missing_log_file_is_a_gap_and_not_silence() {
+fn missing_log_file_is_reported_as_a_gap() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut script = Script::new();
     for _ in 0..3 {
-        // Each start begins a new file.
+        // Each startup begins a new file.
         let save = script.step(Op::Append(2));
         write(&mut open(&layout).unwrap().store, &[save], 1);
     }
@@ -442,7 +467,7 @@ fn a_missing_log_file_is_a_gap_and_not_silence() {
 }
 
 #[test]
-fn an_unreadable_snapshot_is_passed_over_only_if_the_log_reaches_it() {
+fn unreadable_snapshot_is_skipped_only_if_the_log_covers_it() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut script = Script::new();
@@ -466,7 +491,7 @@ fn an_unreadable_snapshot_is_passed_over_only_if_the_log_reaches_it() {
 }
 
 #[test]
-fn old_snapshots_and_logs_go_when_newer_snapshots_are_durable() {
+fn old_snapshots_and_logs_are_purged_after_new_snapshots() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut opened = open(&layout).unwrap();
@@ -476,7 +501,7 @@ fn old_snapshots_and_logs_go_when_newer_snapshots_are_durable() {
         assert_eq!(write(&mut opened.store, &saves, 1), 2);
     }
     assert_eq!(layout.list_snapshots().unwrap().len(), 3);
-    // The log from the oldest of the three snapshots on.
+    // The logs from the oldest of the three snapshots on remain.
     let logs: Vec<u32> = layout
         .list_logs()
         .unwrap()
@@ -487,7 +512,7 @@ fn old_snapshots_and_logs_go_when_newer_snapshots_are_durable() {
     drop(opened);
     drop(open(&layout).unwrap());
     assert_eq!(layout.list_snapshots().unwrap().len(), 3);
-    // Even the oldest of the three is enough.
+    // The oldest of the three snapshots is sufficient for recovery.
     for zxid in [15, 18] {
         fs::write(layout.snapshot(Zxid::new(Epoch(1), zxid)), b"rubbish").unwrap();
     }
@@ -498,8 +523,8 @@ fn old_snapshots_and_logs_go_when_newer_snapshots_are_durable() {
 }
 
 #[test]
-fn a_replaced_history_does_not_come_back_even_if_it_was_longer() {
-    for fuse in 0..40 {
+fn replaced_history_is_never_recovered_even_if_it_was_longer() {
+    for failing_call in 0..40 {
         let dir = scratch();
         let layout = layout(&dir);
         let mut opened = open(&layout).unwrap();
@@ -512,24 +537,28 @@ fn a_replaced_history_does_not_come_back_even_if_it_was_longer() {
         };
         other.step(Op::Append(4));
         let replaced = other.step(Op::Compact(4, 0));
-        let faults = Arc::new(Faults::new(dir.path(), Plan::Last(fuse, Fault::Fails)));
+        let faults = Arc::new(Faults::new(
+            dir.path(),
+            Plan::Last(failing_call, Fault::Fails),
+        ));
         opened.store.disk.faults = Some(Arc::clone(&faults));
         let reported = write(&mut opened.store, std::slice::from_ref(&replaced), 1);
         drop(opened);
         let left = scratch();
-        faults.power_cut(&mut |below| fuse % below, false, left.path());
+        faults.power_cut(&mut |below| failing_call % below, false, left.path());
         let found = all(&open(&self::layout(&left)).unwrap().storage().history);
         let is_old = found == all(&saves[2].history);
         assert!(
             found == all(&replaced.history) || is_old && reported == 0,
-            "fuse {fuse}: {found:?}"
+            "fuse {failing_call}: {found:?}"
         );
     }
 }
 
-/// Its zxid may be above that of the snapshot that takes the history's place: the next start would take it for the newest.
+/// The old snapshot's zxid may exceed that of the replacement, so recovery would treat it as the
+/// newest.
 #[test]
-fn a_snapshot_of_a_history_that_is_replaced_is_not_written_any_more() {
+fn pending_snapshot_of_a_replaced_history_is_not_written() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut opened = open(&layout).unwrap();
@@ -549,7 +578,7 @@ fn a_snapshot_of_a_history_that_is_replaced_is_not_written_any_more() {
 }
 
 #[test]
-fn nothing_is_removed_while_a_snapshot_is_on_its_way() {
+fn truncation_waits_for_a_snapshot_in_flight() {
     let dir = scratch();
     let layout = layout(&dir);
     let (log, lengths) = one_log(&layout, 3);
@@ -562,9 +591,9 @@ fn nothing_is_removed_while_a_snapshot_is_on_its_way() {
     };
     let saves = [Op::Append(1), Op::TruncateAndAppend(1, 1)].map(|op| script.step(op));
     let mut lengths_then = Vec::new();
-    let settle = || lengths_then.push(fs::metadata(&log).unwrap().len());
+    let wait_for_snapshots = || lengths_then.push(fs::metadata(&log).unwrap().len());
     let saves = saves.into_iter().map(Save::from);
-    assert_eq!(opened.store.save_all(saves, settle).unwrap(), 2);
+    assert_eq!(opened.store.save_all(saves, wait_for_snapshots).unwrap(), 2);
     assert_eq!(lengths_then, [lengths[2].0]);
     assert!(fs::metadata(&log).unwrap().len() < lengths[2].0);
 }
@@ -585,7 +614,7 @@ fn a_second_server_on_a_directory_gets_a_clear_error() {
 }
 
 #[test]
-fn what_an_interrupted_write_left_goes_and_what_others_have_put_there_stays() {
+fn recovery_removes_its_temporary_files_and_keeps_foreign_files() {
     let dir = scratch();
     let layout = layout(&dir);
     one_log(&layout, 2);
@@ -596,7 +625,7 @@ fn what_an_interrupted_write_left_goes_and_what_others_have_put_there_stays() {
         fs::write(layout.logs().join(name), "").unwrap();
     }
     fs::create_dir(layout.logs().join(theirs[1])).unwrap();
-    // Somebody has unpacked a log to a directory of its name.
+    // An operator has unpacked a log into a directory with a log's name.
     fs::create_dir(layout.logs().join("log.77")).unwrap();
     assert_eq!(all(&open(&layout).unwrap().storage().history).len(), 2);
     let is_there = |name: &&str| layout.logs().join(name).exists();
@@ -605,7 +634,7 @@ fn what_an_interrupted_write_left_goes_and_what_others_have_put_there_stays() {
 }
 
 #[test]
-fn a_missing_epoch_is_that_of_the_last_transaction_and_a_wrong_one_is_refused() {
+fn missing_epoch_is_inferred_and_invalid_epoch_is_rejected() {
     let dir = scratch();
     let layout = layout(&dir);
     one_log(&layout, 2);

@@ -1,10 +1,13 @@
-//! What a zoo.cfg may say, and what is said of one that cannot be used.
+//! Tests of valid configurations, and of the errors and warnings for invalid ones.
 
 mod as_zookeeper;
 mod security;
 
 use super::*;
+use crate::load::nearest;
 use proptest::prelude::*;
+use std::fs;
+use std::path::Path;
 
 /// Loads a configuration with `myid` in its data directory.
 fn load(text: &str, my_id: Option<&str>) -> Result<Config, ConfigError> {
@@ -33,7 +36,7 @@ fn a_file_without_server_lines_is_a_standalone_server() {
 }
 
 #[test]
-fn a_mark_of_the_encoding_belongs_to_no_key() {
+fn byte_order_mark_is_ignored() {
     let config = load(
         "\u{feff}tickTime=2500\ndataDir=DIR\nclientPort=2181\n",
         None,
@@ -44,7 +47,7 @@ fn a_mark_of_the_encoding_belongs_to_no_key() {
 }
 
 #[test]
-fn what_is_too_long_for_a_configuration_is_not_read_to_its_end() {
+fn oversized_file_is_rejected() {
     let error = load(&"# nothing\n".repeat(200_000), None).unwrap_err();
     assert!(error.to_string().contains("is longer than 1 MB"), "{error}");
 }
@@ -59,13 +62,13 @@ fn one_server_line_is_a_standalone_server_with_its_own_id_and_port() {
 }
 
 #[test]
-fn one_server_is_an_ensemble_if_none_may_stand_alone() {
+fn single_server_is_an_ensemble_if_standalone_is_disabled() {
     let text = "dataDir=DIR\nstandaloneEnabled=false\nserver.7=h:1:2;2185\n";
     let config = load(text, Some("7")).unwrap();
     assert!(!config.is_standalone());
     let alone = [ServerId(7)].into_iter().collect();
     assert_eq!(config.membership(), Membership::majority(alone));
-    let service = config.service.tell(service::Config {
+    let service = config.service.apply_to(service::Config {
         members: config.members,
         ..service::Config::new(ServerId(7), 1, Duration::from_secs(2))
     });
@@ -95,7 +98,7 @@ fn server_lines_give_addresses_roles_and_client_ports() {
 }
 
 #[test]
-fn the_service_is_told_what_the_file_says_and_zookeepers_defaults_otherwise() {
+fn service_options_come_from_the_file_or_zookeepers_defaults() {
     let defaults = load(THREE, Some("1")).unwrap().service;
     assert!(!defaults.extended_types && !defaults.enforce_quota && !defaults.reads_through_quorum);
     assert!(defaults.leader_serves);
@@ -110,29 +113,37 @@ fn the_service_is_told_what_the_file_says_and_zookeepers_defaults_otherwise() {
         members: config.members.clone(),
         ..alone.clone()
     };
-    let told = config.service.tell(alone);
-    assert!(told.leader_serves && !told.local_sessions);
-    let told = config.service.tell(one_of_three);
-    assert!(told.extended_types && told.enforce_quota && !told.reads_through_quorum);
-    assert!(!told.leader_serves && told.local_sessions && !told.local_sessions_upgrading);
-    assert!(told.keeper_operations && !defaults.keeper_operations);
-    assert_eq!(told.container_check_ms, 500);
+    let given = config.service.apply_to(alone);
+    assert!(given.leader_serves && !given.local_sessions);
+    let given = config.service.apply_to(one_of_three);
+    assert!(given.extended_types && given.enforce_quota && !given.reads_through_quorum);
+    assert!(!given.leader_serves && given.local_sessions && !given.local_sessions_upgrading);
+    assert!(given.keeper_operations && !defaults.keeper_operations);
+    assert_eq!(given.container_check_ms, 500);
     assert_eq!(config.service.max_request, 2 << 20);
-    assert_eq!(config.warnings.len(), 1, "only that peers speak in clear");
+    assert_eq!(
+        config.warnings.len(),
+        1,
+        "expected only the plaintext warning"
+    );
 }
 
 #[test]
-fn an_unknown_key_warns_and_does_no_harm() {
+fn unknown_key_is_only_a_warning() {
     let keys = "speling=1\nelectionAlg=3\ncommitProcessor.numWorkerThreads=8\n";
     let config = load(&format!("{THREE}{keys}"), Some("1")).unwrap();
-    assert_eq!(config.warnings.len(), 4, "and one for peers in clear");
-    assert!(config.warnings[0].contains("line 6: speling is not a key"));
+    assert_eq!(
+        config.warnings.len(),
+        4,
+        "the fourth is the plaintext warning"
+    );
+    assert!(config.warnings[0].contains("line 6: speling is not a known key"));
     assert!(config.warnings[1].contains("line 7: electionAlg has no effect"));
     assert!(config.warnings[2].contains("commitProcessor.numWorkerThreads has no effect"));
 }
 
 #[test]
-fn an_error_names_file_line_problem_and_remedy() {
+fn error_has_file_line_problem_and_hint() {
     let error = load("dataDir=DIR\n\ntickTime=soon\n", None).unwrap_err();
     assert_eq!(error.line, Some(3));
     let text = error.to_string();
@@ -140,12 +151,12 @@ fn an_error_names_file_line_problem_and_remedy() {
 }
 
 #[test]
-fn what_is_missing_or_contradicts_is_an_error() {
+fn missing_or_contradictory_settings_are_errors() {
     let problem = |text: &str, my_id| load(text, my_id).unwrap_err().to_string();
     assert!(problem("clientPort=1\n", None).contains("dataDir is not set"));
     assert!(problem("dataDir=DIR\n", None).contains("no port for clients"));
     assert!(problem(THREE, None).contains("myid: cannot be read"));
-    assert!(problem(THREE, Some("nine")).contains("`nine` is not the number of a server"));
+    assert!(problem(THREE, Some("nine")).contains("`nine` is not a server id"));
     assert!(problem(THREE, Some("4")).contains("there is no server.4"));
     assert!(problem(&format!("{THREE}server.256=a:1:2\n"), Some("1")).contains("0 to 255"));
     assert!(problem(&format!("{THREE}server.4=a:1\n"), Some("1")).contains("two ports"));
@@ -159,7 +170,7 @@ fn what_is_missing_or_contradicts_is_an_error() {
 }
 
 #[test]
-fn groups_and_weights_say_what_a_quorum_is() {
+fn groups_and_weights_define_the_quorum() {
     let five = format!("{THREE}server.4=d:1:2\nserver.5=e:1:2:observer\n");
     let text = format!("{five}group.1=1:2\ngroup.2=3 : 4\nweight.2=2\nweight.3=0\n");
     let config = load(&text, Some("1")).unwrap();
@@ -168,16 +179,26 @@ fn groups_and_weights_say_what_a_quorum_is() {
     assert_eq!(
         membership.voters,
         set(&[1, 2, 4]),
-        "3 has no weight, 5 observes"
+        "server 3 has weight 0, and server 5 is an observer"
     );
     assert_eq!(membership.observers, set(&[5]));
     assert!(membership.is_quorum(&set(&[2, 4])));
-    assert!(!membership.is_quorum(&set(&[1, 4])), "one of three");
-    assert!(!membership.is_quorum(&set(&[1, 2, 3])), "one group");
+    assert!(
+        !membership.is_quorum(&set(&[1, 4])),
+        "server 1 has a third of its group's weight"
+    );
+    assert!(
+        !membership.is_quorum(&set(&[1, 2, 3])),
+        "only one group has a majority"
+    );
     let lines = "group.1=1:2\ngroup.2=3:4\nweight.2=2\nweight.3=0\nversion=0";
     let shown = config.members.unwrap().to_string();
     assert!(shown.ends_with(lines), "{shown}");
-    assert_eq!(config.warnings.len(), 1, "only that peers speak in clear");
+    assert_eq!(
+        config.warnings.len(),
+        1,
+        "expected only the plaintext warning"
+    );
 }
 
 #[test]
@@ -197,26 +218,26 @@ fn every_voter_is_in_one_group() {
     assert!(problem("group.1=1:2:3\nweight.1=-1\n").contains("weight.1: `-1` cannot be used"));
     let zero = "dataDir=DIR\nclientPort=1\nserver.0=a:1:2\nserver.1=b:1:2\ngroup.1=0:1:\n";
     let voters = load(zero, Some("0")).unwrap().membership().voters;
-    assert_eq!(voters.len(), 2, "a colon too many does no harm");
-    let nobody = "group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0\n";
-    assert!(problem(nobody).contains("no server has a weight above 0"));
+    assert_eq!(voters.len(), 2, "a trailing colon is allowed");
+    let all_zero = "group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0\n";
+    assert!(problem(all_zero).contains("no server has a weight above 0"));
 }
 
 #[test]
-fn a_misspelt_key_is_told_which_one_is_meant() {
+fn misspelled_key_gets_a_suggestion() {
     let config = load(&format!("{THREE}tikTime=3\nservr.4=d:1:2\n"), Some("1")).unwrap();
-    assert!(config.warnings[0].ends_with("it is ignored; is tickTime meant?"));
-    assert!(config.warnings[1].ends_with("it is ignored; is server.4 meant?"));
-    // What it leads to says so, because nobody sees the warnings then.
+    assert!(config.warnings[0].ends_with("is ignored; did you mean tickTime?"));
+    assert!(config.warnings[1].ends_with("is ignored; did you mean server.4?"));
+    // A resulting error repeats the suggestion, because warnings are not shown in that case.
     let error = load("dataDir=DIR\ncleintPort=2181\n", None).unwrap_err();
     let error = error.to_string();
     assert!(error.contains("there is no port for clients"), "{error}");
-    assert!(error.contains("line 2: cleintPort") && error.ends_with("is clientPort meant?"));
+    assert!(error.contains("line 2: cleintPort") && error.ends_with("did you mean clientPort?"));
 }
 
 #[test]
-fn every_key_that_is_served_is_known_to_the_spelling() {
-    let keys = include_str!("lib.rs").lines().filter_map(|line| {
+fn every_supported_key_can_be_suggested() {
+    let keys = include_str!("../load.rs").lines().filter_map(|line| {
         let arms = line.strip_prefix("            \"")?;
         let (key, rest) = arms.split_once('"')?;
         rest.contains("=>").then_some(key)
@@ -227,37 +248,37 @@ fn every_key_that_is_served_is_known_to_the_spelling() {
 }
 
 #[test]
-fn a_word_that_is_not_served_is_named() {
+fn unsupported_four_letter_command_is_reported() {
     let config = load(
         &format!("{THREE}4lw.commands.whitelist=srvr, lsnp\n"),
         Some("1"),
     )
     .unwrap();
-    assert!(config.warnings[0].contains("not served: lsnp; there are ruok"));
+    assert!(config.warnings[0].contains("unsupported commands: lsnp; the supported ones are ruok"));
 }
 
 #[test]
-fn the_whitelist_replaces_the_default_words() {
+fn whitelist_replaces_the_default_commands() {
     let config = load(
         &format!("{THREE}4lw.commands.whitelist=ruok, srvr\n"),
         Some("1"),
     )
     .unwrap();
     assert_eq!(
-        config.four_letter_words,
+        config.four_letter_commands,
         ["ruok", "srvr"].map(str::to_owned).into()
     );
-    // ZooKeeper's own scripts ask for this one.
+    // ZooKeeper's own scripts need `srvr`.
     let none = load(&format!("{THREE}4lw.commands.whitelist=\n"), Some("1")).unwrap();
-    assert_eq!(none.four_letter_words, ["srvr".to_owned()].into());
+    assert_eq!(none.four_letter_commands, ["srvr".to_owned()].into());
     let config = load(&format!("{THREE}4lw.commands.whitelist=*\n"), Some("1")).unwrap();
-    assert!(config.four_letter_words.contains("*"));
-    let unsaid = load(THREE, Some("1")).unwrap().four_letter_words;
-    assert!(unsaid.len() == 9 && !unsaid.contains("dump"));
+    assert!(config.four_letter_commands.contains("*"));
+    let defaults = load(THREE, Some("1")).unwrap().four_letter_commands;
+    assert!(defaults.len() == 9 && !defaults.contains("dump"));
 }
 
 #[test]
-fn server_lines_may_stand_in_a_dynamic_file() {
+fn server_lines_may_be_in_a_dynamic_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     fs::write(path("myid"), "2").unwrap();
@@ -282,11 +303,11 @@ proptest! {
 }
 
 #[test]
-fn directories_are_made_unless_the_key_says_otherwise() {
+fn directories_are_created_by_default() {
     let made = |line: &str| {
         let config = load(&format!("dataDir=DIR\nclientPort=1\n{line}"), None).unwrap();
         assert_eq!(config.warnings, [""; 0]);
-        config.make_directories
+        config.create_directories
     };
     assert!(made(""));
     assert!(made("datadir.autocreate=True\n"));
@@ -295,7 +316,7 @@ fn directories_are_made_unless_the_key_says_otherwise() {
 }
 
 #[test]
-fn snapshots_and_their_removal_are_as_zookeeper_has_them() {
+fn snapshot_and_purge_keys_match_zookeeper() {
     let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
     let defaults = with("").unwrap();
     assert_eq!(defaults.snap_count, 100_000);
@@ -319,20 +340,20 @@ fn snapshots_and_their_removal_are_as_zookeeper_has_them() {
         with("autopurge.purgeInterval=0\n").unwrap().purge,
         Purge::Never
     );
-    let refused = with("snapshot.compression.method=lz4\n")
+    let rejected = with("snapshot.compression.method=lz4\n")
         .unwrap_err()
         .to_string();
-    assert!(refused.contains("write gz, snappy or nothing"), "{refused}");
+    assert!(rejected.contains("write gz or snappy"), "{rejected}");
 }
 
-/// What stands in the way of a configuration with these lines behind a standalone server's.
+/// Returns the error for a standalone configuration with these extra lines, or an empty string.
 fn problem(lines: &str) -> String {
     let result = load(&format!("dataDir=DIR\nclientPort=2181\n{lines}"), None);
     result.map_or_else(|error| error.to_string(), |_| String::new())
 }
 
 #[test]
-fn keys_of_the_command_line_count_more_than_the_file() {
+fn command_line_overrides_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("zoo.cfg");
     let jaas = dir.path().join("jaas.conf");
@@ -364,13 +385,13 @@ fn keys_of_the_command_line_count_more_than_the_file() {
     assert_eq!(users, [("ann", "a"), ("super", "c")]);
     assert!(security.sasl && config.read_only_mode);
     assert_eq!(config.max_cnxns, 8);
-    assert!(config.warnings[0].starts_with("the command line: file.encoding is not a key"));
+    assert!(config.warnings[0].starts_with("the command line: file.encoding is not a known key"));
     let wrong = Config::load_with(&file, &["maxCnxns=x".to_owned()]).unwrap_err();
     assert!(wrong.to_string().starts_with("the command line: maxCnxns"));
 }
 
 #[test]
-fn the_command_line_says_which_server_it_is_unless_the_directory_is_anothers() {
+fn server_id_on_the_command_line_must_match_the_myid_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("zoo.cfg");
     let text = format!(
@@ -381,14 +402,14 @@ fn the_command_line_says_which_server_it_is_unless_the_directory_is_anothers() {
     let load = |id: &str| Config::load_with(&file, &[format!("myid={id}")]);
     let config = load("2").unwrap();
     assert_eq!(config.my_id, ServerId(2));
-    let warning = "line 3: myid counts on the command line alone";
+    let warning = "line 3: myid is ignored here; it is valid only on the command line";
     assert!(config.warnings[0].ends_with(warning), "{config:?}");
     let error = load("256").unwrap_err().to_string();
     assert!(error.starts_with("the command line: myid"), "{error}");
     fs::write(dir.path().join("myid"), "1").unwrap();
     assert_eq!(load("1").unwrap().my_id, ServerId(1));
     let error = load("2").unwrap_err().to_string();
-    assert!(error.contains("2 by the command line, and 1 by"), "{error}");
+    assert!(error.contains("2 on the command line, but 1 in"), "{error}");
 }
 
 #[test]
@@ -396,8 +417,8 @@ fn clients_are_throttled_by_the_keys_that_zookeeper_documents() {
     let none = load("dataDir=DIR\nclientPort=2181\n", None)
         .unwrap()
         .throttling;
-    assert_eq!((none.outstanding, none.at_a_time), (1000, 0));
-    assert_eq!(none.large_requests, 100 * 1024 * 1024);
+    assert_eq!((none.outstanding, none.max_concurrent_requests), (1000, 0));
+    assert_eq!(none.large_request_bytes, 100 * 1024 * 1024);
     let connections = &none.connections;
     assert_eq!((connections.tokens, connections.fill_count), (0, 1));
     assert_eq!(connections.fill_time, Duration::from_millis(1));
@@ -408,7 +429,7 @@ fn clients_are_throttled_by_the_keys_that_zookeeper_documents() {
     let config = load(text, None).unwrap();
     assert_eq!(config.warnings, [""; 0]);
     let set = config.throttling;
-    assert_eq!((set.outstanding, set.at_a_time), (7, 8));
+    assert_eq!((set.outstanding, set.max_concurrent_requests), (7, 8));
     assert_eq!(set.connections.tokens, 9);
     assert_eq!(set.connections.fill_time, Duration::from_millis(10));
     let weights = Weights {
@@ -421,9 +442,9 @@ fn clients_are_throttled_by_the_keys_that_zookeeper_documents() {
     assert!(wrong.to_string().contains("connection_throttle_fill_time"));
 }
 
-/// What ZooKeeper 3.9.5 does with these lines, as it was seen to (D46 has the exceptions).
+/// The expected results were observed with ZooKeeper 3.9.5. D46 lists the exceptions.
 #[test]
-fn odd_values_are_taken_as_zookeeper_takes_them() {
+fn unusual_values_are_interpreted_as_in_zookeeper() {
     let with = |lines: &str| load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None);
     for lines in [
         "reconfigEnabled=yes\n",
@@ -458,7 +479,7 @@ fn odd_values_are_taken_as_zookeeper_takes_them() {
 }
 
 #[test]
-fn the_last_of_equal_keys_counts() {
+fn last_occurrence_of_a_key_wins() {
     let config = load(
         &format!("tickTime=soon\nserver.1=z:7:8\n{THREE}tickTime=500\n"),
         Some("1"),
@@ -470,12 +491,12 @@ fn the_last_of_equal_keys_counts() {
         "a"
     );
     assert!(
-        config.warnings[0].ends_with("line 1: tickTime stands again in line 8: that one counts")
+        config.warnings[0].ends_with("line 1: tickTime is repeated in line 8; using that line")
     );
 }
 
 #[test]
-fn a_server_alone_may_have_any_number_and_no_file_for_it() {
+fn standalone_server_accepts_any_id_and_needs_no_myid_file() {
     let alone = "dataDir=DIR\nclientPort=1\n";
     let id = |text: &str, my_id| load(text, my_id).map(|config| config.my_id);
     assert_eq!(id(alone, Some("0\n")), Ok(ServerId(0)));
@@ -493,7 +514,7 @@ fn a_server_alone_may_have_any_number_and_no_file_for_it() {
 }
 
 #[test]
-fn a_dynamic_file_has_members_and_nothing_else_and_has_them_alone() {
+fn dynamic_file_contains_all_membership_keys_and_no_others() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     fs::write(dir.path().join("myid"), "1").unwrap();
@@ -507,12 +528,12 @@ fn a_dynamic_file_has_members_and_nothing_else_and_has_them_alone() {
     let members = "server.1=a:1:2\nserver.2=b:1:2\n";
     assert_eq!(problem("", members), "");
     assert!(problem("server.3=c:1:2\n", members).contains("move the line into that file"));
-    assert!(problem("", &format!("{members}tickTime=1\n")).contains("not about members"));
-    assert!(problem("", &format!("{members}version=1\n")).contains("not about members"));
+    assert!(problem("", &format!("{members}tickTime=1\n")).contains("not a membership key"));
+    assert!(problem("", &format!("{members}version=1\n")).contains("not a membership key"));
 }
 
 #[test]
-fn the_address_for_clients_is_the_one_that_all_lines_name() {
+fn client_address_must_agree_between_key_and_server_line() {
     let with = |key: &str, line: &str| {
         let text = format!(
             "dataDir=DIR\nclientPort=5\n{key}server.1=a:1:2{line}\nserver.2=b:3:4::\nserver.3=b:5:6;;\n"
@@ -531,7 +552,7 @@ fn the_address_for_clients_is_the_one_that_all_lines_name() {
         address("clientPortAddress=::1%lo\n", ";"),
         Ok(Some("::1".to_owned()))
     );
-    // What the key keeps in, no line lets out.
+    // A server line must not widen or change the address that the key sets.
     for line in [";5", ";0.0.0.0:5", ";10.0.0.1:5", ";127.0.0.1:6"] {
         assert!(
             address("clientPortAddress=127.0.0.1\n", line).is_err(),
@@ -540,10 +561,10 @@ fn the_address_for_clients_is_the_one_that_all_lines_name() {
     }
 }
 
-/// Each row of the list says what becomes of its key, and this holds it to that.
+/// Checks each row of the reference table against the actual handling of its key.
 #[test]
-fn what_would_forbid_or_record_something_is_obeyed_or_stops_the_start() {
-    let list = include_str!("../../docs/src/reference/restrictions.md");
+fn restricting_keys_are_obeyed_or_rejected_as_documented() {
+    let list = include_str!("../../../docs/src/reference/restrictions.md");
     let rows = list.lines().filter(|line| line.starts_with("| `"));
     let mut count = 0;
     for row in rows {

@@ -1,37 +1,40 @@
-//! How far the history reached: so that the end of a log that is missing is missed.
+//! The durable high-water mark, which lets recovery detect a missing log tail.
 //!
-//! Spec: `spec/6-server.md`, "Storage", S10. What it must never do: say more than was durable, or stay above what is
-//! removed on purpose.
+//! A missing file in the middle of the log leaves a gap in the zxids, but a missing tail looks like
+//! a shorter history. The file `keepright.mark` therefore stores one checksummed line: the
+//! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), and
+//! the name of the file that contained it.
 //!
-//! What is missing before the last log file leaves a gap, but what is missing at the end looks like a history that has
-//! not got further. So one line with a checksum, `keepright.reached`, says: the accepted and the current epoch, a zxid up to
-//! which everything was durable (hexadecimal), and the file that held it. It is written when a log file has its first
-//! durable transactions, before anybody is told of them; lowered before transactions are removed; and brought up to date
-//! when a server starts, ends, or has nothing to write for a while, and before it accepts an epoch.
+//! The mark never exceeds the durable state. It is written when a log file gets its first durable
+//! transactions, before they are acknowledged. It is lowered before a truncation. It is also
+//! updated at startup, at shutdown, when the server is idle, and before the server accepts an
+//! epoch.
 //!
-//! A later accepted epoch than that of the line is the trace of a program that does not know the file, as ZooKeeper: it may
-//! have cut the history, and the line tells nothing.
+//! If the accepted epoch on disk is higher than the mark's, a program that does not maintain the
+//! mark (such as ZooKeeper) has used the directory. That program may have truncated the history, so
+//! recovery ignores the mark.
+//!
+//! Spec: `spec/6-server.md`, S10.
 
-use super::disk::Disk;
-use super::sealed::{Text, seal, unseal};
-use super::{Layout, StorageError};
-use std::fs;
-use std::io;
+use crate::checksummed::{read_checksummed, with_checksum};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::layout::Layout;
 use std::path::{Path, PathBuf};
 use types::{Epoch, Zxid};
 use zab::{Payload, Storage};
 
-/// Up to where everything was durable.
+/// The epochs and the zxid up to which the state is known to have been durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Reach {
-    pub(super) accepted: Epoch,
-    pub(super) current: Epoch,
-    pub(super) zxid: Zxid,
+pub(crate) struct HighWaterMark {
+    pub(crate) accepted: Epoch,
+    pub(crate) current: Epoch,
+    pub(crate) zxid: Zxid,
 }
 
-impl Reach {
-    /// How far this is.
-    pub(super) fn of<P: Payload>(storage: &Storage<P>) -> Self {
+impl HighWaterMark {
+    /// Returns the mark for a state that is completely durable.
+    pub(crate) fn of<P: Payload>(storage: &Storage<P>) -> Self {
         Self {
             accepted: storage.accepted_epoch,
             current: storage.current_epoch,
@@ -39,8 +42,8 @@ impl Reach {
         }
     }
 
-    /// Fails if a history ends before what was durable.
-    pub(super) fn check(
+    /// Fails if the recovered history, which ends at `end`, is shorter than this mark.
+    pub(crate) fn check(
         self,
         layout: &Layout,
         file: String,
@@ -50,58 +53,49 @@ impl Reach {
         if accepted > self.accepted || end >= self.zxid {
             return Ok(());
         }
-        Err(StorageError::EndMissing {
+        Err(StorageError::MissingTail {
             data_dir: layout.data_dir.clone(),
             file,
-            reached: self.zxid.0,
+            durable: self.zxid.0,
             end: end.0,
-            mark: layout.reached(),
+            mark: layout.high_water_mark(),
         })
     }
 }
 
-/// Reads the line and the name in it; nothing was durable where there is none.
-pub(super) fn read(layout: &Layout) -> Result<(Reach, String), StorageError> {
-    let file = layout.reached();
-    let bytes = match fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
-        Err(error) => return Err(StorageError::io("read", &file)(error)),
-    };
-    let parsed = match unseal(&bytes) {
-        Text::Sealed(line) => parse(&line),
-        Text::Plain(_) | Text::Damaged => None,
-    };
-    parsed.ok_or_else(|| StorageError::Damaged {
-        file,
-        offset: 0,
-        problem: "it does not say how far the history reached, with its own checksum".to_owned(),
-    })
+/// Reads the mark and the file name in it. Returns a zero mark if there is none.
+pub(crate) fn read(layout: &Layout) -> Result<(HighWaterMark, String), StorageError> {
+    Ok(
+        read_checksummed(&layout.high_water_mark(), "a high-water mark", parse)?
+            .unwrap_or_default(),
+    )
 }
 
-/// The file, and the line that is to be in it. `last_log` is the log that holds the end, if that is known: then nobody has to look for it.
-pub(super) fn file(
+/// Returns the path and the content of the mark's file. `last_log` is the log that contains the
+/// marked zxid; if it is `None`, the directory is searched.
+pub(crate) fn file(
     layout: &Layout,
     disk: &Disk,
-    reach: Reach,
+    write_mark: HighWaterMark,
     last_log: Option<&Path>,
 ) -> Result<(PathBuf, Vec<u8>), StorageError> {
-    disk.check_place(&layout.log(reach.zxid))?;
-    let holder = match last_log {
+    disk.check_pinned(&layout.log(write_mark.zxid))?;
+    let file_with_zxid = match last_log {
         Some(path) => name(path),
-        None => holder(layout, reach.zxid)?,
+        None => file_with_zxid(layout, write_mark.zxid)?,
     };
-    let Reach {
+    let HighWaterMark {
         accepted,
         current,
         zxid,
-    } = reach;
-    let line = format!("{accepted} {current} {:x} {holder}", zxid.0);
-    Ok((layout.reached(), seal(&line).into_bytes()))
+    } = write_mark;
+    let line = format!("{accepted} {current} {:x} {file_with_zxid}", zxid.0);
+    Ok((layout.high_water_mark(), with_checksum(&line).into_bytes()))
 }
 
-/// The name of the file that holds a transaction: the last log that begins at or before it, or else a snapshot.
-fn holder(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
+/// Returns the name of the file that contains `zxid`: the last log that starts at or before it, or
+/// else a snapshot.
+fn file_with_zxid(layout: &Layout, zxid: Zxid) -> Result<String, StorageError> {
     let logs = layout.list_logs()?.into_iter();
     let mut files = layout.list_snapshots()?.into_iter().chain(logs);
     let last = files.rfind(|(first, _)| *first <= zxid);
@@ -113,29 +107,31 @@ fn name(path: &Path) -> String {
     name.to_string_lossy().into_owned()
 }
 
-fn parse(line: &str) -> Option<(Reach, String)> {
-    let mut words = line.splitn(4, ' ');
-    let accepted = Epoch(words.next()?.parse().ok()?);
-    let current = Epoch(words.next()?.parse().ok()?);
-    let zxid = Zxid(u64::from_str_radix(words.next()?, 16).ok()?);
-    let reach = Reach {
+fn parse(line: &str) -> Option<(HighWaterMark, String)> {
+    let mut text = line.splitn(4, ' ');
+    let accepted = Epoch(text.next()?.parse().ok()?);
+    let current = Epoch(text.next()?.parse().ok()?);
+    let zxid = Zxid(u64::from_str_radix(text.next()?, 16).ok()?);
+    let write_mark = HighWaterMark {
         accepted,
         current,
         zxid,
     };
-    // No server has such epochs, and a start would write them to their files.
-    (current <= accepted).then_some((reach, words.next()?.to_owned()))
+    // The current epoch never exceeds the accepted one. Recovery would copy such invalid epochs to
+    // their files.
+    (current <= accepted).then_some((write_mark, text.next()?.to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::faults::{Fault, Faults, Plan};
-    use super::super::tests::{Op, Plain, Script, all, layout, one_log, open, scratch, write};
-    use super::super::{DataDir, LogWriter};
     use super::*;
+    use crate::faults::{Fault, Faults, Plan};
+    use crate::tests::{Op, Plain, Script, all, layout, one_log, open, scratch, write};
+    use crate::{DataDir, LogWriter};
+    use std::fs;
     use std::sync::Arc;
 
-    /// Three logs of two transactions each: two of the first epoch, and one of the second.
+    /// Writes three logs with two transactions each: two in epoch 1 and one in epoch 2.
     fn three_logs(layout: &Layout) -> Vec<PathBuf> {
         let mut script = Script::new();
         for epoch in [1, 1, 2] {
@@ -149,15 +145,18 @@ mod tests {
         logs.map(|(_, path)| path).collect()
     }
 
-    fn refusal(layout: &Layout) -> String {
+    fn recovery_error(layout: &Layout) -> String {
         match open(layout) {
-            Ok(found) => panic!("it starts with {:?}", all(&found.storage().history)),
+            Ok(found) => panic!(
+                "recovery succeeded with {:?}",
+                all(&found.storage().history)
+            ),
             Err(error) => error.to_string(),
         }
     }
 
     #[test]
-    fn the_last_log_is_missed_in_an_epoch_of_its_own_and_in_one_with_others() {
+    fn missing_last_logs_are_detected_within_and_across_epochs() {
         for count in 1..=3 {
             let dir = scratch();
             let layout = layout(&dir);
@@ -166,36 +165,36 @@ mod tests {
                 fs::remove_file(log).unwrap();
             }
             for _ in 0..2 {
-                let words = refusal(&layout);
+                let text = recovery_error(&layout);
                 for word in ["log.200000001", "keepright reset-data", "keepright.reached"] {
-                    assert!(words.contains(word), "{words}");
+                    assert!(text.contains(word), "{text}");
                 }
             }
-            // What is given up is not missed again.
-            fs::remove_file(layout.reached()).unwrap();
+            // Removing the mark accepts the loss.
+            fs::remove_file(layout.high_water_mark()).unwrap();
             let found = all(&open(&layout).unwrap().storage().history);
             assert_eq!(found.len(), 6 - 2 * count);
         }
     }
 
     #[test]
-    fn a_log_that_was_emptied_or_cut_between_two_transactions_is_missed() {
+    fn log_truncated_at_a_record_boundary_is_detected() {
         let dir = scratch();
         let layout = layout(&dir);
         let (log, lengths) = one_log(&layout, 3);
-        // A server that ends says how far it has got.
+        // A clean shutdown updates the mark.
         drop(LogWriter::spawn(open(&layout).unwrap(), |_| {}).unwrap());
         let bytes = fs::read(&log).unwrap();
         for length in [0, 16, lengths[0].0, lengths[1].0] {
             fs::write(&log, &bytes[..length as usize]).unwrap();
-            assert!(refusal(&layout).contains("in log.100000001"));
+            assert!(recovery_error(&layout).contains("in log.100000001"));
         }
         fs::write(&log, &bytes).unwrap();
         assert_eq!(all(&open(&layout).unwrap().storage().history).len(), 3);
     }
 
     #[test]
-    fn the_end_is_missed_wherever_a_server_stops_that_accepts_an_epoch() {
+    fn missing_tail_is_detected_after_a_crash_while_accepting_an_epoch() {
         for call in 0..12 {
             let dir = scratch();
             let layout = layout(&dir);
@@ -210,38 +209,42 @@ mod tests {
             write(&mut opened.store, &[script.step(Op::AcceptEpoch)], 1);
             drop(opened);
             fs::remove_file(&log).unwrap();
-            refusal(&layout);
+            recovery_error(&layout);
         }
     }
 
     #[test]
-    fn a_current_epoch_above_the_accepted_one_is_refused_before_it_is_written_anywhere() {
+    fn mark_with_current_epoch_above_accepted_epoch_is_rejected() {
         let dir = scratch();
         let layout = layout(&dir);
         one_log(&layout, 1);
-        fs::write(layout.reached(), seal("1 2 100000001 log.100000001")).unwrap();
-        assert!(refusal(&layout).contains("keepright.reached"));
+        fs::write(
+            layout.high_water_mark(),
+            with_checksum("1 2 100000001 log.100000001"),
+        )
+        .unwrap();
+        assert!(recovery_error(&layout).contains("keepright.reached"));
     }
 
-    /// What a program does that does not know the file: it accepts an epoch, and may cut the history for it.
+    /// Overwrites an epoch file like a program that does not maintain the mark.
     fn accept(path: &Path, epoch: u32) {
         fs::write(path, epoch.to_string()).unwrap();
     }
 
     #[test]
-    fn what_another_program_has_cut_in_a_later_epoch_is_not_missed() {
+    fn truncation_by_another_program_in_a_later_epoch_is_allowed() {
         let dir = scratch();
         let layout = layout(&dir);
         let logs = three_logs(&layout);
         fs::remove_file(&logs[2]).unwrap();
         accept(&layout.accepted_epoch(), 2);
-        refusal(&layout);
+        recovery_error(&layout);
         accept(&layout.accepted_epoch(), 3);
         assert_eq!(all(&open(&layout).unwrap().storage().history).len(), 4);
     }
 
     #[test]
-    fn an_accepted_epoch_is_not_forgotten_with_its_file() {
+    fn accepted_epoch_survives_the_loss_of_its_file() {
         let dir = scratch();
         let layout = layout(&dir);
         let mut script = Script::new();
@@ -254,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_current_epoch_without_transactions_is_not_forgotten_with_its_file() {
+    fn current_epoch_without_transactions_survives_the_loss_of_its_file() {
         let dir = scratch();
         let layout = layout(&dir);
         let mut script = Script::new();
@@ -263,13 +266,13 @@ mod tests {
         assert_eq!(open(&layout).unwrap().storage().current_epoch, Epoch(2));
         fs::remove_file(layout.current_epoch()).unwrap();
         assert_eq!(open(&layout).unwrap().storage().current_epoch, Epoch(2));
-        // An old copy of the file.
+        // Restore an old copy of the file.
         accept(&layout.current_epoch(), 1);
         assert_eq!(open(&layout).unwrap().storage().current_epoch, Epoch(2));
     }
 
     #[test]
-    fn a_start_on_old_copies_of_both_epochs_may_be_interrupted_anywhere() {
+    fn recovery_from_old_epoch_files_can_be_interrupted_at_any_call() {
         let mut calls = 0;
         for call in 0.. {
             let dir = scratch();
@@ -277,7 +280,7 @@ mod tests {
             let mut script = Script::new();
             let saves = [Op::Append(1), Op::AcceptEpoch, Op::AdoptEpoch].map(|op| script.step(op));
             write(&mut open(&layout).unwrap().store, &saves, 1);
-            open(&layout).unwrap(); // A start notes the epochs.
+            open(&layout).unwrap(); // Recovery copies the epochs into the mark.
             accept(&layout.accepted_epoch(), 1);
             accept(&layout.current_epoch(), 1);
             let faults = Arc::new(Faults::new(dir.path(), Plan::Last(call, Fault::Fails)));

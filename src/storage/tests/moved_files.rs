@@ -1,11 +1,11 @@
-//! What is moved, removed or replaced under a running server: nothing is reported that a restart would not find.
+//! Tests of files and directories that are moved, removed or replaced while a server runs. The
+//! server must not report a save that recovery would not find.
 
-use super::tests::*;
 use super::*;
 use std::fs;
 use std::sync::mpsc::{Receiver, channel};
 
-/// A server on a directory, with two saves that were reported.
+/// A running log writer that has reported two saves.
 struct Running {
     script: Script,
     writer: LogWriter<Numbers>,
@@ -39,11 +39,11 @@ impl Running {
     }
 }
 
-/// What happens to the directory of the server, and what must go wrong then.
+/// A change to the directories of the running server.
 type Change = fn(&Layout);
 
 #[test]
-fn no_save_is_reported_after_the_log_has_gone_from_its_place() {
+fn no_save_is_reported_after_the_log_was_moved() {
     let changes: [(&str, Change); 4] = [
         ("moved", |layout| {
             fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
@@ -52,11 +52,11 @@ fn no_save_is_reported_after_the_log_has_gone_from_its_place() {
             fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
             fs::create_dir(layout.logs()).unwrap();
         }),
-        ("removed and made again", |layout| {
+        ("removed and recreated", |layout| {
             fs::remove_dir_all(layout.logs()).unwrap();
             fs::create_dir(layout.logs()).unwrap();
         }),
-        ("the file alone is replaced", |layout| {
+        ("only the log file is replaced", |layout| {
             let (_, file) = layout.list_logs().unwrap().pop().unwrap();
             let bytes = fs::read(&file).unwrap();
             fs::remove_file(&file).unwrap();
@@ -64,7 +64,7 @@ fn no_save_is_reported_after_the_log_has_gone_from_its_place() {
         }),
     ];
     for (name, change) in changes {
-        // One that appends to the open log, one that begins a file, and one that writes an epoch.
+        // These operations append to the open log, start a new file, and write an epoch.
         for first in [Op::Append(1), Op::Compact(2, 0), Op::AcceptEpoch] {
             let dir = scratch();
             let layout = Layout {
@@ -73,12 +73,12 @@ fn no_save_is_reported_after_the_log_has_gone_from_its_place() {
             };
             let mut running = Running::on(&layout);
             change(&layout);
-            let mut told = vec![running.save(first)];
-            if matches!(told[0], LogEvent::Saved(_)) {
-                // Nothing was written; the next save is.
-                told.push(running.save(Op::Append(1)));
+            let mut reported = vec![running.save(first)];
+            if matches!(reported[0], LogEvent::Saved(_)) {
+                // That save wrote nothing, but the next one does.
+                reported.push(running.save(Op::Append(1)));
             }
-            let failed = told.pop().unwrap();
+            let failed = reported.pop().unwrap();
             let LogEvent::Failed(StorageError::Moved { path }) = failed else {
                 panic!("{name}, {first:?}: {failed:?}");
             };
@@ -88,22 +88,22 @@ fn no_save_is_reported_after_the_log_has_gone_from_its_place() {
 }
 
 #[test]
-fn a_path_at_which_nobody_can_look_is_not_called_moved() {
+fn inaccessible_path_is_not_reported_as_moved() {
     let dir = scratch();
     let path = dir.path().join("file");
     let file = fs::File::create(&path).unwrap();
-    let found = place::leads_to(&path.join("below"), &file);
+    let found = identity::ensure_same_file(&path.join("below"), &file);
     assert!(matches!(found, Err(StorageError::Io { .. })), "{found:?}");
 }
 
 #[test]
-fn no_epoch_and_no_snapshot_is_written_into_what_took_the_place_of_the_data_directory() {
+fn nothing_is_written_to_a_replaced_data_directory() {
     let dir = scratch();
     let layout = layout(&dir);
     let mut running = Running::on(&layout);
     fs::rename(layout.snapshots(), layout.data_dir.join("elsewhere")).unwrap();
     fs::create_dir(layout.snapshots()).unwrap();
-    // The snapshot is not due to anybody: the log goes on.
+    // No save depends on the snapshot, so the log writer continues.
     assert!(matches!(
         running.save(Op::Compact(2, 0)),
         LogEvent::Saved(1)

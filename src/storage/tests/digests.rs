@@ -1,8 +1,8 @@
-//! Digests beside the transactions of a log: what is missing or another's is noticed.
+//! Tests that logged digests reveal missing logs and logs from another ensemble.
 
-use super::format::{HEADER, append_record};
-use super::inspect::fsck;
-use super::{Compression, DataDir, Layout, Purge, StorageError, ZooKeeperCodec};
+use crate::format::{HEADER, append_record};
+use crate::inspect::fsck;
+use crate::{Compression, DataDir, Layout, Purge, StorageError, ZooKeeperCodec};
 use service::ZooKeeper;
 use std::fs;
 use std::path::Path;
@@ -20,9 +20,9 @@ fn layout(dir: &Path) -> Layout {
     }
 }
 
-/// A directory as ZooKeeper leaves it: three epochs with a log and three znodes each. `tell` says which digest stands
-/// beside a transaction.
-fn directory(tell: impl Fn(Epoch, u64) -> Option<u64>) -> TempDir {
+/// Creates a directory in ZooKeeper's format with three epochs, each with one log and three znodes.
+/// `logged_digest` maps the correct digest to the one that is logged.
+fn directory(logged_digest: impl Fn(Epoch, u64) -> Option<u64>) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let version = dir.path().join("version-2");
     fs::create_dir(&version).unwrap();
@@ -48,7 +48,7 @@ fn directory(tell: impl Fn(Epoch, u64) -> Option<u64>) -> TempDir {
                 digest: None,
             };
             assert!(tree.apply(zxid, &txn).outcome.is_ok());
-            txn.digest = tell(epoch, tree.digest());
+            txn.digest = logged_digest(epoch, tree.digest());
             append_record(&mut log, |bytes| {
                 bytes.extend(jute::encode_txn(zxid, &txn));
             });
@@ -69,14 +69,14 @@ fn start(dir: &TempDir, digests: bool) -> Result<usize, StorageError> {
 }
 
 #[test]
-fn a_log_that_is_missing_from_the_middle_is_noticed_by_the_digests_after_it() {
+fn digests_reveal_a_missing_log_in_the_middle() {
     let dir = directory(|_, digest| Some(digest));
-    assert!(fsck(&layout(dir.path())).unwrap().is_sound());
+    assert!(fsck(&layout(dir.path())).unwrap().is_valid());
     fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
     let report = fsck(&layout(dir.path())).unwrap();
-    assert!(!report.is_sound());
+    assert!(!report.is_valid());
     match start(&dir, true) {
-        Err(StorageError::Differs { file, mismatch }) => {
+        Err(StorageError::DigestMismatch { file, mismatch }) => {
             assert!(file.ends_with("log.300000001"), "{file:?}");
             assert_eq!(mismatch.zxid, Zxid::new(Epoch(3), 1));
         }
@@ -86,28 +86,28 @@ fn a_log_that_is_missing_from_the_middle_is_noticed_by_the_digests_after_it() {
 }
 
 #[test]
-fn a_leader_that_was_wrong_and_was_followed_by_one_that_was_right_stops_no_start() {
+fn wrong_digests_followed_by_correct_ones_are_accepted() {
     let dir = directory(|epoch, digest| Some(digest ^ u64::from(epoch == Epoch(2))));
     assert_eq!(start(&dir, true).unwrap(), 9);
 }
 
 #[test]
-fn transactions_without_digests_are_taken_as_they_are() {
+fn transactions_without_digests_are_not_checked() {
     let dir = directory(|epoch, digest| (epoch == Epoch(1)).then_some(digest));
     fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
     assert_eq!(start(&dir, true).unwrap(), 6);
 }
 
 #[test]
-fn digests_of_which_none_agrees_are_passed_over_only_in_a_directory_of_zookeeper() {
+fn all_wrong_digests_are_ignored_only_in_a_zookeeper_directory() {
     let dir = directory(|_, digest| Some(!digest));
     let codec = ZooKeeperCodec { digests: true };
     let mut opened: DataDir<ZooKeeper, _> = DataDir::open(layout(dir.path()), codec).unwrap();
-    assert!(opened.notes()[0].contains("they are passed over"));
-    opened.set_memory(zab::DiskState::Wiped).unwrap(); // Now it has the file of the lineage.
+    assert!(opened.warnings()[0].contains("ignoring the digests"));
+    opened.set_disk_state(zab::DiskState::Wiped).unwrap(); // This creates the lineage file.
     drop(opened);
     assert!(matches!(
         start(&dir, true),
-        Err(StorageError::Differs { .. })
+        Err(StorageError::DigestMismatch { .. })
     ));
 }

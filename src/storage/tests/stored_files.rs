@@ -1,16 +1,16 @@
-//! What is in each file after a save. A start mends one file by another, and so would hide a mistake in one of them.
+//! Tests of the individual files after a save. They read the files directly, because recovery
+//! repairs one file from another and would hide a mistake.
 
-use super::faults::{Fault, Faults, Plan};
-use super::reach::Reach;
-use super::tests::*;
 use super::*;
+use crate::faults::{Fault, Faults, Plan};
+use crate::high_water::HighWaterMark;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use types::Epoch;
 
-/// A directory to which these saves were written one by one.
+/// Creates a directory and writes these saves one at a time.
 fn written(saves: &[Storage<Numbers>]) -> (TempDir, Layout, DataDir<Numbers, Plain>) {
     let dir = scratch();
     let layout = layout(&dir);
@@ -19,16 +19,16 @@ fn written(saves: &[Storage<Numbers>]) -> (TempDir, Layout, DataDir<Numbers, Pla
     (dir, layout, opened)
 }
 
-fn mark(layout: &Layout) -> Reach {
-    reach::read(layout).unwrap().0
+fn mark(layout: &Layout) -> HighWaterMark {
+    high_water::read(layout).unwrap().0
 }
 
 #[test]
-fn the_accepted_and_the_current_epoch_are_kept_apart() {
+fn accepted_and_current_epoch_are_stored_separately() {
     let mut saves = script(&[Op::Append(2), Op::AcceptEpoch, Op::TruncateAndAppend(1, 0)]);
     saves[2].current_epoch = Epoch(1);
     let (_dir, layout, mut opened) = written(&saves);
-    opened.store.close().unwrap();
+    opened.store.raise_mark().unwrap();
     drop(opened);
     for _ in 0..2 {
         let files = [layout.accepted_epoch(), layout.current_epoch()];
@@ -41,7 +41,7 @@ fn the_accepted_and_the_current_epoch_are_kept_apart() {
 }
 
 #[test]
-fn an_old_copy_of_the_accepted_epoch_is_mended_though_the_mark_lacks_the_current_one() {
+fn old_accepted_epoch_file_is_repaired_although_the_mark_lacks_the_current_epoch() {
     let (_dir, layout, opened) =
         written(&script(&[Op::Append(1), Op::AcceptEpoch, Op::AdoptEpoch]));
     drop(opened);
@@ -50,15 +50,15 @@ fn an_old_copy_of_the_accepted_epoch_is_mended_though_the_mark_lacks_the_current
 }
 
 #[test]
-fn the_mark_reaches_a_snapshot_that_has_replaced_the_history() {
+fn high_water_mark_covers_a_snapshot_that_replaced_the_history() {
     let saves = script(&[Op::Append(1), Op::Replace(0, false)]);
     let (_dir, layout, opened) = written(&saves);
-    assert_eq!(mark(&layout), Reach::of(&saves[1]));
+    assert_eq!(mark(&layout), HighWaterMark::of(&saves[1]));
     assert_eq!(opened.store.outdated.as_ref(), Some(&saves[0].history));
 }
 
 #[test]
-fn a_mark_that_could_not_be_written_is_written_the_next_time() {
+fn failed_write_of_the_high_water_mark_is_retried() {
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     let (dir, layout, mut opened) = written(&saves);
     let faults = Faults::new(dir.path(), Plan::Once(0, Fault::Fails));
@@ -66,33 +66,33 @@ fn a_mark_that_could_not_be_written_is_written_the_next_time() {
     opened
         .store
         .flush()
-        .expect("it has nothing to ask of the disk");
-    opened.store.close().unwrap_err();
-    opened.store.close().unwrap();
-    assert_eq!(mark(&layout), Reach::of(&saves[1]));
+        .expect("a flush without new data makes no disk call");
+    opened.store.raise_mark().unwrap_err();
+    opened.store.raise_mark().unwrap();
+    assert_eq!(mark(&layout), HighWaterMark::of(&saves[1]));
 }
 
 #[test]
-fn no_mark_vouches_for_logs_that_were_moved_away() {
+fn high_water_mark_is_not_written_after_the_logs_were_moved() {
     let (dir, layout, mut opened) = written(&script(&[Op::Append(1), Op::Append(1)]));
     fs::rename(layout.logs(), dir.path().join("elsewhere")).unwrap();
     assert!(matches!(
-        opened.store.close(),
+        opened.store.raise_mark(),
         Err(StorageError::Moved { .. })
     ));
 }
 
 #[test]
-fn a_history_is_not_cut_below_a_snapshot_on_the_disk() {
+fn history_cannot_be_truncated_below_a_stored_snapshot() {
     let saves = script(&[Op::Append(1), Op::Append(2), Op::Compact(3, 3)]);
     let (_dir, layout, mut opened) = written(&saves[1..]);
-    let refused = opened.store.take(saves[0].clone());
-    assert!(matches!(refused, Err(StorageError::BelowSnapshot { .. })));
-    assert_eq!(mark(&layout), Reach::of(&saves[2]));
+    let rejected = opened.store.apply(saves[0].clone());
+    assert!(matches!(rejected, Err(StorageError::BelowSnapshot { .. })));
+    assert_eq!(mark(&layout), HighWaterMark::of(&saves[2]));
 }
 
 #[test]
-fn a_cut_removes_the_logs_that_begin_above_it() {
+fn truncation_removes_logs_that_start_above_it() {
     let ops = [
         Op::Append(3),
         Op::Compact(1, 0),
@@ -104,7 +104,7 @@ fn a_cut_removes_the_logs_that_begin_above_it() {
 }
 
 #[test]
-fn the_name_of_an_epoch_that_goes_with_a_cut_comes_back_if_the_save_has_it() {
+fn epoch_removed_by_a_truncation_is_restored_if_the_save_has_it() {
     let mut saves = script(&[Op::Append(2), Op::TruncateAndAppend(1, 1)]);
     let names = lineage::parse("kept 3/1-a/200000001/1").unwrap();
     for save in &mut saves {
@@ -112,7 +112,7 @@ fn the_name_of_an_epoch_that_goes_with_a_cut_comes_back_if_the_save_has_it() {
     }
     let (_dir, layout, mut opened) = written(&saves);
     assert_eq!(lineage::read(&layout).unwrap(), Some(names));
-    opened.set_memory(DiskState::Wiped).unwrap();
+    opened.set_disk_state(DiskState::Wiped).unwrap();
     assert_eq!(opened.storage().disk_state, DiskState::Wiped);
 }
 
@@ -128,16 +128,16 @@ fn old_snapshots_are_purged_again_after_the_interval() {
     }
     let mut waits = 0..6000;
     while layout.snapshot(Zxid::ZERO).exists() {
-        assert!(waits.next().is_some(), "it is not purged");
+        assert!(waits.next().is_some(), "the snapshot was not purged");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 #[test]
-fn what_is_removed_before_it_was_written_does_not_get_into_the_next_log() {
+fn buffered_transactions_that_are_removed_do_not_reach_the_next_log() {
     for removal in [Op::TruncateAndAppend(1, 1), Op::Replace(1, false)] {
         let mut saves = script(&[Op::Append(2), removal]);
-        saves[0].accepted_epoch = saves[1].accepted_epoch; // A new one would flush.
+        saves[0].accepted_epoch = saves[1].accepted_epoch; // A new epoch would force a flush.
         let (_dir, layout, mut opened) = written(&[]);
         assert_eq!(write(&mut opened.store, &saves, 2), 2);
         let (_, last) = layout.list_logs().unwrap().pop().unwrap();

@@ -1,16 +1,15 @@
-//! What a start makes of directories that are put together by hand.
+//! Tests of recovery on hand-made directories.
 
-use super::disk::Disk;
-use super::faults::{Fault, Faults, Plan};
-use super::format::{HEADER, append_record};
-use super::tests::*;
 use super::*;
+use crate::disk::Disk;
+use crate::faults::{Fault, Faults, Plan};
+use crate::format::{HEADER, append_record};
 use std::fs;
 use std::sync::Arc;
 use tempfile::TempDir;
 use zab::{Entry, Snapshot};
 
-/// A directory with a snapshot, and logs of these zxids.
+/// Creates a directory with one snapshot and one log per list of zxids.
 fn directory(snapshot: u64, logs: &[&[u64]]) -> (TempDir, Layout) {
     let dir = scratch();
     let layout = layout(&dir);
@@ -35,12 +34,12 @@ fn log(zxids: &[u64]) -> Vec<u8> {
     log
 }
 
-fn refusal(layout: &Layout) -> StorageError {
-    open(layout).err().expect("the start is refused")
+fn recovery_error(layout: &Layout) -> StorageError {
+    open(layout).err().expect("recovery must fail")
 }
 
 #[test]
-fn what_lies_before_a_hole_below_the_snapshot_is_not_kept() {
+fn entries_before_a_gap_below_the_snapshot_are_dropped() {
     let kept = |logs: &[&[u64]]| {
         let (_dir, layout) = directory(5, logs);
         let history = open(&layout).unwrap().storage().history.clone();
@@ -52,14 +51,14 @@ fn what_lies_before_a_hole_below_the_snapshot_is_not_kept() {
 }
 
 #[test]
-fn a_log_that_the_snapshot_does_not_need_may_be_damaged() {
+fn log_that_the_snapshot_covers_may_be_corrupt() {
     let (_dir, layout) = directory(5, &[&[4, 5, 6]]);
     fs::write(layout.log(Zxid(1)), "rubbish").unwrap();
     open(&layout).unwrap();
 }
 
 #[test]
-fn the_last_log_alone_is_written_anew_without_its_torn_end() {
+fn only_the_last_log_is_rewritten_without_its_torn_tail() {
     let (_dir, layout) = directory(0, &[]);
     let torn = |zxid| [log(&[zxid]), vec![0, 0, 0, 0, 7]].concat();
     for zxid in [1, 2] {
@@ -71,17 +70,19 @@ fn the_last_log_alone_is_written_anew_without_its_torn_end() {
 }
 
 #[test]
-fn the_first_record_that_is_wrong_is_named_by_its_offset() {
+fn error_has_the_offset_of_the_first_invalid_record() {
     let (_dir, layout) = directory(0, &[]);
     let mut bytes = log(&[1, 1, 2]);
     *bytes.last_mut().unwrap() = 7;
     fs::write(layout.log(Zxid(1)), bytes).unwrap();
     let second = log(&[1]).len() as u64;
-    assert!(matches!(refusal(&layout), StorageError::Damaged { offset, .. } if offset == second));
+    assert!(
+        matches!(recovery_error(&layout), StorageError::Corrupt { offset, .. } if offset == second)
+    );
 }
 
 #[test]
-fn a_first_snapshot_that_cannot_be_read_is_not_written_over() {
+fn unreadable_first_snapshot_is_not_overwritten() {
     let (_dir, layout) = directory(0, &[&[1]]);
     fs::write(layout.snapshot(Zxid::ZERO), "rubbish").unwrap();
     open(&layout).unwrap();
@@ -89,30 +90,46 @@ fn a_first_snapshot_that_cannot_be_read_is_not_written_over() {
 }
 
 #[test]
-fn a_history_that_ends_before_its_current_epoch_begins_is_refused() {
+fn history_that_ends_before_its_current_epoch_is_rejected() {
     let (_dir, layout) = directory(0, &[&[1, 2]]);
     fs::write(layout.accepted_epoch(), "1").unwrap();
     fs::write(layout.current_epoch(), "1").unwrap();
-    fs::write(layout.lineage(), sealed::seal("kept 1/1-a/3/1")).unwrap();
-    assert!(matches!(refusal(&layout), StorageError::EpochGap { .. }));
+    fs::write(
+        layout.lineage(),
+        checksummed::with_checksum("kept 1/1-a/3/1"),
+    )
+    .unwrap();
+    assert!(matches!(
+        recovery_error(&layout),
+        StorageError::EpochGap { .. }
+    ));
 }
 
 #[test]
-fn an_order_to_replace_the_history_removes_nothing_unless_it_names_a_snapshot_that_is_there() {
+fn replacement_marker_removes_nothing_unless_its_snapshot_exists() {
     let (_dir, layout) = directory(5, &[&[5, 6]]);
     for (name, files) in [("currentEpoch", 3), ("snapshot.9", 3), ("snapshot.5", 1)] {
-        fs::write(layout.replace_order(), sealed::seal(name)).unwrap();
+        fs::write(
+            layout.replacement_marker(),
+            checksummed::with_checksum(name),
+        )
+        .unwrap();
         assert_eq!(open(&layout).is_ok(), files == 1, "{name}");
         let left = layout.list_logs().unwrap().len() + layout.list_snapshots().unwrap().len();
         assert_eq!(left, files, "{name}");
     }
 }
 
-/// What the last process has removed or renamed could come back otherwise, after the order is gone.
+/// Otherwise a power loss could undo the previous process's removals and renames after the marker
+/// is gone.
 #[test]
-fn a_start_flushes_both_directories_before_it_carries_out_an_order() {
+fn recovery_flushes_both_directories_before_completing_a_replacement() {
     let (dir, layout) = directory(5, &[&[5, 6]]);
-    fs::write(layout.replace_order(), sealed::seal("snapshot.5")).unwrap();
+    fs::write(
+        layout.replacement_marker(),
+        checksummed::with_checksum("snapshot.5"),
+    )
+    .unwrap();
     for (call, flushed) in [(0, layout.snapshots()), (1, layout.logs())] {
         let faults = Faults::new(dir.path(), Plan::Last(call, Fault::Fails));
         let mut disk = Disk::default();
@@ -123,7 +140,7 @@ fn a_start_flushes_both_directories_before_it_carries_out_an_order() {
 }
 
 #[test]
-fn what_interrupted_writes_left_is_listed_by_name() {
+fn temporary_files_are_listed_in_name_order() {
     let (_dir, layout) = directory(0, &[]);
     let files = [
         layout.snapshots().join("acceptedEpoch.tmp"),

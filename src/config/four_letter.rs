@@ -1,0 +1,47 @@
+//! The supported four-letter commands, and which of them are enabled (`4lw.commands.whitelist`).
+
+use std::collections::BTreeSet;
+
+/// The four-letter commands that are enabled by default.
+pub const DEFAULT_COMMANDS: [&str; 9] = [
+    "ruok", "srvr", "stat", "mntr", "conf", "cons", "envi", "isro", "quor",
+];
+
+/// The commands that reveal znodes, sessions or files to unauthenticated callers. They are disabled
+/// by default.
+pub const LISTING_COMMANDS: [&str; 6] = ["dirs", "dump", "wchs", "wchc", "wchp", "hash"];
+
+/// The commands that reset the connection or server statistics. They are disabled by default.
+pub const RESET_COMMANDS: [&str; 2] = ["crst", "srst"];
+
+/// The commands that get and set the trace mask, which selects the client events that are logged at
+/// level `trace`. They are disabled by default.
+pub const TRACE_MASK_COMMANDS: [&str; 2] = ["gtmk", "stmk"];
+
+/// Returns all supported four-letter commands.
+pub fn all_commands() -> Vec<&'static str> {
+    [
+        &DEFAULT_COMMANDS[..],
+        &LISTING_COMMANDS,
+        &RESET_COMMANDS,
+        &TRACE_MASK_COMMANDS,
+    ]
+    .concat()
+}
+
+/// Returns the enabled commands, given the whitelist if the configuration has one.
+pub(crate) fn enabled_commands(
+    listed: Option<BTreeSet<String>>,
+    read_only_mode: bool,
+) -> BTreeSet<String> {
+    match listed {
+        // As in ZooKeeper, these are always enabled. Its scripts need `srvr`, and read-only clients
+        // use `isro` to find a server that has a leader.
+        Some(items) => {
+            let always = [Some("srvr"), read_only_mode.then_some("isro")];
+            let always = always.into_iter().flatten().map(str::to_owned);
+            items.into_iter().chain(always).collect()
+        }
+        None => DEFAULT_COMMANDS.map(str::to_owned).into(),
+    }
+}

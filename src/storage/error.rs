@@ -1,0 +1,242 @@
+//! The errors of the storage layer. Each message names the cause, the path and the next step.
+
+use crate::format::Mismatch;
+use nix::errno::Errno;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The advice that most recovery errors end with.
+const RESYNC_HINT: &str =
+    "move this server's data directory away so that it resynchronizes from the leader";
+
+/// The reason why the data directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    /// A file system call failed.
+    #[error("cannot {action} {}: {source}; {}, then restart the server", path.display(), io_hint(source))]
+    Io {
+        /// The operation that failed, as a verb.
+        action: &'static str,
+        /// The file or directory.
+        path: PathBuf,
+        /// The error from the operating system.
+        source: io::Error,
+    },
+    /// A file contains invalid bytes that an interrupted write cannot explain.
+    #[error(
+"{} is corrupt at offset {offset}: {problem}. If the other servers are healthy, \
+         {RESYNC_HINT}; otherwise restore the file from a backup",
+file.display()
+)]
+    Corrupt {
+        /// The corrupt file.
+        file: PathBuf,
+        /// The byte offset of the first invalid record. Later bytes cannot be trusted.
+        offset: u64,
+        /// A description of the corruption.
+        problem: String,
+    },
+    /// A log file does not continue the preceding log or snapshot.
+    #[error(
+"transactions are missing: {} continues at zxid 0x{found:x}, but the preceding files end at \
+         zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
+file.display()
+)]
+    Gap {
+        /// The log file that contains the first transaction after the gap.
+        file: PathBuf,
+        /// The last zxid before the gap.
+        end: u64,
+        /// The first zxid after the gap.
+        found: u64,
+    },
+    /// A snapshot is unreadable, and the log does not cover its transactions.
+    #[error(
+"no snapshot can be read ({problem}), and the log does not contain all transactions; \
+         restore {} from a backup, or {RESYNC_HINT}",
+file.display()
+)]
+    NoSnapshot {
+        /// The newest unreadable snapshot.
+        file: PathBuf,
+        /// The reason why it cannot be read.
+        problem: String,
+    },
+    /// The history ends before the zxid at which, according to the lineage, an epoch starts.
+    #[error(
+"transactions are missing: epoch {epoch} starts after zxid 0x{after:x}, but the history in \
+         {} ends at zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
+dir.display()
+)]
+    EpochGap {
+        /// The snapshot directory.
+        dir: PathBuf,
+        /// The epoch whose predecessor transactions are missing.
+        epoch: u32,
+        /// The last zxid before that epoch.
+        after: u64,
+        /// The last zxid that recovery found.
+        end: u64,
+    },
+    /// The history ends below the durable high-water mark.
+    #[error(
+"transactions are missing at the end of the log: zxid 0x{durable:x} was durable in {file}, \
+         but the history ends at zxid 0x{end:x}. Restore that file. Or, if the other servers are \
+         healthy, run `keepright reset-data {}` so that this server resynchronizes from the \
+         leader. As a last resort, remove {}; this discards the missing transactions even if they \
+         were acknowledged",
+data_dir.display(), mark.display()
+)]
+    MissingTail {
+        /// The configured `dataDir`.
+        data_dir: PathBuf,
+        /// The name of the file that contained the last durable transaction.
+        file: String,
+        /// The zxid of the high-water mark.
+        durable: u64,
+        /// The last zxid that recovery found.
+        end: u64,
+        /// The file that stores the high-water mark.
+        mark: PathBuf,
+    },
+    /// There is no snapshot, and the log does not start with the first transaction.
+    #[error(
+"there is no snapshot, and {} begins at zxid 0x{found:x}, so earlier transactions are \
+         missing; restore the snapshots or all earlier logs, or {RESYNC_HINT}",
+file.display()
+)]
+    MissingPrefix {
+        /// The oldest log file.
+        file: PathBuf,
+        /// The first zxid in that file.
+        found: u64,
+    },
+    /// Replaying the log does not produce the tree digests that the log records.
+    #[error(
+"{}: digest mismatch from zxid 0x{:x} on (computed 0x{:x}, logged 0x{:x}): an earlier file \
+         is missing or belongs to another ensemble. Restore the correct log and snapshot files, or \
+         {RESYNC_HINT}. As a last resort, set `digest.enabled=false` to start with the existing data",
+file.display(), mismatch.zxid.0, mismatch.found, mismatch.written
+)]
+    DigestMismatch {
+        /// The log file that contains the mismatching transaction.
+        file: PathBuf,
+        /// The transaction and its two digests.
+        mismatch: Mismatch,
+    },
+    /// A snapshot file cannot be decoded.
+    #[error("{} is corrupt: {problem}", file.display())]
+    Unreadable {
+        /// The snapshot file.
+        file: PathBuf,
+        /// The reason why it cannot be decoded.
+        problem: String,
+    },
+    /// An epoch file has invalid content.
+    #[error(
+"{} contains `{text}`, which {problem}; restore it from a backup, or {RESYNC_HINT}",
+file.display()
+)]
+    Epoch {
+        /// The `acceptedEpoch` or `currentEpoch` file.
+        file: PathBuf,
+        /// The content of the file.
+        text: String,
+        /// The reason why the content is invalid.
+        problem: String,
+    },
+    /// Another process holds the lock of the directory.
+    #[error(
+"another server uses {} (its lock file is held); stop that server, or give this server its \
+         own dataDir",
+dir.display()
+)]
+    Locked {
+        /// The locked directory.
+        dir: PathBuf,
+    },
+    /// `dataDir` and `dataLogDir` do not belong together.
+    #[error("{problem} (dataDir {}, dataLogDir {}); {hint}", data_dir.display(), log_dir.display())]
+    DirectoryMismatch {
+        /// The configured `dataDir`.
+        data_dir: PathBuf,
+        /// The configured `dataLogDir`.
+        log_dir: PathBuf,
+        /// A description of the mismatch.
+        problem: String,
+        /// The steps that fix it.
+        hint: String,
+    },
+    /// A path no longer refers to the file or directory that the server opened.
+    #[error(
+"{} was moved, removed or replaced while the server was running, so a restart would not \
+         find new writes. Put the original back, then restart the server",
+path.display()
+)]
+    Moved {
+        /// The path that changed.
+        path: PathBuf,
+    },
+    /// A directory does not exist, and the configuration forbids creating it.
+    #[error(
+"{} does not exist, and datadir.autocreate=false forbids creating it; mount or create it, \
+         or remove the key",
+dir.display()
+)]
+    Missing {
+        /// The missing directory.
+        dir: PathBuf,
+    },
+    /// A path from the command line is not a data directory.
+    #[error(
+"{} {problem}; specify the {} of a server, which is the directory that contains version-2",
+dir.display(), if *is_log_dir { "dataLogDir" } else { "dataDir" }
+)]
+    NoData {
+        /// The path as the user gave it.
+        dir: PathBuf,
+        /// The reason why it is not a data directory.
+        problem: &'static str,
+        /// Whether the user gave the path as the log directory.
+        is_log_dir: bool,
+    },
+    /// A truncation would remove transactions that a snapshot on disk contains.
+    #[error("cannot truncate the log to zxid 0x{to:x}: {} contains a newer state", file.display())]
+    BelowSnapshot {
+        /// The newest snapshot.
+        file: PathBuf,
+        /// The last zxid that the truncation would keep.
+        to: u64,
+    },
+}
+
+/// Returns the operator's next step after an I/O error.
+fn io_hint(error: &io::Error) -> &'static str {
+    let number = error.raw_os_error().map(Errno::from_raw);
+    if let Some(Errno::EMFILE | Errno::ENFILE) = number {
+        return "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)";
+    }
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some disk space",
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+            "give the server read and write access"
+        }
+        io::ErrorKind::NotFound => "check the path and restore any missing files",
+        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
+            "move away the file that occupies the directory's path"
+        }
+        _ => "check the disk",
+    }
+}
+
+impl StorageError {
+    /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
+    pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        let path = path.to_owned();
+        move |source| Self::Io {
+            action,
+            path,
+            source,
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! The names of the files in a data directory, and the directory locks.
+
+use crate::error::StorageError;
+use config::{Compression, Purge};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+use types::Zxid;
+
+/// The location of a server's files, and the settings for writing and purging them.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// The directory for snapshots and epochs (`dataDir`).
+    pub data_dir: PathBuf,
+    /// The directory for transaction logs (`dataLogDir`).
+    pub log_dir: PathBuf,
+    /// The number of snapshots to keep. A purge removes older ones and the logs that only they
+    /// need.
+    pub retain: usize,
+    /// The schedule for purging old snapshots and logs.
+    pub purge: Purge,
+    /// The compression of new snapshots. Existing snapshots are read in any format.
+    pub compression: Compression,
+}
+
+impl From<&config::Config> for Layout {
+    fn from(config: &config::Config) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            log_dir: config.data_log_dir.clone(),
+            retain: config.snap_retain_count as usize,
+            purge: config.purge,
+            compression: config.snapshot_compression,
+        }
+    }
+}
+
+impl Layout {
+    /// Checks that both directories exist. Used when `datadir.autocreate=false`.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Missing`] if a directory does not exist.
+    pub fn must_exist(&self) -> Result<(), StorageError> {
+        let mut dirs = [self.logs(), self.snapshots()].into_iter();
+        match dirs.find(|dir| !dir.is_dir()) {
+            Some(dir) => Err(StorageError::Missing { dir }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn snapshots(&self) -> PathBuf {
+        self.data_dir.join("version-2")
+    }
+
+    pub(crate) fn logs(&self) -> PathBuf {
+        self.log_dir.join("version-2")
+    }
+
+    pub(crate) fn accepted_epoch(&self) -> PathBuf {
+        self.snapshots().join("acceptedEpoch")
+    }
+
+    pub(crate) fn current_epoch(&self) -> PathBuf {
+        self.snapshots().join("currentEpoch")
+    }
+
+    pub(crate) fn lineage(&self) -> PathBuf {
+        self.snapshots().join("keepright.lineage")
+    }
+
+    pub(crate) fn high_water_mark(&self) -> PathBuf {
+        self.snapshots().join("keepright.reached")
+    }
+
+    pub(crate) fn flushed(&self) -> PathBuf {
+        self.logs().join("keepright.flushed")
+    }
+
+    pub(crate) fn snapshot(&self, zxid: Zxid) -> PathBuf {
+        let suffix = self.compression.suffix();
+        self.snapshots()
+            .join(format!("snapshot.{:x}{suffix}", zxid.0))
+    }
+
+    pub(crate) fn log(&self, first: Zxid) -> PathBuf {
+        self.logs().join(format!("log.{:x}", first.0))
+    }
+
+    /// Returns the path at which a snapshot is staged before it replaces the whole history.
+    pub(crate) fn incoming(&self) -> PathBuf {
+        self.snapshots().join("keepright.incoming")
+    }
+
+    /// Returns the path of the marker file that commits the replacement of the history.
+    pub(crate) fn replacement_marker(&self) -> PathBuf {
+        self.snapshots().join("keepright.replace")
+    }
+
+    /// Takes the lock of each directory. The locks are released when the files are dropped.
+    pub(crate) fn lock(&self) -> Result<Vec<File>, StorageError> {
+        let mut locks = vec![lock(&self.data_dir)?];
+        if self.log_dir != self.data_dir {
+            locks.push(lock(&self.log_dir)?);
+        }
+        Ok(locks)
+    }
+
+    /// Returns the snapshot files with their zxids, oldest first.
+    pub(crate) fn list_snapshots(&self) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
+        list(&self.snapshots(), "snapshot.")
+    }
+
+    /// Returns the total size in bytes of the snapshot directory and of the log directory. An
+    /// unreadable directory counts as 0.
+    pub fn sizes(&self) -> [u64; 2] {
+        [self.snapshots(), self.logs()].map(|dir| {
+            let entries = dir.read_dir().into_iter().flatten().flatten();
+            let files = entries.filter_map(|entry| entry.metadata().ok());
+            files
+                .filter(|file| file.is_file())
+                .map(|file| file.len())
+                .sum()
+        })
+    }
+
+    /// Returns the zxid of the newest snapshot file and its modification time in seconds since the
+    /// Unix epoch.
+    pub fn newest_snapshot(&self) -> Option<(Zxid, u64)> {
+        let (zxid, path) = self.list_snapshots().ok()?.pop()?;
+        let written = path.metadata().ok()?.modified().ok()?;
+        Some((zxid, written.duration_since(UNIX_EPOCH).ok()?.as_secs()))
+    }
+
+    /// Returns the log files with their first zxids, oldest first.
+    pub(crate) fn list_logs(&self) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
+        list(&self.logs(), "log.")
+    }
+}
+
+pub(crate) fn list(dir: &Path, prefix: &str) -> Result<Vec<(Zxid, PathBuf)>, StorageError> {
+    let mut files = Vec::new();
+    for entry in dir.read_dir().map_err(StorageError::io("list", dir))? {
+        let entry = entry.map_err(StorageError::io("list", dir))?;
+        let name = entry.file_name();
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            continue; // An operator may keep copies in a subdirectory.
+        }
+        if let Some(zxid) = name.to_str().and_then(|name| zxid_of(name, prefix)) {
+            files.push((zxid, entry.path()));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Parses the zxid in the name of a log or snapshot file.
+pub(crate) fn zxid_of(name: &str, prefix: &str) -> Option<Zxid> {
+    let rest = name.strip_prefix(prefix)?;
+    if prefix == "log." {
+        // Servers never compress logs, so a name such as log.5.gz is an operator's copy.
+        return u64::from_str_radix(rest, 16).ok().map(Zxid);
+    }
+    let suffixes = [Compression::Gzip, Compression::Snappy].map(Compression::suffix);
+    let hex = suffixes.iter().find_map(|suffix| rest.strip_suffix(suffix));
+    u64::from_str_radix(hex.unwrap_or(rest), 16).ok().map(Zxid)
+}
+
+fn lock(dir: &Path) -> Result<File, StorageError> {
+    let path = dir.join("keepright.lock");
+    let file = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&path)
+        .map_err(StorageError::io("open", &path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(std::fs::TryLockError::WouldBlock) => Err(StorageError::Locked {
+            dir: dir.to_owned(),
+        }),
+        Err(std::fs::TryLockError::Error(error)) => Err(StorageError::io("lock", &path)(error)),
+    }
+}
