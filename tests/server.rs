@@ -11,6 +11,8 @@ mod addresses;
 mod client;
 #[path = "server/deploy.rs"]
 mod deploy;
+#[path = "server/diagnostics.rs"]
+mod diagnostics;
 #[path = "server/ensemble.rs"]
 mod ensemble;
 #[path = "server/http.rs"]
@@ -19,14 +21,12 @@ mod http;
 mod move_leader;
 #[path = "server/operators.rs"]
 mod operators;
-#[path = "server/strangers.rs"]
-mod strangers;
+#[path = "server/peer_auth.rs"]
+mod peer_auth;
 #[path = "server/supervisor.rs"]
 mod supervisor;
 #[path = "server/threads.rs"]
 mod threads;
-#[path = "server/told.rs"]
-mod told;
 #[path = "server/tools.rs"]
 mod tools;
 #[path = "server/traces.rs"]

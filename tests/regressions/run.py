@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Shows that the simulation finds each past fault of faults.toml where its fix is taken out, and nothing where it is not.
+"""Checks that the simulation detects each bug in faults.toml without its fix, and passes with it.
 
-The tree is copied to target/regressions. In that copy each fix stands behind a switch, the variable KEEPRIGHT_FAULT, so one build
-serves all faults. The tree itself is never changed. Needs Python 3.11.
+The script copies the source tree to target/regressions and never modifies the original. In the
+copy, the variable KEEPRIGHT_FAULT can disable each fix, so one build covers all bugs. Requires
+Python 3.11.
 """
 
 import argparse
@@ -17,10 +18,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
 PROGRAM = WORK / "target" / "debug" / "keepright-simulate"
-# Every crate with a fix sees this one.
+# Every crate that contains a fix depends on this crate.
 SWITCH_FILE = "src/types/lib.rs"
 SWITCH = """
-/// Whether one of these faults is switched on.
+/// Returns whether one of these bugs is enabled.
 pub fn has_fault(names: &[&str]) -> bool {
     static FAULT: std::sync::OnceLock<String> = std::sync::OnceLock::new();
     names.contains(&FAULT.get_or_init(|| std::env::var("KEEPRIGHT_FAULT").unwrap_or_default()).as_str())
@@ -29,39 +30,39 @@ pub fn has_fault(names: &[&str]) -> bool {
 
 
 def parts(fix):
-    """The text before the expression that is the fix, that expression, and the text after it."""
+    """Splits a fix's text into the context before it, its expression, and the context after it."""
     marked = re.fullmatch("(.*)«(.*)»(.*)", fix["text"], re.DOTALL)
     return marked.groups() if marked else ("", fix["text"], "")
 
 
 def pattern(fix):
-    """What finds a fix, however its lines are broken."""
+    """Returns a regular expression that matches a fix regardless of line breaks."""
     groups = (r"\s*".join(map(re.escape, re.split(r"\s+", part))) for part in parts(fix))
     return re.compile("".join(f"({group})" for group in groups))
 
 
 def problems(fixes, faults):
-    """What the list says and the tree does not have."""
+    """Yields the entries of the list that do not match the source tree."""
     for name, fix in fixes.items():
         count = len(pattern(fix).findall((ROOT / fix["file"]).read_text()))
         if count != 1:
-            yield f"the text of the fix {name} stands {count} times in {fix['file']}"
+            yield f"the text of the fix {name} occurs {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
-            yield f"no fault is without the fix {name}"
-    incidents = (ROOT / "tests/simulation/incidents/mod.rs").read_text()
+            yield f"no bug uses the fix {name}"
+    scenarios = (ROOT / "tests/simulation/scenarios/mod.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
-        if "incident" in fault and f'"{fault["incident"]}"' not in incidents:
-            yield f"{name}: there is no incident {fault['incident']}"
-        if "incident" not in fault:
+        if "scenario" in fault and f'"{fault["scenario"]}"' not in scenarios:
+            yield f"{name}: there is no scenario {fault['scenario']}"
+        if "scenario" not in fault:
             file, test = fault["test"].split("::")
             if not re.search(rf"(fn|def) {test}\(", (ROOT / file).read_text()):
                 yield f"{name}: {file} has no test {test}"
 
 
 def weave(fixes, faults):
-    """The files that are changed, each with its fixes behind the switch."""
+    """Returns the contents of the modified files, with each fix behind the switch."""
     woven = {SWITCH_FILE: (ROOT / SWITCH_FILE).read_text() + SWITCH}
     for name, fix in fixes.items():
         names = ", ".join(f'"{fault["name"]}"' for fault in faults if name in fault.get("without", []))
@@ -74,7 +75,7 @@ def weave(fixes, faults):
 
 
 def build(woven):
-    """Copies the tree, but for what the copy has already, and builds the simulation there."""
+    """Copies the files that have changed, and builds the simulator in the copy."""
     for folder, folders, files in os.walk(ROOT):
         folders[:] = [name for name in folders if name != "target" and not name.startswith(".")]
         for path in (Path(folder, name) for name in files if name != ".git"):
@@ -91,8 +92,8 @@ def build(woven):
 
 
 def simulate(fault, is_on):
-    """Makes the run of a fault. Returns whether it has passed, its last line, and the seconds."""
-    command = [PROGRAM, "--seed", str(fault.get("seed", 1)), "--incident", fault["incident"]]
+    """Runs a bug's scenario. Returns whether it passed, its last line, and its duration in seconds."""
+    command = [PROGRAM, "--seed", str(fault.get("seed", 1)), "--scenario", fault["scenario"]]
     if is_on and "mutant" in fault:
         command += ["--mutant", fault["mutant"]]
     environment = {**os.environ, "KEEPRIGHT_FAULT": fault["name"] if is_on else ""}
@@ -102,43 +103,43 @@ def simulate(fault, is_on):
     return run.returncode == 0, lines[-1].removeprefix("FAILED: "), time.monotonic() - began
 
 
-def judge(fault):
-    """Prints the row of a fault, and says whether it is as the list says."""
-    if "incident" not in fault:
+def verify(fault):
+    """Prints the result for one bug, and returns whether it is as expected."""
+    if "scenario" not in fault:
         print(f"{fault['name']:34} {'':14}not simulated ({fault['outside']}): {fault['test']}")
         return True
-    is_sound, said, seconds = simulate(fault, False)
-    if not is_sound:
+    passes_with_fix, last_line, seconds = simulate(fault, False)
+    if not passes_with_fix:
         verdict = "FAILS WITH ITS FIX: "
     else:
-        has_passed, said, seconds = simulate(fault, True)
-        verdict = "NOT FOUND: " if has_passed else "" if re.search(fault["says"], said) else "FOR ANOTHER REASON: "
-    print(f"{fault['name']:34} {fault.get('seed', 1):4} {seconds:7.2f}  {verdict}{said[:120]}", flush=True)
+        has_passed, last_line, seconds = simulate(fault, True)
+        verdict = "NOT FOUND: " if has_passed else "" if re.search(fault["expect"], last_line) else "FOR ANOTHER REASON: "
+    print(f"{fault['name']:34} {fault.get('seed', 1):4} {seconds:7.2f}  {verdict}{last_line[:120]}", flush=True)
     return not verdict
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--check", action="store_true", help="build nothing: only look whether each fix, incident and test is there")
-    parser.add_argument("names", nargs="*", metavar="FAULT", help="only these faults")
+    parser.add_argument("--check", action="store_true", help="only check that each fix, scenario and test exists; do not build")
+    parser.add_argument("names", nargs="*", metavar="FAULT", help="run only these bugs")
     arguments = parser.parse_args()
     listed = tomllib.loads((Path(__file__).parent / "faults.toml").read_text())
     fixes, faults = listed["fix"], listed["fault"]
     wrong = list(problems(fixes, faults))
     wrong += [f"there is no fault {name}" for name in set(arguments.names) - {fault["name"] for fault in faults}]
     if wrong:
-        sys.exit("\n".join([*wrong, "FAILED: tests/regressions/faults.toml does not fit"]))
+        sys.exit("\n".join([*wrong, "FAILED: tests/regressions/faults.toml does not match the source tree"]))
     woven = weave(fixes, faults)
     if arguments.check:
-        return print(f"PASSED: {len(fixes)} fixes of {len(faults)} faults are where the list says")
+        return print(f"PASSED: all {len(fixes)} fixes of {len(faults)} bugs match the source tree")
     build(woven)
-    print(f"{'fault':34} seed seconds  what the judge said")
+    print(f"{'bug':34} seed seconds  result")
     faults = [fault for fault in faults if fault["name"] in arguments.names or not arguments.names]
-    missed = [fault["name"] for fault in faults if not judge(fault)]
+    missed = [fault["name"] for fault in faults if not verify(fault)]
     if missed:
         sys.exit(f"FAILED: {', '.join(missed)}")
-    found = sum("incident" in fault for fault in faults)
-    print(f"PASSED: {found} faults are found; {len(faults) - found} lie outside the simulation")
+    found = sum("scenario" in fault for fault in faults)
+    print(f"PASSED: {found} bugs were detected; {len(faults) - found} are outside the simulation")
 
 
 if __name__ == "__main__":

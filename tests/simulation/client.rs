@@ -1,10 +1,12 @@
-//! A client of a simulated ensemble: it speaks ZooKeeper's protocol in bytes, asks for several things at a time, comes back when it has lost
-//! its connection, and complains when an answer is not what was promised.
+//! A simulated ZooKeeper client.
 //!
-//! Spec: `spec/11-simulation.md`, "Judges"; `spec/5-service.md`, "Sessions". What it must never do: know more than a client can, but for
-//! what the chronicle tells it of its answers.
+//! It encodes and decodes the real wire format, pipelines requests, and reconnects after a lost
+//! connection. It uses the oracle only to check responses and watch events, never to choose its
+//! requests.
+//!
+//! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
 
-use super::chronicle::Chronicle;
+use super::oracle::Oracle;
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
 use server::rng::Rng;
@@ -13,67 +15,69 @@ use std::time::{Duration, Instant};
 use types::Zxid;
 use znode::{CONFIG, ErrorCode, SessionId, acl};
 
-/// How many requests a client has under way at most.
+/// The maximum number of outstanding requests of a normal client.
 const WINDOW: u64 = 4;
-/// How many one has that is greedy, and for how many it asks at a time.
-const GREED: u64 = 2000;
-const GULP: u64 = 200;
-/// The xids of events, of setWatches, and of the answers to pings.
+/// The maximum number of outstanding requests of a greedy client.
+const GREEDY_WINDOW: u64 = 2000;
+/// The number of requests that a greedy client sends at once.
+const GREEDY_BATCH: u64 = 200;
+/// The reserved xids of watch events, `setWatches` and pings.
 const EVENT: i32 = -1;
 const SET_WATCHES: i32 = -8;
 const PING: i32 = -2;
-/// How many znodes all clients share.
-const SHARED: u64 = 4;
-/// How long znodes with a TTL live, in milliseconds: less than anybody waits for in the end, and more than a run takes.
+/// The number of znodes that all clients share.
+const SHARED_ZNODES: u64 = 4;
+/// The TTLs that clients use. The first expires within a run, and the second does not.
 const TTLS_MS: [i64; 2] = [300, 1_800_000];
 
-/// What a client wants to do.
+/// A client's next action.
 pub enum Step {
-    Rest,
-    /// To connect, and to begin with this.
+    Idle,
+    /// Open a connection and send this connect request.
     Connect(Vec<u8>),
-    Say(Vec<Vec<u8>>),
-    /// To close its connection, because nobody answers.
-    GiveUp,
+    Send(Vec<Vec<u8>>),
+    /// Close the connection, because the server does not respond.
+    Disconnect,
 }
 
-/// What a client asks for when it has no plan.
+/// The requests that a client generates when it has no planned ones.
 #[derive(Clone, Copy, Debug)]
-pub enum Habit {
+pub enum Workload {
     Anything,
-    /// Writes of a kilobyte.
+    /// Writes of 1,000 bytes.
     Writes,
     Pings,
 }
 
-/// A request that waits.
-struct Asked {
+/// An outstanding request.
+struct Pending {
     xid: i32,
     request: Request,
-    /// What somebody had seen when it was sent.
+    /// The latest zxid that any client had seen when the request was sent.
     floor: Zxid,
     at: Instant,
 }
 
-/// A watch, which fires once.
+/// A one-time watch.
 struct Watch {
-    /// The state that its client knows.
+    /// The zxid at which the watch was set.
     since: Zxid,
-    awaits: Awaits,
+    awaits: WatchKind,
 }
 
-/// What a watch waits for.
+/// The change that triggers a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Awaits {
-    /// That a znode is set or deleted.
+pub enum WatchKind {
+    /// The znode is set or deleted.
     Change,
-    /// That a znode is created which was missing.
+    /// The missing znode is created.
     Creation,
-    /// That a znode has other children.
+    /// The znode's list of children changes.
     Children,
 }
 
-/// When a session was resumed: what the client had asked for before either has its place by then, or never.
+/// The first reply after a session was resumed. A request from an earlier connection must be
+/// committed by `zxid`, or never.
 struct Resumption {
     session: SessionId,
     first_xid: i32,
@@ -82,50 +86,50 @@ struct Resumption {
 
 pub struct Client {
     pub number: usize,
-    /// Its connection.
+    /// The id of its current connection.
     pub stream: Option<u64>,
     opened: bool,
     session: SessionId,
     password: Bytes,
-    /// How long it wants its session to last.
+    /// The session timeout that it requests.
     pub timeout: Duration,
     xid: i32,
     seen: Zxid,
-    waiting: VecDeque<Asked>,
-    /// When it has last heard anything, or has connected.
-    heard: Instant,
-    /// Its watches. At no path are there two that wait for different things.
+    waiting: VecDeque<Pending>,
+    /// The time of the last received message or connection attempt.
+    last_contact: Instant,
+    /// The active watches, at most one per path.
     watches: BTreeMap<String, Watch>,
-    /// Requests that were said to have had no effect.
+    /// The requests whose error code promises that they had no effect.
     denied: Vec<(SessionId, i32)>,
     resumptions: Vec<Resumption>,
-    /// The first request of this connection, until it is answered, if the session is older than that.
+    /// On a resumed session, the xid of the connection's first request until its reply arrives.
     resumes_with: Option<i32>,
-    /// How many requests were answered.
-    pub answered: u64,
-    /// When each was sent, and how long it took.
+    /// The number of completed requests.
+    pub completed: u64,
+    /// The send time and the latency of each completed request.
     pub took: Vec<(Instant, Duration)>,
-    /// It takes no part.
+    /// Whether the client is excluded from the run.
     pub is_absent: bool,
-    /// It asks for nothing more.
-    pub rests: bool,
-    /// Until then it does nothing, as if its machine stood still.
-    pub stands_still_until: Instant,
-    /// Until then it reads nothing.
-    pub deaf_until: Instant,
-    /// Until then it does not end the request that it has begun to send.
-    pub stops_until: Instant,
-    /// Until then it asks for all that it can.
+    /// Whether the client sends only pings.
+    pub only_pings: bool,
+    /// The client is paused until this time.
+    pub paused_until: Instant,
+    /// The client reads nothing until this time.
+    pub not_reading_until: Instant,
+    /// The client stalls in the middle of a request until this time.
+    pub stalled_until: Instant,
+    /// The client sends as many reads as it can until this time.
     pub greedy_until: Instant,
     pub expirations: u64,
-    /// The members that it is to ask for: it is an administrator.
+    /// The reconfiguration that the administrator client requests next.
     wanted: Option<Reconfiguration>,
-    /// What it asks for before it invents anything.
+    /// Requests to send before any generated ones.
     pub plan: VecDeque<Request>,
-    pub habit: Habit,
-    /// The only server that it knows, if it does not know all.
+    pub workload: Workload,
+    /// The only server to connect to, or `None` for a random server.
     pub server: Option<u8>,
-    /// From where it wants to be told of changes when it comes back, if not from what it has seen.
+    /// Overrides the zxid that the client sends with `setWatches` after reconnecting.
     pub counts_from: Option<Zxid>,
 }
 
@@ -141,87 +145,88 @@ impl Client {
             xid: 0,
             seen: Zxid::ZERO,
             waiting: VecDeque::new(),
-            heard: now,
+            last_contact: now,
             watches: BTreeMap::new(),
             denied: Vec::new(),
             resumptions: Vec::new(),
             resumes_with: None,
-            answered: 0,
+            completed: 0,
             took: Vec::new(),
             is_absent: false,
-            rests: false,
-            stands_still_until: now,
-            deaf_until: now,
-            stops_until: now,
+            only_pings: false,
+            paused_until: now,
+            not_reading_until: now,
+            stalled_until: now,
             greedy_until: now,
             expirations: 0,
             wanted: None,
             plan: VecDeque::new(),
-            habit: Habit::Anything,
+            workload: Workload::Anything,
             server: None,
             counts_from: None,
         }
     }
 
-    /// Its session, or the last that it had; 0 if it had none.
+    /// Returns the current session id, or 0 if there is no session.
     pub fn session(&self) -> SessionId {
         self.session
     }
 
-    /// How many watches it has set that have not fired.
+    /// Returns the number of watches that have not fired.
     pub fn watch_count(&self) -> usize {
         self.watches.len()
     }
 
-    /// Tells an administrator for which members to ask, unless that is being asked already.
+    /// Sets the reconfiguration to request next, unless one is already outstanding.
     pub fn want(&mut self, members: Option<&Reconfiguration>) {
         let mut waiting = self.waiting.iter();
-        let asks = waiting.any(|asked| matches!(asked.request, Request::Reconfig(_)));
+        let asks = waiting.any(|pending| matches!(pending.request, Request::Reconfig(_)));
         self.wanted = members.filter(|_| !asks).cloned();
     }
 
-    /// What it does next. `floor` is what anybody has seen.
+    /// Chooses the next action. `floor` is the latest zxid that any client has seen.
     pub fn act(&mut self, now: Instant, rng: &mut Rng, floor: Zxid) -> Step {
-        if self.is_absent || now < self.stands_still_until {
-            return Step::Rest;
+        if self.is_absent || now < self.paused_until {
+            return Step::Idle;
         }
         if self.stream.is_none() {
-            self.heard = now;
-            return Step::Connect(self.greeting());
+            self.last_contact = now;
+            return Step::Connect(self.connect_request());
         }
         let waits = !self.opened || !self.waiting.is_empty();
-        let silent_since = self.heard.max(self.deaf_until);
+        let silent_since = self.last_contact.max(self.not_reading_until);
         if waits && now.saturating_duration_since(silent_since) > self.timeout * 2 / 3 {
-            return Step::GiveUp;
+            return Step::Disconnect;
         }
         let is_greedy = now < self.greedy_until;
-        let window = if is_greedy { GREED } else { WINDOW };
+        let window = if is_greedy { GREEDY_WINDOW } else { WINDOW };
         if !self.opened || self.waiting.len() as u64 >= window {
-            return Step::Rest;
+            return Step::Idle;
         }
-        let requests = match self.rests {
-            true => vec![Request::Ping],
-            false if is_greedy => (0..GULP)
-                .map(|_| Request::GetData {
-                    path: format!("/k{}", rng.below(SHARED)),
-                    watch: false,
-                })
-                .collect(),
-            false => (0..=rng.below(WINDOW - 1))
+        let requests = if self.only_pings {
+            vec![Request::Ping]
+        } else if is_greedy {
+            let read = |_| Request::GetData {
+                path: format!("/k{}", rng.below(SHARED_ZNODES)),
+                watch: false,
+            };
+            (0..GREEDY_BATCH).map(read).collect()
+        } else {
+            (0..=rng.below(WINDOW - 1))
                 .map(|_| match self.wanted.take() {
                     Some(members) => Request::Reconfig(members),
                     None => match self.plan.pop_front() {
                         Some(request) => request,
-                        None => self.by_habit(rng),
+                        None => self.next_request(rng),
                     },
                 })
-                .collect(),
+                .collect()
         };
-        let say = |request: Request| self.ask(now, floor, request);
-        Step::Say(requests.into_iter().map(say).collect())
+        let encode = |request: Request| self.encode_request(now, floor, request);
+        Step::Send(requests.into_iter().map(encode).collect())
     }
 
-    fn greeting(&self) -> Vec<u8> {
+    fn connect_request(&self) -> Vec<u8> {
         jute::encode_connect(&ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.seen,
@@ -232,7 +237,7 @@ impl Client {
         })
     }
 
-    fn ask(&mut self, now: Instant, floor: Zxid, request: Request) -> Vec<u8> {
+    fn encode_request(&mut self, now: Instant, floor: Zxid, request: Request) -> Vec<u8> {
         let xid = match &request {
             Request::SetWatches(_) => SET_WATCHES,
             Request::Ping => PING,
@@ -242,7 +247,7 @@ impl Client {
             }
         };
         let bytes = jute::encode_request(xid, &request);
-        self.waiting.push_back(Asked {
+        self.waiting.push_back(Pending {
             xid,
             request,
             floor,
@@ -251,19 +256,19 @@ impl Client {
         bytes
     }
 
-    fn by_habit(&self, rng: &mut Rng) -> Request {
-        match self.habit {
-            Habit::Anything => self.invent(rng),
-            Habit::Writes => Request::SetData {
+    fn next_request(&self, rng: &mut Rng) -> Request {
+        match self.workload {
+            Workload::Anything => self.random_request(rng),
+            Workload::Writes => Request::SetData {
                 path: "/".to_owned(),
                 data: vec![0; 1000].into(),
                 version: -1,
             },
-            Habit::Pings => Request::Ping,
+            Workload::Pings => Request::Ping,
         }
     }
 
-    fn invent(&self, rng: &mut Rng) -> Request {
+    fn random_request(&self, rng: &mut Rng) -> Request {
         let path = match rng.below(40) {
             0 => {
                 return Request::GetData {
@@ -271,7 +276,7 @@ impl Client {
                     watch: true,
                 };
             }
-            _ => format!("/k{}", rng.below(SHARED)),
+            _ => format!("/k{}", rng.below(SHARED_ZNODES)),
         };
         let length = match rng.below(60) {
             0 => rng.below(100_000),
@@ -333,15 +338,15 @@ impl Client {
         }
     }
 
-    /// It does nothing wrong any more.
-    pub fn behave(&mut self, now: Instant) {
-        self.stands_still_until = now;
-        self.deaf_until = now;
-        self.stops_until = now;
+    /// Ends all injected faults of this client.
+    pub fn end_faults(&mut self, now: Instant) {
+        self.paused_until = now;
+        self.not_reading_until = now;
+        self.stalled_until = now;
         self.greedy_until = now;
     }
 
-    /// Its connection is gone: what it waits for has happened, or will, or will not.
+    /// Handles a lost connection. The outcome of the outstanding requests is unknown.
     pub fn lose_connection(&mut self) {
         self.stream = None;
         self.opened = false;
@@ -349,54 +354,55 @@ impl Client {
         self.resumes_with = None;
     }
 
-    /// Reads a message of its server. The answer is what it says at once to that.
-    pub fn hear(
+    /// Handles and checks a message from the server. Returns the messages to send in response.
+    pub fn receive(
         &mut self,
         now: Instant,
         message: &[u8],
-        chronicle: &mut Chronicle,
+        oracle: &mut Oracle,
     ) -> Result<Vec<Vec<u8>>, String> {
-        self.heard = now;
-        let garbled =
-            |error: jute::DecodeError| format!("client {} cannot read: {error}", self.number);
+        self.last_contact = now;
+        let malformed = |error: jute::DecodeError| {
+            format!("client {} cannot decode a message: {error}", self.number)
+        };
         if !self.opened {
-            let response = jute::decode_connect_response(message).map_err(garbled)?;
-            return self.on_connected(now, response, chronicle);
+            let response = jute::decode_connect_response(message).map_err(malformed)?;
+            return self.on_connected(now, response, oracle);
         }
-        let (xid, zxid, _) = jute::decode_reply_header(message).map_err(garbled)?;
+        let (xid, zxid, _) = jute::decode_reply_header(message).map_err(malformed)?;
         if xid == EVENT {
-            let event = jute::decode_event(message).map_err(garbled)?;
-            self.on_event(&event.path, chronicle)?;
+            let event = jute::decode_event(message).map_err(malformed)?;
+            self.on_event(&event.path, oracle)?;
             return Ok(Vec::new());
         }
-        let asked = match self.waiting.pop_front() {
-            Some(asked) if asked.xid == xid => asked,
+        let pending = match self.waiting.pop_front() {
+            Some(pending) if pending.xid == xid => pending,
             awaited => {
-                let awaited = awaited.map(|asked| (asked.xid, asked.request));
+                let awaited = awaited.map(|pending| (pending.xid, pending.request));
                 let number = self.number;
                 return Err(format!(
-                    "client {number} hears {xid} out of turn: it waits for {awaited:?}"
+                    "client {number} received xid {xid} out of order; it expected {awaited:?}"
                 ));
             }
         };
-        let reply = jute::decode_reply(message, &asked.request).map_err(garbled)?;
+        let reply = jute::decode_reply(message, &pending.request).map_err(malformed)?;
         if let Err(ErrorCode::SessionMoved | ErrorCode::SessionExpired) = reply.result {
             self.denied.push((self.session, xid));
             return Ok(Vec::new());
         }
         if zxid < self.seen {
             return Err(format!(
-                "client {} has seen the state at {}, and {:?} is answered {reply:?}",
-                self.number, self.seen, asked.request
+                "client {} has seen zxid {}, but {:?} got the older reply {reply:?}",
+                self.number, self.seen, pending.request
             ));
         }
         self.seen = zxid;
-        if matches!(asked.request, Request::SetWatches(_)) {
-            self.forgive(zxid, chronicle);
+        if matches!(pending.request, Request::SetWatches(_)) {
+            self.advance_creation_watches(zxid, oracle);
         }
-        self.check_watches(zxid, chronicle)?;
-        let judged = chronicle.judge(self.session, &asked.request, asked.floor, &reply);
-        judged.map_err(|error| format!("client {}: {error}", self.number))?;
+        self.check_watches(zxid, oracle)?;
+        let checked = oracle.check_reply(self.session, &pending.request, pending.floor, &reply);
+        checked.map_err(|error| format!("client {}: {error}", self.number))?;
         if self.resumes_with == Some(xid) {
             self.resumes_with = None;
             self.resumptions.push(Resumption {
@@ -405,23 +411,23 @@ impl Client {
                 zxid,
             });
         }
-        let awaits = match (&asked.request, &reply.result) {
-            (Request::GetData { watch: true, .. }, Ok(_)) => Some(Awaits::Change),
-            (Request::Exists { watch: true, .. }, Ok(_)) => Some(Awaits::Change),
-            (Request::Exists { watch: true, .. }, Err(_)) => Some(Awaits::Creation),
-            (Request::GetChildren { watch: true, .. }, Ok(_)) => Some(Awaits::Children),
+        let awaits = match (&pending.request, &reply.result) {
+            (Request::GetData { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
+            (Request::Exists { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
+            (Request::Exists { watch: true, .. }, Err(_)) => Some(WatchKind::Creation),
+            (Request::GetChildren { watch: true, .. }, Ok(_)) => Some(WatchKind::Children),
             _ => None,
         };
         if let Request::GetData { path, .. }
         | Request::Exists { path, .. }
-        | Request::GetChildren { path, .. } = asked.request
+        | Request::GetChildren { path, .. } = pending.request
             && let Some(awaits) = awaits
         {
             let since = zxid;
             self.watches.insert(path, Watch { since, awaits });
         }
-        self.answered += 1;
-        self.took.push((asked.at, now - asked.at));
+        self.completed += 1;
+        self.took.push((pending.at, now - pending.at));
         Ok(Vec::new())
     }
 
@@ -429,13 +435,13 @@ impl Client {
         &mut self,
         now: Instant,
         response: jute::ConnectResponse,
-        chronicle: &Chronicle,
+        oracle: &Oracle,
     ) -> Result<Vec<Vec<u8>>, String> {
         if response.timeout_ms == 0 {
-            if !chronicle.is_over(self.session) {
+            if !oracle.is_over(self.session) {
                 let (number, session) = (self.number, self.session);
                 return Err(format!(
-                    "client {number} hears that its session {session} is over; it is not"
+                    "client {number} was informed that its open session {session} has expired"
                 ));
             }
             self.session = SessionId(0);
@@ -452,67 +458,68 @@ impl Client {
         if self.watches.is_empty() {
             return Ok(Vec::new());
         }
-        let all = |wanted: Awaits| {
+        let all = |wanted: WatchKind| {
             let watches = self.watches.iter();
             let watches = watches.filter(|(_, watch)| watch.awaits == wanted);
             watches.map(|(path, _)| path.clone()).collect()
         };
         let again = Request::SetWatches(SetWatches {
             relative_zxid: self.counts_from.unwrap_or(self.seen),
-            data: all(Awaits::Change),
-            exists: all(Awaits::Creation),
-            children: all(Awaits::Children),
+            data: all(WatchKind::Change),
+            exists: all(WatchKind::Creation),
+            children: all(WatchKind::Children),
             persistent: Vec::new(),
             recursive: Vec::new(),
         });
-        Ok(vec![self.ask(now, chronicle.seen, again)])
+        Ok(vec![self.encode_request(now, oracle.seen, again)])
     }
 
-    fn on_event(&mut self, path: &str, chronicle: &Chronicle) -> Result<(), String> {
+    fn on_event(&mut self, path: &str, oracle: &Oracle) -> Result<(), String> {
         let is_true = self.watches.remove(path).is_some_and(|watch| {
-            chronicle.has_changed(path, watch.awaits, watch.since, chronicle.last())
+            oracle.has_changed(path, watch.awaits, watch.since, oracle.last())
         });
-        match is_true {
-            true => Ok(()),
-            false => Err(format!(
-                "client {} is told that {path} has changed, and it has not, or nobody watched it",
-                self.number
-            )),
+        if is_true {
+            return Ok(());
         }
+        Err(format!(
+            "client {} received an event for {path}, which it does not watch or which has not changed",
+            self.number
+        ))
     }
 
-    /// The watches are set again. Who waits for a znode is not told that it has come and gone meanwhile: there is none, as before.
-    fn forgive(&mut self, zxid: Zxid, chronicle: &Chronicle) {
-        let tree = chronicle.tree(zxid);
+    /// Advances creation watches after `setWatches`. A znode that was created and deleted while the
+    /// client was disconnected triggers no event.
+    fn advance_creation_watches(&mut self, zxid: Zxid, oracle: &Oracle) {
+        let tree = oracle.tree(zxid);
         for (path, watch) in &mut self.watches {
             let is_missing = tree.is_some_and(|tree| !tree.contains(path));
-            if watch.awaits == Awaits::Creation && is_missing {
+            if watch.awaits == WatchKind::Creation && is_missing {
                 watch.since = zxid;
             }
         }
     }
 
-    /// Whoever sees a state has been told before of all that led to it.
-    fn check_watches(&self, zxid: Zxid, chronicle: &Chronicle) -> Result<(), String> {
+    /// Checks that the client received every watch event up to `zxid` before it sees that state.
+    fn check_watches(&self, zxid: Zxid, oracle: &Oracle) -> Result<(), String> {
         let mut watches = self.watches.iter();
-        let missed = watches
-            .find(|(path, watch)| chronicle.has_changed(path, watch.awaits, watch.since, zxid));
+        let missed =
+            watches.find(|(path, watch)| oracle.has_changed(path, watch.awaits, watch.since, zxid));
         missed.map_or(Ok(()), |(path, Watch { since, awaits })| {
             Err(format!(
-                "client {} watches {path} since {since} ({awaits:?}), and sees the state at {zxid} without a word of that",
+                "client {} watches {path} since {since} ({awaits:?}), and sees zxid {zxid} without an event",
                 self.number
             ))
         })
     }
 
-    /// At the end: what was denied has not happened, and nothing of an earlier connection has happened after the client was shown what there
-    /// was.
-    pub fn check_past(&self, chronicle: &Chronicle) -> Result<(), String> {
+    /// Checks at the end of a run that no rejected request was committed, and that no request from
+    /// an earlier connection was committed after the first reply on a resumed session.
+    pub fn check_history(&self, oracle: &Oracle) -> Result<(), String> {
         for (session, xid) in &self.denied {
-            if let Some((_, zxid)) = chronicle.requests(*session).find(|(other, _)| other == xid) {
+            if let Some((_, zxid)) = oracle.requests(*session).find(|(other, _)| other == xid) {
                 let number = self.number;
                 return Err(format!(
-                    "client {number} was told that request {xid} had no effect; it is {zxid}"
+                    "request {xid} of client {number} was rejected, but committed as {zxid}"
                 ));
             }
         }
@@ -522,12 +529,12 @@ impl Client {
             zxid,
         } in &self.resumptions
         {
-            let mut requests = chronicle.requests(*session);
+            let mut requests = oracle.requests(*session);
             let late = requests.find(|(xid, at)| xid < first_xid && at > zxid);
             if let Some((xid, at)) = late {
                 let number = self.number;
                 return Err(format!(
-                    "client {number} has come back and seen the state at {zxid}; its request {xid} of before happened later, at {at}"
+                    "client {number} reconnected and saw zxid {zxid}, but its earlier request {xid} was committed later, as {at}"
                 ));
             }
         }
@@ -537,24 +544,25 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use super::super::chronicle::is_write;
+    use super::super::oracle::is_write;
     use super::*;
 
     #[test]
-    fn what_a_client_invents_can_be_encoded_and_read() {
+    fn generated_requests_survive_encoding_and_decoding() {
         let client = Client::new(1, Duration::from_secs(1), Instant::now());
         let mut rng = Rng::new(1);
         let (mut writes, mut reads) = (0, 0);
         for _ in 0..500 {
-            let request = client.invent(&mut rng);
-            // The number that every ping has will do for the others.
+            let request = client.random_request(&mut rng);
+            // Pings require this xid, and the other requests accept any.
             let xid = PING;
             let bytes = jute::encode_request(xid, &request);
             let read = jute::decode_request(&bytes[4..]);
             assert_eq!(read, Ok((xid, request.clone())));
-            match is_write(&request) {
-                true => writes += 1,
-                false => reads += 1,
+            if is_write(&request) {
+                writes += 1;
+            } else {
+                reads += 1;
             }
         }
         assert!(writes > 100 && reads > 100);

@@ -1,43 +1,44 @@
-//! What a run leaves on the disks: what a start, `keepright fsck` and ZooKeeper make of it.
+//! Checks at the end of a run that each data directory passes `keepright fsck`, recovers, and is
+//! readable by ZooKeeper.
 //!
-//! Spec: `spec/11-simulation.md`, "Judges".
+//! Spec: `spec/11-simulation.md`.
 
 use super::World;
-use super::chronicle::Chronicle;
 use super::machine::Machine;
+use super::oracle::Oracle;
 use storage::inspect::{FileState, fsck};
 use storage::simulated::{oldest, open};
 use types::Zxid;
 
 impl World {
-    /// Stops the members, and looks at what each leaves.
+    /// Stops each member and checks its data directory.
     pub(super) fn examine_disks(&mut self) {
-        let (members, last) = (self.members(), self.chronicle.last());
+        let (members, last) = (self.members(), self.oracle.last());
         for sid in members.servers().keys().map(|id| id.0) {
             self.stop(sid);
             let machine = &self.machines[&sid];
             let examined = machine.examine(last);
-            if let Err(problem) = examined.and_then(|()| machine.check_oldest(&self.chronicle)) {
-                self.fail(format!("what server {sid} leaves on its disk: {problem}"));
+            if let Err(problem) = examined.and_then(|()| machine.check_oldest(&self.oracle)) {
+                self.fail(format!("invalid data directory on server {sid}: {problem}"));
             }
         }
     }
 }
 
 impl Machine {
-    /// Whether the directory of this machine, which does not run, is whole, and goes up to `last`.
+    /// Checks that the directory of this stopped machine is valid and ends at `last`.
     fn examine(&self, last: Zxid) -> Result<(), String> {
         let config = self.configure();
         let layout = storage::Layout::from(&config);
         let report = fsck(&layout).map_err(|error| error.to_string())?;
         for finding in &report.findings {
-            let is_sound = match (&finding.state, &finding.zookeeper) {
+            let is_valid = match (&finding.state, &finding.zookeeper) {
                 (FileState::Valid(_), Some(theirs)) => is_read(theirs),
-                // Nobody reads what is left of an interrupted write.
+                // Recovery ignores the remains of an interrupted write.
                 (FileState::Valid(_) | FileState::Repairable(_), None) => true,
                 (FileState::Repairable(_) | FileState::Corrupt { .. }, _) => false,
             };
-            if !is_sound {
+            if !is_valid {
                 return Err(format!("{finding:?}"));
             }
         }
@@ -45,28 +46,26 @@ impl Machine {
         let dir = open(layout, config.service.digests, &self.disk);
         let dir = dir.map_err(|error| error.to_string())?;
         let storage = dir.storage();
-        // ZooKeeper does not start otherwise.
+        // ZooKeeper starts only if these epochs are in order.
         let epochs = [last.epoch(), storage.current_epoch, storage.accepted_epoch];
-        match storage.history.last_zxid() == last && epochs.is_sorted() {
-            true => Ok(()),
-            false => Err(format!(
-                "the history ends with {}, the ensemble's with {last}; epochs {epochs:?}",
-                storage.history.last_zxid()
-            )),
+        let own = storage.history.last_zxid();
+        if own == last && epochs.is_sorted() {
+            return Ok(());
         }
+        Err(format!(
+            "the history ends at {own}, the ensemble's at {last}; epochs {epochs:?}"
+        ))
     }
 }
 
 impl Machine {
-    /// Whether a start would be possible from the oldest snapshot, if the others were damaged.
-    fn check_oldest(&self, chronicle: &Chronicle) -> Result<(), String> {
+    /// Checks that recovery could use the oldest snapshot if all newer ones were corrupt.
+    fn check_oldest(&self, oracle: &Oracle) -> Result<(), String> {
         let layout = storage::Layout::from(&self.configure());
         match oldest(&layout).map_err(|error| error.to_string())? {
-            (Some(snapshot), Some(log))
-                if log > snapshot && chronicle.is_between(snapshot, log) =>
-            {
+            (Some(snapshot), Some(log)) if log > snapshot && oracle.is_between(snapshot, log) => {
                 Err(format!(
-                    "nothing has the transactions between the oldest snapshot, {snapshot}, and the first log, {log}"
+                    "transactions are missing between the oldest snapshot, {snapshot}, and the first log, {log}"
                 ))
             }
             _ => Ok(()),
@@ -74,7 +73,7 @@ impl Machine {
     }
 }
 
-/// Whether ZooKeeper reads a file without a remark.
+/// Returns whether fsck's verdict means that ZooKeeper reads the file without a warning.
 fn is_read(theirs: &str) -> bool {
     theirs.starts_with("reads ") && !theirs.contains(',')
 }

@@ -1,7 +1,6 @@
-//! The keys by which the servers of a run know each other.
+//! The ensemble keys of simulated servers, and deterministic randomness for their handshakes.
 //!
-//! Spec: `spec/11-simulation.md`, "Faults"; `docs/src/operators/security.md`. What it must never do: draw a number that does not follow from the
-//! seed.
+//! Spec: `spec/11-simulation.md`.
 
 use super::operator::Step;
 use super::{Event, World};
@@ -15,12 +14,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How soon a server sees that the file has changed, at most, in milliseconds.
+/// The maximum time until a server notices a change of the key file.
 const NOTICED_MS: u64 = 1000;
-/// How long an operator waits after each change of the file.
+/// The time that the operator waits after each change of the key file.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The numbers of handshakes.
+/// The random source for handshakes. It is derived from the seed.
 pub const RANDOM: Random = &Draws;
 
 thread_local! {
@@ -37,43 +36,43 @@ impl SecureRandom for Draws {
     }
 }
 
-/// From now on they follow from this seed.
+/// Seeds [`RANDOM`] for the current thread.
 pub fn follow(seed: u64) {
     CHANCE.set(Rng::new(seed));
 }
 
-/// The file with the keys of an ensemble that has its directories here.
+/// Returns the path of the key file of the ensemble under `root`.
 pub fn file(root: &Path) -> PathBuf {
     root.join("ensemble.key")
 }
 
 impl World {
-    /// Writes the file with the keys of all servers.
+    /// Writes the key file that all servers share.
     pub(super) fn write_keys(&mut self, keys: Vec<u8>) {
         let lines = keys.iter().map(|key| BASE64_STANDARD.encode([*key; 32]));
         let text = lines.collect::<Vec<_>>().join("\n");
-        fs::write(file(self.root.path()), text).expect("the directory of a run can be written");
+        fs::write(file(self.root.path()), text).expect("the run directory is writable");
         self.keys = keys;
     }
 
-    /// The file changes on all servers, and each sees it soon.
+    /// Changes the key file, and schedules a reload on each server.
     pub(super) fn change_keys(&mut self, keys: Vec<u8>) {
         self.write_keys(keys);
         for sid in self.sids() {
             let after = Duration::from_millis(self.rng.below(NOTICED_MS));
-            self.later(after, Event::Keys(sid));
+            self.schedule(after, Event::Keys(sid));
         }
     }
 
     pub(super) fn on_keys(&mut self, sid: u8) {
-        if let Some(rest) = self.is_still(sid) {
-            return self.later(rest, Event::Keys(sid));
+        if let Some(rest) = self.remaining_pause(sid) {
+            return self.schedule(rest, Event::Keys(sid));
         }
         let Some(proof) = self.machines[&sid].configure().peers.credentials else {
             return;
         };
         match Identity::load(&proof, RANDOM) {
-            Ok(identity) => self.turn(sid, |server| {
+            Ok(identity) => self.iterate(sid, |server| {
                 let now = server.io.now;
                 server.edge.transport.set_identity(now, identity);
             }),
@@ -81,7 +80,8 @@ impl World {
         }
     }
 
-    /// Begins to replace the key while the servers run: all of them believe the new one before any uses it, and use it before the old one goes.
+    /// Starts a key rotation: all servers first accept the new key, then use it, and finally drop
+    /// the old key.
     pub(super) fn replace_key(&mut self) {
         let new = self.keys.iter().max().map_or(0, |key| key.wrapping_add(1));
         let files = [

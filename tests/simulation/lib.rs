@@ -1,38 +1,45 @@
-//! Whole servers in one deterministic simulation: one seed, one run.
+//! Deterministic simulation of whole servers.
 //!
-//! Spec: `spec/11-simulation.md`. Each server is the event loop of production with its edge, its transport, its actor, and its storage over real
-//! files; clients speak ZooKeeper's protocol in bytes. Time, network, disks and processes are simulated, and everything that goes wrong follows
-//! from the seed. What it must never do: depend on anything but the seed.
+//! Each server runs the production event loop, peer transport, actor and storage, with real files.
+//! Clients use ZooKeeper's wire format. Time, the network, disk faults and process crashes are
+//! simulated. A run depends only on its seed, so every failure can be replayed.
+//!
+//! [`run`] injects random faults and checks that the ensemble recovers. [`SCENARIOS`] are scripted
+//! regression scenarios. The other functions measure the effect of single faults.
+//!
+//! Spec: `spec/11-simulation.md`.
 
-mod agenda;
-mod chronicle;
 mod client;
 mod disks;
-mod incidents;
+mod event_queue;
+mod experiments;
+mod faults;
+mod foreign;
 mod keys;
-mod large;
+mod large_trees;
 mod machine;
 mod network;
 mod operator;
+mod oracle;
 mod phases;
 mod port;
+mod run_log;
+mod scenarios;
 mod shrink;
-mod story;
-mod strangers;
 mod streams;
 #[cfg(test)]
 mod tests;
-mod toll;
-mod trials;
-mod turmoil;
+mod write_cost;
 
-use agenda::Agenda;
-use chronicle::Chronicle;
 use client::Client;
+use event_queue::EventQueue;
+use faults::End;
+use foreign::Replay;
 use machine::{Around, Machine, address};
 use members::Members;
 use network::Network;
 use operator::Operator;
+use oracle::Oracle;
 use peer::encoding::Encoding;
 use server::event_loop::EventLoop;
 use server::rng::Rng;
@@ -42,106 +49,109 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use strangers::Echo;
-use turmoil::End;
 use types::ServerId;
 use zab::Mutant;
 
-pub use incidents::{INCIDENTS, Incident};
-pub use large::on_large_tree;
-pub use machine::Settings;
-pub use shrink::{Part, shrink};
-pub use story::MARKS;
-pub use toll::{Toll, toll};
-pub use trials::{
-    ALONE, Slowdown, blackouts, give_up, learn_anew, lose, move_leader, move_leader_in_turmoil,
-    need_latecomer, one_fault, use_up, work, write_large,
+pub use experiments::{
+    SINGLE_FAULTS, Slowdown, count_dropped_followers, exhaust_zxids, measure_late_quorum,
+    measure_loss, move_leader, move_leader_under_faults, one_fault, resynchronize,
+    sweep_power_loss, work, write_large,
 };
-pub use turmoil::Kind;
+pub use faults::FaultKind;
+pub use large_trees::on_large_tree;
+pub use machine::Settings;
+pub use run_log::MARKS;
+pub use scenarios::{SCENARIOS, Scenario};
+pub use shrink::{Subset, shrink};
 pub use types::shard::Shard;
+pub use write_cost::{WriteCost, write_cost};
 
-/// How long a flush takes where the disk is well.
+/// The duration of an fsync on a healthy disk.
 const FLUSH: Duration = Duration::from_millis(1);
-/// What a socket holds for a server that stands still, in bytes.
-const BUFFER: usize = 212_992;
-/// How long a message of a client is under way.
+/// The capacity of a socket's receive buffer, which fills while its server is paused.
+const SOCKET_BUFFER_BYTES: usize = 212_992;
+/// The one-way latency between a client and a server.
 const CLIENT_DELAY: Duration = Duration::from_micros(150);
-/// How long clients think at most, in milliseconds: they have much to do, or an ensemble is nearly idle.
-const PACES_MS: [u64; 3] = [60, 400, 2500];
-/// The ids of connections begin here, as those of real ones.
+/// The choices for a client's maximum think time, from heavy load to almost idle.
+const THINK_TIMES_MS: [u64; 3] = [60, 400, 2500];
+/// The first connection id, as in a real server.
 const CONNECTIONS: u64 = 1 << 32;
-/// How many clients there are, beside the administrator, who comes after them.
+/// The number of ordinary clients. It is also the index of the administrator client.
 const CLIENTS: usize = 4;
-/// The time of day at the beginning: some day in 2026.
+/// The wall-clock time at which every run starts: a day in 2026.
 const BEGINNING: Duration = Duration::from_secs(1_780_000_000);
 
-/// What a run is asked for.
+/// The options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// How long faults happen, in simulated time.
-    pub turmoil: Duration,
-    /// Whether everything that is logged is printed.
+    /// The simulated time during which faults are injected.
+    pub fault_duration: Duration,
+    /// Whether to print the log of the run.
     pub prints: bool,
-    /// Where the servers write journals for `check replay`.
+    /// The directory in which the servers write journals for `check replay`.
     pub journals: Option<PathBuf>,
-    /// What all servers are told; by default each run draws it.
+    /// The settings of all servers. By default they are chosen at random.
     pub settings: Option<Settings>,
-    /// The last counter of an epoch, if it is not to be drawn.
+    /// Overrides the random choice of the highest zxid counter in an epoch.
     pub max_counter: Option<u32>,
-    /// Whether the transactions have a directory of their own, if that is not to be drawn.
+    /// Overrides the random choice of whether `dataLogDir` is separate from `dataDir`.
     pub logs_apart: Option<bool>,
-    /// What is wrong in the protocol on purpose.
+    /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
-    /// What of the run is made.
-    pub part: Part,
+    /// The subset of faults and clients that the run includes.
+    pub subset: Subset,
 }
 
-/// What came of a run.
+/// The statistics of a successful run.
 #[derive(Clone, Debug)]
 pub struct Report {
+    /// The total simulated time.
     pub simulated: Duration,
-    /// Requests that were answered.
-    pub answered: u64,
+    /// The number of completed client requests.
+    pub completed: u64,
+    /// The number of session expirations that clients observed.
     pub expirations: u64,
-    /// How often each kind of fault has happened.
-    pub faults: BTreeMap<Kind, u64>,
-    /// How long it took after the last fault until every client was served.
+    /// The number of injected faults of each kind.
+    pub faults: BTreeMap<FaultKind, u64>,
+    /// The time from the end of the faults until every client was served again.
     pub recovered: Duration,
-    /// How long it took after that fault until a server served clients, in ticks.
+    /// The time from the end of the faults until a server served again, in ticks.
     pub leaderless: u64,
-    /// The most bytes that a server has kept because of another one.
+    /// The most bytes that a server buffered for one peer.
     pub kept: usize,
+    /// The number of times that the run reached each coverage mark.
     pub marks: BTreeMap<&'static str, u64>,
-    /// The same for equal runs.
+    /// A hash of the delivered datagrams. Identical runs have the same fingerprint.
     pub fingerprint: u64,
 }
 
-/// A run in which something was wrong.
+/// A failed run.
 #[derive(Clone, Debug)]
 pub struct Failure {
+    /// The seed that replays the run.
     pub seed: u64,
+    /// A description of the failed check.
     pub what: String,
-    /// The numbers of the faults that had happened.
+    /// The sequence numbers of the faults that were injected.
     pub faults: Vec<u64>,
-    /// The last that was logged.
-    pub story: Vec<String>,
+    /// The last lines of the run's log.
+    pub log: Vec<String>,
 }
 
-/// Makes the run of a seed.
+/// Runs the simulation with random faults for one seed.
 ///
 /// # Errors
-/// If a server or an answer is not as it should be.
+/// Fails if a server or a response violates a check, or the ensemble does not recover.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Failure> {
-    let (report, marks) = judge(seed, options, |world| {
-        world.run(options.turmoil);
+    let (report, marks) = simulate(seed, options, |world| {
+        world.run(options.fault_duration);
         world.report()
     })?;
     Ok(Report { marks, ..report })
 }
 
-/// Lets something happen in the world of a seed, and says whether anything was wrong. Beside what came of it there are the rare things that were
-/// met on the way.
-fn judge<T>(
+/// Runs `act` in a new world. Returns its result with the coverage marks, or the first failure.
+fn simulate<T>(
     seed: u64,
     options: &Options,
     act: impl FnOnce(&mut World) -> T,
@@ -151,141 +161,145 @@ fn judge<T>(
         let done = act(&mut world);
         world.failure.take().map_or(Ok(done), Err)
     };
-    let (done, story) = story::record(options.prints, || {
-        // Nothing of a world outlives its run.
+    let (done, log) = run_log::record(options.prints, || {
+        // Unwinding is safe, because the world is dropped with the run.
         catch_unwind(AssertUnwindSafe(run))
-            .unwrap_or_else(|_| Err("a server or its world has panicked".to_owned()))
+            .unwrap_or_else(|_| Err("a server or the simulator panicked".to_owned()))
     });
-    let story::Story {
+    let run_log::RunLog {
         lines,
         marks,
         faults,
         ..
-    } = story;
+    } = log;
     match done {
         Ok(done) => Ok((done, marks)),
         Err(what) => Err(Failure {
             seed,
             what,
             faults,
-            story: lines.into(),
+            log: lines.into(),
         }),
     }
 }
 
-/// Something that will happen.
+/// A scheduled event.
 enum Event {
     Datagram {
         from: u8,
         to: u8,
         bytes: Vec<u8>,
-        /// Whether it waits in the buffer of a server that stands still.
+        /// Whether the datagram is in the receive buffer of a paused server.
         buffered: bool,
     },
-    /// To a server: the next message of a stream, or its end.
+    /// The next message of a stream, or its end, reaches the server.
     ToServer(u64),
-    /// A server looks whether it may read on what has come of a stream.
+    /// A server checks whether it may resume reading from a stream.
     ReadOn(u64),
-    /// To a client: the next answer of a stream, or its end.
+    /// The next message of a stream, or its end, reaches the client.
     ToClient(u64),
-    /// A server has time for the next request.
+    /// A server is ready for its next request.
     Free {
         sid: u8,
-        life: u64,
+        process_id: u64,
     },
     Flushed {
         sid: u8,
-        life: u64,
+        process_id: u64,
     },
     Snapshot {
         sid: u8,
-        life: u64,
+        process_id: u64,
     },
-    /// Another thread of a server has encoded a message.
+    /// A server's background thread has finished encoding a message.
     Encoded {
         sid: u8,
-        life: u64,
+        process_id: u64,
         encoding: Box<Encoding>,
     },
     Start(u8),
-    /// A client looks what it can do.
+    /// A client takes its next action.
     Client(usize),
-    /// The operator looks how things are.
+    /// The operator continues its current step.
     Operator,
-    /// A server sees that the file with its keys has changed.
+    /// A server notices that the key file has changed.
     Keys(u8),
     End(End),
 }
 
-/// A connection of a client.
+/// A client connection.
 struct Stream {
     client: usize,
     sid: u8,
-    /// Of the server: another one knows nothing of it.
-    life: u64,
-    /// Whether the server has read the first message.
-    greeted: bool,
-    /// What the server has not read yet, in order; `None` is the end.
-    under_way: VecDeque<Option<Vec<u8>>>,
-    /// How many of them have come, and wait because too much is open.
+    /// The server process that accepted the connection.
+    process_id: u64,
+    /// Whether the server has read the connect request.
+    is_established: bool,
+    /// The messages that the server has not read, in order. `None` is the end of the stream.
+    in_flight: VecDeque<Option<Vec<u8>>>,
+    /// The number of those messages that have arrived but wait because of backpressure.
     held: usize,
-    /// What the client has not taken yet, in order, and how many bytes that is.
-    answers: VecDeque<Option<Vec<u8>>>,
-    untaken: usize,
+    /// The messages that the client has not read, in order. `None` is the end of the stream.
+    responses: VecDeque<Option<Vec<u8>>>,
+    /// Their total size in bytes.
+    unread_bytes: usize,
 }
 
+/// The whole simulated system: machines, network, clients, operator and oracle.
 struct World {
     began: Instant,
     now: Instant,
     rng: Rng,
-    /// What goes wrong when: that does not depend on what has happened.
+    /// The random source for the fault schedule. It is separate, so that the schedule does not
+    /// depend on the course of the run.
     plan: Rng,
     machines: BTreeMap<u8, Machine>,
     network: Network,
-    /// How long it takes to encode a long message.
+    /// The time that encoding a large message takes.
     encoding: Duration,
-    /// For whom each process has a message encoded.
+    /// The pairs of process and recipient for which a message is being encoded.
     encoded: BTreeSet<(u64, ServerId)>,
     clients: Vec<Client>,
     streams: BTreeMap<u64, Stream>,
     next_stream: u64,
-    agenda: Agenda<Event>,
+    events: EventQueue<Event>,
     sequence: u64,
-    chronicle: Chronicle,
+    oracle: Oracle,
     session_timeout: Duration,
-    faults: BTreeMap<Kind, u64>,
-    /// Whether the power of all fails when one disk does.
-    blackout: bool,
+    faults: BTreeMap<FaultKind, u64>,
+    /// Whether a disk error cuts the power of all machines.
+    power_fails_with_disk: bool,
     settings: Settings,
-    /// The members by the first configuration.
-    founders: Members,
+    /// The initial membership.
+    initial_members: Members,
     operator: Operator,
-    /// Whether a disk has lost what its server had promised.
-    has_forgotten: bool,
-    echo: Echo,
-    /// What the file with the servers' keys holds, the own key first.
+    /// Whether a server's disk was wiped or replaced in this run.
+    has_wiped_disk: bool,
+    replay: Replay,
+    /// The keys in the key file. Servers use the first one.
     keys: Vec<u8>,
-    part: Part,
-    /// How long clients think at most between two looks at what they could do, in milliseconds.
-    thinks_ms: u64,
+    subset: Subset,
+    /// The maximum time between two actions of a client.
+    think_time_ms: u64,
     failure: Option<String>,
     recovered: Duration,
     leaderless: Duration,
-    /// The most bytes that a server has kept because of another one.
+    /// The most bytes that a server buffered for one peer.
     kept: usize,
     fingerprint: u64,
     journals: Option<PathBuf>,
     root: tempfile::TempDir,
 }
 
-/// A directory in memory, if the system has one: files are real, and nothing has to reach a disk.
+/// Creates a directory for a run's files, in memory if the system has `/dev/shm`.
 fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
-    let made = match memory.is_dir() {
-        true => tempfile::tempdir_in(memory),
-        false => tempfile::tempdir(),
+    let made = if memory.is_dir() {
+        tempfile::tempdir_in(memory)
+    } else {
+        tempfile::tempdir()
     };
-    made.expect("a directory for the files of a run can be made")
+    made.expect("a temporary directory can be created")
 }
 
 impl World {
@@ -299,14 +313,21 @@ impl World {
         let servers = settings.servers;
         keys::follow(rng.next_u64());
         let plan = Rng::new(rng.next_u64());
-        let founders = settings.founders();
+        let initial_members = settings.initial_members();
         let now = Instant::now();
         let session_timeout = Duration::from_millis(settings.tick_ms * 4);
         let journals = options.journals.as_deref();
         let machine = |sid| {
             (
                 sid,
-                Machine::new(sid, &settings, founders.clone(), root.path(), journals, now),
+                Machine::new(
+                    sid,
+                    &settings,
+                    initial_members.clone(),
+                    root.path(),
+                    journals,
+                    now,
+                ),
             )
         };
         let clients = CLIENTS + usize::from(settings.reconfigures);
@@ -323,20 +344,21 @@ impl World {
                 .collect(),
             streams: BTreeMap::new(),
             next_stream: CONNECTIONS,
-            agenda: Agenda::default(),
+            events: EventQueue::default(),
             sequence: 0,
-            chronicle: Chronicle::default(),
+            oracle: Oracle::default(),
             session_timeout,
             faults: BTreeMap::new(),
-            blackout: false,
-            founders: Members::parse(&founders).expect("the founders are a list of members"),
+            power_fails_with_disk: false,
+            initial_members: Members::parse(&initial_members)
+                .expect("the initial membership is valid"),
             settings,
             operator: Operator::new(now),
-            has_forgotten: false,
-            echo: Echo::default(),
+            has_wiped_disk: false,
+            replay: Replay::default(),
             keys: Vec::new(),
-            part: options.part.clone(),
-            thinks_ms: PACES_MS[0],
+            subset: options.subset.clone(),
+            think_time_ms: THINK_TIMES_MS[0],
             failure: None,
             recovered: Duration::ZERO,
             leaderless: Duration::ZERO,
@@ -353,10 +375,10 @@ impl World {
             world.start(sid);
         }
         for client in &mut world.clients {
-            client.is_absent = world.part.is_absent(client.number);
+            client.is_absent = world.subset.is_absent(client.number);
         }
         for client in 0..clients {
-            world.later(Duration::ZERO, Event::Client(client));
+            world.schedule(Duration::ZERO, Event::Client(client));
         }
         world
     }
@@ -371,9 +393,9 @@ impl World {
             .expect("a machine for each server")
     }
 
-    fn note(&self, words: impl FnOnce() -> String) {
-        story::set_moment(self.now - self.began, 0);
-        story::tell(&words());
+    fn note(&self, message: impl FnOnce() -> String) {
+        run_log::set_moment(self.now - self.began, 0);
+        run_log::append(&message());
     }
 
     fn fail(&mut self, what: String) {
@@ -381,20 +403,20 @@ impl World {
         self.failure.get_or_insert(what);
     }
 
-    fn later(&mut self, after: Duration, event: Event) {
+    fn schedule(&mut self, after: Duration, event: Event) {
         self.sequence += 1;
-        self.agenda.add(self.now + after, self.sequence, event);
+        self.events.add(self.now + after, self.sequence, event);
     }
 
     fn end_later(&mut self, end: End, after: Duration) {
-        self.later(after, Event::End(end));
+        self.schedule(after, Event::End(end));
     }
 
-    /// Lets time pass, until something is wrong.
-    fn go(&mut self, duration: Duration) {
+    /// Advances simulated time by `duration`. Stops processing events at the first failure.
+    fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.failure.is_none() {
-            let event = self.agenda.next();
+            let event = self.events.next();
             let awake = self.machines.values().filter_map(Machine::wakes);
             let waker = awake.min_by_key(|(at, sid)| (*at, *sid));
             let next = event.into_iter().chain(waker.map(|(at, _)| at)).min();
@@ -404,11 +426,11 @@ impl World {
             self.now = self.now.max(next);
             match waker {
                 Some((at, sid)) if event.is_none_or(|event| at < event) => {
-                    self.turn(sid, EventLoop::on_timers);
+                    self.iterate(sid, EventLoop::on_timers);
                 }
                 _ => {
-                    if let Some(event) = self.agenda.take() {
-                        self.happen(event);
+                    if let Some(event) = self.events.take() {
+                        self.dispatch(event);
                     }
                 }
             }
@@ -416,7 +438,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Datagram {
                 from,
@@ -426,22 +448,28 @@ impl World {
             } => self.on_datagram(from, to, bytes, buffered),
             Event::ToServer(stream) => self.on_message(stream),
             Event::ReadOn(stream) => self.on_read_on(stream),
-            Event::ToClient(stream) => self.on_answer(stream),
-            Event::Free { sid, life } if self.lives(sid, life) => self.on_free(sid),
-            Event::Flushed { sid, life } if self.lives(sid, life) => self.on_flushed(sid),
-            Event::Snapshot { sid, life } if self.lives(sid, life) => self.on_snapshot_due(sid),
+            Event::ToClient(stream) => self.on_client_message(stream),
+            Event::Free { sid, process_id } if self.is_running(sid, process_id) => {
+                self.on_free(sid)
+            }
+            Event::Flushed { sid, process_id } if self.is_running(sid, process_id) => {
+                self.on_flushed(sid)
+            }
+            Event::Snapshot { sid, process_id } if self.is_running(sid, process_id) => {
+                self.on_snapshot_due(sid)
+            }
             Event::Encoded {
                 sid,
-                life,
+                process_id,
                 encoding,
-            } if self.lives(sid, life) => {
-                self.encoded.remove(&(life, encoding.to()));
-                self.turn(sid, |server| server.on_encoded(encoding.run()));
+            } if self.is_running(sid, process_id) => {
+                self.encoded.remove(&(process_id, encoding.to()));
+                self.iterate(sid, |server| server.on_encoded(encoding.run()));
             }
             Event::Flushed { .. }
             | Event::Snapshot { .. }
             | Event::Encoded { .. }
-            | Event::Free { .. } => {} // That process is gone.
+            | Event::Free { .. } => {} // The process has exited.
             Event::Start(sid) => self.start(sid),
             Event::Client(client) => self.on_client(client),
             Event::Operator => self.on_operator(),
@@ -450,24 +478,24 @@ impl World {
         }
     }
 
-    fn lives(&self, sid: u8, life: u64) -> bool {
+    fn is_running(&self, sid: u8, process_id: u64) -> bool {
         let process = self.machines[&sid].process.as_ref();
-        process.is_some_and(|process| process.life == life)
+        process.is_some_and(|process| process.process_id == process_id)
     }
 
-    /// When a server goes on that stands still; `None` if it does not.
-    fn is_still(&self, sid: u8) -> Option<Duration> {
-        let until = self.machines[&sid].stands_still_until;
+    /// Returns the remaining time of a server's pause, or `None` if it is not paused.
+    fn remaining_pause(&self, sid: u8) -> Option<Duration> {
+        let until = self.machines[&sid].paused_until;
         (until > self.now).then(|| until - self.now)
     }
 
     fn on_datagram(&mut self, from: u8, to: u8, bytes: Vec<u8>, buffered: bool) {
         if !self.machines.contains_key(&to) {
-            return; // What was forged has been answered, and nobody is there.
+            return; // A reply to a forged datagram can address a server that does not exist.
         }
-        if let Some(rest) = self.is_still(to) {
+        if let Some(rest) = self.remaining_pause(to) {
             let machine = self.machine(to);
-            let fits = buffered || machine.buffered + bytes.len() <= BUFFER;
+            let fits = buffered || machine.buffered + bytes.len() <= SOCKET_BUFFER_BYTES;
             if fits {
                 machine.buffered += if buffered { 0 } else { bytes.len() };
                 let buffered = true;
@@ -477,7 +505,7 @@ impl World {
                     bytes,
                     buffered,
                 };
-                self.later(rest, event);
+                self.schedule(rest, event);
             }
             return;
         }
@@ -487,17 +515,17 @@ impl World {
         }
         self.fingerprint =
             self.fingerprint.rotate_left(5) ^ bytes.len() as u64 ^ u64::from(from) << 32;
-        self.turn(to, |server| {
+        self.iterate(to, |server| {
             let now = server.io.now;
             server.edge.on_datagram(now, address(from), &bytes);
             server.process_peer_messages();
         });
     }
 
-    /// One turn of a server's event loop, and what comes of it.
-    fn turn(&mut self, sid: u8, act: impl FnOnce(&mut EventLoop<Around>)) {
+    /// Runs one iteration of a server's event loop, checks its state, and schedules its outputs.
+    fn iterate(&mut self, sid: u8, act: impl FnOnce(&mut EventLoop<Around>)) {
         let (now, elapsed) = (self.now, self.now - self.began);
-        story::set_moment(elapsed, sid);
+        run_log::set_moment(elapsed, sid);
         let Some(machine) = self.machines.get_mut(&sid) else {
             return;
         };
@@ -506,7 +534,7 @@ impl World {
             return;
         };
         let server = &mut process.event_loop;
-        (server.io.now, server.io.wall, server.io.truth) = (now, wall, BEGINNING + elapsed);
+        (server.io.now, server.io.wall, server.io.true_time) = (now, wall, BEGINNING + elapsed);
         act(server);
         server.end_iteration();
         let encodings = server.edge.take_encodings();
@@ -515,38 +543,41 @@ impl World {
         }
         process.wake = server.deadline();
         let io = &mut server.io;
-        let (sent, told) = (std::mem::take(&mut io.sent), std::mem::take(&mut io.told));
+        let (sent, outputs) = (
+            std::mem::take(&mut io.sent),
+            std::mem::take(&mut io.outputs),
+        );
         let saves = std::mem::take(&mut io.saves);
-        let (life, flush) = (process.life, machine.flush);
+        let (process_id, flush) = (process.process_id, machine.flush);
         let writes = process.queue(saves);
         let state = process.event_loop.state();
-        self.chronicle.now = elapsed;
-        let judged = match machine.stranger {
-            None => self.chronicle.observe(sid, state),
-            Some(foreign) => foreign.judge(sid, state),
+        self.oracle.now = elapsed;
+        let checked = match machine.foreign_data {
+            None => self.oracle.observe(sid, state),
+            Some(foreign) => foreign.check(sid, state),
         };
         let peers = sent.iter().map(|(to, _)| to);
         let kept = peers.map(|to| process.event_loop.edge.transport.kept(sid_at(*to)));
         self.kept = kept.chain([self.kept]).max().unwrap_or_default();
-        if let Err(error) = judged {
+        if let Err(error) = checked {
             self.fail(error);
         }
         for encoding in encodings {
             let to = encoding.to();
-            if !self.encoded.insert((life, to)) {
+            if !self.encoded.insert((process_id, to)) {
                 self.fail(format!(
-                    "server {sid} encodes for server {to} anew what is being encoded for it"
+                    "server {sid} starts a second concurrent encoding for server {to}"
                 ));
             }
             let event = Event::Encoded {
                 sid,
-                life,
+                process_id,
                 encoding: Box::new(encoding),
             };
-            self.later(self.encoding, event);
+            self.schedule(self.encoding, event);
         }
         if writes {
-            self.later(flush, Event::Flushed { sid, life });
+            self.schedule(flush, Event::Flushed { sid, process_id });
         }
         for (to, datagram) in sent {
             let ServerId(to) = sid_at(to);
@@ -560,34 +591,34 @@ impl World {
                     bytes,
                     buffered: false,
                 };
-                self.later(after, event);
+                self.schedule(after, event);
             }
         }
-        for (connection, output) in told {
-            self.tell(usize::from(Id::from(connection)) as u64, output);
+        for (connection, output) in outputs {
+            self.send_output(usize::from(Id::from(connection)) as u64, output);
         }
     }
 
     fn start(&mut self, sid: u8) {
         let (now, elapsed) = (self.now, self.now - self.began);
-        story::set_moment(elapsed, sid);
+        run_log::set_moment(elapsed, sid);
         let Some(machine) = self.machines.get_mut(&sid) else {
             return;
         };
         if machine.process.is_some() || machine.is_retired {
             return;
         }
-        self.chronicle.forget(sid);
+        self.oracle.on_restart(sid);
         let times = (wall(elapsed, machine.skew_ms), BEGINNING + elapsed);
         match machine.start(now, times, &mut self.rng) {
-            Ok(()) => self.turn(sid, |_| ()),
+            Ok(()) => self.iterate(sid, |_| ()),
             Err(error) => self.fail(format!("server {sid} does not start: {error}")),
         }
     }
 
     fn restart_later(&mut self, sid: u8) {
         let after = Duration::from_millis(self.rng.below(4000));
-        self.later(after, Event::Start(sid));
+        self.schedule(after, Event::Start(sid));
     }
 
     fn kill(&mut self, sid: u8) {
@@ -609,13 +640,13 @@ impl World {
     fn write_snapshot_later(&mut self, sid: u8) {
         let after = Duration::from_millis(self.rng.below(500));
         if let Some(process) = &self.machines[&sid].process {
-            let life = process.life;
-            self.later(after, Event::Snapshot { sid, life });
+            let process_id = process.process_id;
+            self.schedule(after, Event::Snapshot { sid, process_id });
         }
     }
 }
 
-/// Whose address this is.
+/// Returns the server that has this address.
 fn sid_at(address: SocketAddr) -> ServerId {
     match address.ip() {
         IpAddr::V4(ip) => ServerId(ip.octets()[3]),
@@ -623,21 +654,22 @@ fn sid_at(address: SocketAddr) -> ServerId {
     }
 }
 
-/// What a clock says that is so many milliseconds wrong.
+/// Returns the reading of a wall clock that is off by `skew_ms`.
 fn wall(elapsed: Duration, skew_ms: i64) -> Duration {
     let skew = Duration::from_millis(skew_ms.unsigned_abs());
     let right = BEGINNING + elapsed;
-    match skew_ms < 0 {
-        true => right.saturating_sub(skew),
-        false => right + skew,
+    if skew_ms < 0 {
+        right.saturating_sub(skew)
+    } else {
+        right + skew
     }
 }
 
 impl Machine {
-    /// When its process wants to be woken.
+    /// Returns the time of the process's next timer, with its server id.
     fn wakes(&self) -> Option<(Instant, u8)> {
         let process = self.process.as_ref()?;
-        Some((process.wake.max(self.stands_still_until), self.sid))
+        Some((process.wake.max(self.paused_until), self.sid))
     }
 
     fn serves(&self) -> bool {

@@ -1,11 +1,13 @@
-//! A simulated machine: a process with the event loop of a real server, over a disk, a clock and a network that follow from a seed.
+//! A simulated machine, which runs the production event loop on a simulated clock, network and
+//! disk.
 //!
-//! Spec: `spec/11-simulation.md`. What it must never do: do for the server what a real machine would not. The configuration is read
-//! from a `zoo.cfg`, recovery reads real files, and the process starts with what these say.
+//! The server starts as a real one does: it reads a `zoo.cfg` and recovers from real files.
+//!
+//! Spec: `spec/11-simulation.md`.
 
+use super::foreign::Foreign;
 use super::port::Port;
-use super::strangers::Foreign;
-use super::{Options, World, keys, story};
+use super::{Options, World, keys, run_log};
 use ::port::ConnectionId;
 use ::port::scheduler::Scheduler;
 use config::Config;
@@ -31,48 +33,47 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Mutant, StepOutcome, Storage, Zab};
 
-/// Where servers speak with each other.
+/// The peer port of every server.
 const PORT: u16 = 2888;
 
-/// Where a server is.
+/// Returns the peer address of a server.
 pub fn address(sid: u8) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, sid)), PORT)
 }
 
-/// The line of a server in a list of members.
+/// Returns the `server.N` line of a server.
 pub fn line(sid: u8, observer: bool) -> String {
-    let role = match observer {
-        true => "observer",
-        false => "participant",
-    };
+    let role = if observer { "observer" } else { "participant" };
     format!("server.{sid}={}:3888:{role};2181", address(sid))
 }
 
-/// What all servers of a run are told.
+/// The settings that all servers of a run share.
 #[derive(Clone, Debug)]
 pub struct Settings {
+    /// The initial number of servers.
     pub servers: u8,
-    /// How many of them observe: the last ones.
+    /// The number of observers among them. They have the highest ids.
     pub observers: u8,
+    /// The value of `tickTime`.
     pub tick_ms: u64,
-    /// After how many transactions a snapshot is taken.
+    /// The number of transactions between snapshots.
     pub snap_count: u64,
-    /// Whether members may be replaced.
+    /// Whether reconfiguration is enabled.
     pub reconfigures: bool,
-    /// Whether servers know each other by keys, and encrypt what they say.
+    /// Whether peer traffic is authenticated and encrypted with an ensemble key.
     pub encrypts: bool,
-    /// Whether the transactions have a directory of their own (`dataLogDir`).
+    /// Whether `dataLogDir` is separate from `dataDir`.
     pub logs_apart: bool,
     /// Whether snapshots are compressed.
     pub compresses: bool,
-    /// The last counter of an epoch.
+    /// The highest zxid counter in an epoch.
     pub max_counter: u32,
-    /// What is wrong in the protocol on purpose.
+    /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
 }
 
 impl Settings {
-    /// Those of a small ensemble in which nothing is unusual.
+    /// Three voters with no optional features.
     pub const PLAIN: Self = Self {
         servers: 3,
         observers: 0,
@@ -86,7 +87,7 @@ impl Settings {
         variant: Mutant::Unmodified,
     };
 
-    /// Those of a run.
+    /// Chooses random settings, except for those that `options` fixes.
     pub fn draw(rng: &mut Rng, options: &Options) -> Self {
         let servers = [3, 3, 3, 5][rng.below(4) as usize];
         let drawn = Self {
@@ -108,24 +109,24 @@ impl Settings {
         }
     }
 
-    /// Those who found the ensemble, a line for each.
-    pub fn founders(&self) -> String {
+    /// Returns the `server.N` lines of the initial membership.
+    pub fn initial_members(&self) -> String {
         let observes = |sid| sid > self.servers - self.observers;
         let lines = (1..=self.servers).map(|sid| line(sid, observes(sid)));
         lines.collect::<Vec<_>>().join("\n")
     }
 }
 
-/// What a process has around it. What leaves is gathered until the turn ends.
+/// The simulated I/O of a process. It collects the outputs of each event loop iteration.
 pub struct Around {
     pub now: Instant,
-    /// By the machine's clock, since the Unix epoch.
+    /// The machine's wall-clock time since the Unix epoch, including skew.
     pub wall: Duration,
-    /// The same by a clock that is right: journals of several servers are put in order by it.
-    pub truth: Duration,
+    /// The wall-clock time without skew. It orders the journals of several servers.
+    pub true_time: Duration,
     clock: Clock,
     pub sent: Vec<(SocketAddr, Vec<u8>)>,
-    pub told: Vec<(ConnectionId, ClientOutput)>,
+    pub outputs: Vec<(ConnectionId, ClientOutput)>,
     pub saves: Vec<Save<ZooKeeper>>,
     pub peers: Option<Vec<ServerId>>,
 }
@@ -140,26 +141,26 @@ impl Io for Around {
     }
 
     fn time_of_day(&self) -> Duration {
-        self.truth
+        self.true_time
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
         self.sent.push((to, datagram.to_vec()));
     }
 
-    /// No turn takes long here.
+    /// Simulated iterations take no time, so no background heartbeats are needed.
     fn set_keepalive(&mut self, _: Greeting) {}
 
     fn set_reachable_peers(&mut self, _: ServerSet) {}
 
     fn on_reaction(&mut self, reaction: StepOutcome) {
         if let StepOutcome::Ignored(why) = reaction {
-            story::on_ignored(why);
+            run_log::on_ignored(why);
         }
     }
 
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
-        self.told.push((client, output));
+        self.outputs.push((client, output));
     }
 
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
@@ -172,51 +173,51 @@ impl Io for Around {
     }
 }
 
-/// A process on a machine.
+/// A running server process.
 pub struct Process {
-    /// Different for each start of any server.
-    pub life: u64,
+    /// A random id that identifies this process among all restarts.
+    pub process_id: u64,
     pub event_loop: EventLoop<Around>,
     pub port: Port,
     log: Log,
-    /// What the log writer has not taken yet, and behind that nothing.
+    /// The saves that are not durable yet, oldest first.
     queue: VecDeque<Save<ZooKeeper>>,
-    /// How many of them are being written.
+    /// The number of queued saves that the log writer is writing.
     writing: usize,
-    /// When it wants to be woken.
+    /// The time of the next timer.
     pub wake: Instant,
 }
 
-/// A machine, with a process or without.
+/// A machine, which may be running a server process.
 pub struct Machine {
     pub sid: u8,
     settings: Settings,
-    /// The members by its `zoo.cfg`, a line for each.
+    /// The `server.N` lines in its `zoo.cfg`.
     pub members: String,
     root: PathBuf,
-    /// Each power cut leaves another directory.
+    /// The number of the current data directory. A power loss or a restore creates a new one.
     generation: u32,
     pub disk: Arc<Faults>,
     pub process: Option<Process>,
-    /// Until then it does nothing.
-    pub stands_still_until: Instant,
-    /// Whether its process can open no file and take no client.
+    /// The machine is paused until this time.
+    pub paused_until: Instant,
+    /// Whether the process can neither open files nor accept clients.
     pub lacks_descriptors: bool,
-    /// The bytes of datagrams that wait for that.
+    /// The bytes of the datagrams that arrived during a pause.
     pub buffered: usize,
-    /// How wrong its clock is.
+    /// The error of its wall clock.
     pub skew_ms: i64,
-    /// How long a flush takes.
+    /// The duration of an fsync.
     pub flush: Duration,
     journals: Option<PathBuf>,
-    /// Whether somebody has switched it off for good.
+    /// Whether the operator has shut it down permanently.
     pub is_retired: bool,
-    /// The data of another ensemble that it has, if it has them.
-    pub stranger: Option<Foreign>,
+    /// Set if its disk holds the data of another ensemble.
+    pub foreign_data: Option<Foreign>,
 }
 
 impl Machine {
-    /// A machine with an empty disk, below `root`.
+    /// Creates a machine with an empty data directory under `root`.
     pub fn new(
         sid: u8,
         settings: &Settings,
@@ -227,7 +228,7 @@ impl Machine {
     ) -> Self {
         let root = root.join(format!("server{sid}"));
         let dir = root.join("0");
-        fs::create_dir_all(&dir).expect("the directory of a run can be written");
+        fs::create_dir_all(&dir).expect("the run directory is writable");
         Self {
             sid,
             settings: settings.clone(),
@@ -236,14 +237,14 @@ impl Machine {
             generation: 0,
             disk: Arc::new(Faults::new(&dir, Plan::None)),
             process: None,
-            stands_still_until: now,
+            paused_until: now,
             lacks_descriptors: false,
             buffered: 0,
             skew_ms: 0,
             flush: super::FLUSH,
             journals: journals.map(|dir| dir.join(format!("server{sid}"))),
             is_retired: false,
-            stranger: None,
+            foreign_data: None,
         }
     }
 
@@ -277,12 +278,13 @@ impl Machine {
         }
         let file = self.root.join("zoo.cfg");
         let written = fs::write(dir.join("myid"), self.sid.to_string());
-        written.expect("the directory of a run can be written");
-        fs::write(&file, text).expect("the directory of a run can be written");
-        Config::load(&file).expect("the configuration is right")
+        written.expect("the run directory is writable");
+        fs::write(&file, text).expect("the run directory is writable");
+        Config::load(&file).expect("the configuration is valid")
     }
 
-    /// Starts the server. The error says why it does not start.
+    /// Starts the server, or returns the reason why it refuses to start. `times` is the wall-clock
+    /// time with and without skew.
     pub fn start(
         &mut self,
         now: Instant,
@@ -314,14 +316,14 @@ impl Machine {
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
         let transport = server::runtime::transport(&config, rng.next_u64(), keys::RANDOM)?;
-        let (wall, truth) = times;
+        let (wall, true_time) = times;
         let io = Around {
             now,
             wall,
-            truth,
+            true_time,
             clock: Clock::start(now),
             sent: Vec::new(),
-            told: Vec::new(),
+            outputs: Vec::new(),
             saves: Vec::new(),
             peers: None,
         };
@@ -332,7 +334,7 @@ impl Machine {
         let mut event_loop = EventLoop::start(replica, journal, storage, transport, seed, io);
         event_loop.set_recovered_state(end);
         self.process = Some(Process {
-            life: rng.next_u64(),
+            process_id: rng.next_u64(),
             event_loop,
             port: Port::new(scheduler, now),
             log: Log::new(dir),
@@ -343,26 +345,26 @@ impl Machine {
         Ok(())
     }
 
-    /// Ends the process, as kill -9 does. The log writer may be in the middle of its work.
+    /// Ends the process as SIGKILL does, possibly in the middle of a log write.
     pub fn kill(&mut self, rng: &mut Rng) {
         let Some(mut process) = self.process.take() else {
             return;
         };
         if rng.below(2) == 0 {
-            // As many calls to the operating system happen as the chance says.
+            // Let a random number of disk operations complete before the process dies.
             let last = rng.below(12) as usize;
             self.disk.arm(Plan::Last(last, Fault::Fails));
             if rng.below(4) == 0 {
                 process.log.write_snapshot();
             }
-            // Nobody hears whether it has succeeded.
+            // The process is dead, so the result is irrelevant.
             let _ = process.log.save(process.queue.drain(..));
         }
-        self.stands_still_until = process.event_loop.io.now;
+        self.paused_until = process.event_loop.io.now;
         self.buffered = 0;
     }
 
-    /// Ends the process as SIGTERM does, after its last turn: what is queued becomes durable, unless the disk fails.
+    /// Ends the process as SIGTERM does: queued saves become durable, unless the disk fails.
     pub fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             let Process { mut log, queue, .. } = process;
@@ -373,46 +375,46 @@ impl Machine {
         self.buffered = 0;
     }
 
-    /// Cuts the power: what was not flushed may be lost in part, also in the middle, as where sectors are written in another order.
+    /// Cuts the power. Any sector that was not flushed may be lost, even if later sectors survive.
     pub fn cut_power(&mut self, rng: &mut Rng) {
         self.kill(rng);
         let left = self.root.join((self.generation + 1).to_string());
         let mut choose = |below: usize| rng.below(below as u64) as usize;
         self.disk.power_cut(&mut choose, true, &left);
-        fs::create_dir_all(&left).expect("the directory of a run can be written");
+        fs::create_dir_all(&left).expect("the run directory is writable");
         self.use_next(&left);
     }
 
-    /// Puts an empty disk into the machine, which does not run.
+    /// Replaces the disk of a stopped machine with an empty one.
     pub fn empty_disk(&mut self) {
         let dir = self.root.join((self.generation + 1).to_string());
-        fs::create_dir_all(&dir).expect("the directory of a run can be written");
+        fs::create_dir_all(&dir).expect("the run directory is writable");
         self.use_next(&dir);
     }
 
-    /// Copies the data of the machine, which does not run, to a directory that is not there yet.
+    /// Copies the data of a stopped machine to a new directory.
     pub fn copy_to(&self, dir: &Path) {
-        copy(&self.dir(), dir).expect("the directory of a run can be written");
+        copy(&self.dir(), dir).expect("the run directory is writable");
     }
 
-    /// Gives the machine, which does not run, a copy of these data.
+    /// Replaces the data of a stopped machine with a copy of `from`.
     pub fn restore(&mut self, from: &Path) {
         let dir = self.root.join((self.generation + 1).to_string());
-        copy(from, &dir).expect("the directory of a run can be written");
+        copy(from, &dir).expect("the run directory is writable");
         self.use_next(&dir);
     }
 
-    /// Puts the data of the machine, which does not run, aside, as `keepright reset-data` does.
+    /// Moves the data of a stopped machine away, as `keepright reset-data` does.
     pub fn adopt(&mut self) {
         let layout = storage::Layout::from(&self.configure());
         let moved = layout.move_aside();
-        moved.expect("nobody uses the directory of a server that does not run");
+        moved.expect("the directory of a stopped server is not locked");
         self.disk = Arc::new(Faults::new(&self.dir(), Plan::None));
-        self.stranger = None;
+        self.foreign_data = None;
     }
 
-    /// Whether it runs, serves in this epoch, has nothing to write, and has all that is committed.
-    pub fn is_level(&self, epoch: Epoch, last: Zxid) -> bool {
+    /// Returns whether the server serves in `epoch`, has applied `last`, and has no pending saves.
+    pub fn is_caught_up(&self, epoch: Epoch, last: Zxid) -> bool {
         self.process.as_ref().is_some_and(|process| {
             let state = process.event_loop.state();
             let is_idle = process.queue.is_empty();
@@ -427,33 +429,34 @@ impl Machine {
         self.disk = Arc::new(Faults::new(dir, Plan::None));
     }
 
-    /// How many calls to the disk there were since it was last told what goes wrong.
+    /// Returns the number of disk operations since the last fault plan was set.
     pub fn disk_calls(&self) -> usize {
         self.disk.calls()
     }
 
-    /// From now on calls to the disk go wrong by a plan.
+    /// Sets the fault plan of the disk.
     pub fn break_disk(&self, plan: Plan) {
         self.disk.arm(plan);
     }
 }
 
-/// Copies a directory with all that is in it.
+/// Copies a directory recursively.
 fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let to = to.join(entry.file_name());
-        match entry.file_type()?.is_dir() {
-            true => copy(&entry.path(), &to)?,
-            false => drop(fs::copy(entry.path(), to)?),
+        if entry.file_type()?.is_dir() {
+            copy(&entry.path(), &to)?;
+        } else {
+            fs::copy(entry.path(), to)?;
         }
     }
     Ok(())
 }
 
 impl World {
-    /// The log writer of a server has finished what it had begun with.
+    /// Completes the log write that a server has in progress.
     pub(super) fn on_flushed(&mut self, sid: u8) {
         let machine = self.machine(sid);
         let Some(process) = &mut machine.process else {
@@ -464,12 +467,12 @@ impl World {
                 if process.log.has_pending_snapshot() {
                     self.write_snapshot_later(sid);
                 }
-                self.turn(sid, |server| server.on_saved(count));
+                self.iterate(sid, |server| server.on_saved(count));
             }
-            Err(_) if self.blackout => self.cut_all_power(),
+            Err(_) if self.power_fails_with_disk => self.cut_all_power(),
             Err(error) => {
                 let error = error.to_string();
-                self.note(|| format!("server {sid} ends: {error}"));
+                self.note(|| format!("server {sid} exits: {error}"));
                 self.kill(sid);
                 self.restart_later(sid);
             }
@@ -477,7 +480,7 @@ impl World {
     }
 
     pub(super) fn on_snapshot_due(&mut self, sid: u8) {
-        story::set_moment(self.now - self.began, sid);
+        run_log::set_moment(self.now - self.began, sid);
         if let Some(process) = &mut self.machine(sid).process {
             process.log.write_snapshot();
         }
@@ -485,7 +488,7 @@ impl World {
 }
 
 impl Process {
-    /// Queues saves. Says whether the log writer, which was idle, begins to write now.
+    /// Queues saves. Returns whether the idle log writer starts a new write.
     pub fn queue(&mut self, saves: Vec<Save<ZooKeeper>>) -> bool {
         self.queue.extend(saves);
         let begins = self.writing == 0 && !self.queue.is_empty();
@@ -495,7 +498,7 @@ impl Process {
         begins
     }
 
-    /// Makes durable what the log writer has begun with, and says how many saves that are.
+    /// Makes the write in progress durable, and returns the number of saves in it.
     pub fn write_log(&mut self) -> Result<usize, StorageError> {
         let count = std::mem::take(&mut self.writing);
         self.log.save(self.queue.drain(..count))

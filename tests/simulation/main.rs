@@ -1,12 +1,12 @@
-//! The program `keepright-simulate`: whole servers under faults, one run for each seed.
+//! The program `keepright-simulate`, which runs the whole-server simulation.
 
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use console::{errln, outln};
 use simulation::{
-    ALONE, Failure, INCIDENTS, MARKS, Options, Part, Report, Shard, Slowdown, blackouts, give_up,
-    learn_anew, lose, need_latecomer, on_large_tree, one_fault, run, shrink, toll, use_up, work,
-    write_large,
+    Failure, MARKS, Options, Report, SCENARIOS, SINGLE_FAULTS, Shard, Slowdown, Subset,
+    count_dropped_followers, exhaust_zxids, measure_late_quorum, measure_loss, on_large_tree,
+    one_fault, resynchronize, run, shrink, sweep_power_loss, work, write_cost, write_large,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,57 +17,57 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use zab::Mutant;
 
-/// As in `keepright`.
+/// The same allocator as in `keepright`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Whole servers in a simulated world in which everything may go wrong. Each seed is one run, always the same.
+/// Simulate whole keepright servers under random faults. Each seed gives one reproducible run.
 #[derive(Parser)]
 #[command(version, max_term_width = 100)]
 struct Arguments {
-    /// One run alone, told in full
+    /// Run only this seed, and print its log
     #[arg(long, value_name = "SEED", conflicts_with_all = ["runs", "from"])]
     seed: Option<u64>,
-    /// How many runs
+    /// Number of runs
     #[arg(long, value_name = "N", default_value_t = 100)]
     runs: u64,
-    /// The first seed; by default another one each time
+    /// First seed [default: the current time]
     #[arg(long, value_name = "SEED")]
     from: Option<u64>,
-    /// Only the part I of N of the runs, 1/N to N/N
+    /// Split the runs into N parts, and run only part I (1 to N)
     #[arg(long, value_name = "I/N", requires = "from", conflicts_with = "seed")]
     shard: Option<Shard>,
-    /// How many seconds of simulated time faults happen in a run
+    /// Simulated seconds of fault injection in each run
     #[arg(long, value_name = "N", default_value_t = 30)]
     seconds: u64,
-    /// Only these of the faults that the run draws, by their numbers; 0 is none
+    /// Inject only the faults with these sequence numbers; 0 injects no faults
     #[arg(long, value_name = "N,...", requires = "seed", value_delimiter = ',')]
     faults: Option<Vec<u64>>,
-    /// Only so many clients
+    /// Use only N clients
     #[arg(long, value_name = "N", requires = "seed")]
     clients: Option<usize>,
-    /// Write journals of the servers for `check replay` (with --seed)
+    /// Write the servers' journals for `check replay` to this directory
     #[arg(long, value_name = "DIR", requires = "seed")]
     journal: Option<PathBuf>,
-    /// Cut the power of all servers at each call to a disk of the first second, in a run for each
+    /// Cut the power of all servers at each disk operation of the first second, in one run each
     #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant"])]
-    blackouts: bool,
-    /// Let one thing happen alone, in a run for each, and say how long requests take before and after it
-    #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "blackouts"])]
-    trials: bool,
-    /// Make the trials of single faults and of members that learn on a tree of so many megabytes; that takes ten times as much memory
-    #[arg(long, value_name = "MB", requires = "trials")]
+    power_loss: bool,
+    /// Inject one fault per run, and report the latency before and after it
+    #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss"])]
+    single_faults: bool,
+    /// Run the single faults on a tree of this size; needs ten times as much memory
+    #[arg(long, value_name = "MB", requires = "single_faults")]
     tree: Option<usize>,
-    /// Let something happen that has once done harm
+    /// Run a regression scenario
     #[arg(
         long,
         value_name = "NAME",
         requires = "seed",
-        conflicts_with_all = ["journal", "blackouts", "trials"],
-        value_parser = PossibleValuesParser::new(INCIDENTS.iter().map(|incident| incident.name))
+        conflicts_with_all = ["journal", "power_loss", "single_faults"],
+        value_parser = PossibleValuesParser::new(SCENARIOS.iter().map(|scenario| scenario.name))
     )]
-    incident: Option<String>,
-    /// Let clients have much to do for so many seconds and nothing go wrong, to count what a request costs
+    scenario: Option<String>,
+    /// Run a heavy load without faults for this many seconds, to profile the cost of a request
     #[arg(
         long,
         value_name = "SECONDS",
@@ -76,19 +76,19 @@ struct Arguments {
         hide_default_value = true
     )]
     work: u64,
-    /// Say what so many writes cost an ensemble that has as many as it can take
+    /// Report the disk operations and datagrams that N writes cost a saturated ensemble
     #[arg(long, value_name = "N", conflicts_with_all = ["seed", "runs", "from", "mutant"])]
     writes: Option<u64>,
-    /// The last counter of an epoch; by default each run draws one
+    /// Highest zxid counter in an epoch [default: random for each run]
     #[arg(long, value_name = "N")]
     max_counter: Option<u32>,
-    /// Break the protocol on purpose, to see whether a run notices: ack_before_saved and others that `check list` names
+    /// Inject a protocol bug, such as ack_before_saved, to test the simulator; see `check list`
     #[arg(long, value_name = "NAME")]
     mutant: Option<String>,
 }
 
-/// So many runs must have met everything that is rare.
-const STANDARD: u64 = 300;
+/// A batch of at least this many runs must reach every coverage mark.
+const MIN_RUNS_FOR_COVERAGE: u64 = 300;
 
 fn main() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| {
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
         std::process::exit(error.exit_code())
     });
     let options = Options {
-        turmoil: Duration::from_secs(arguments.seconds),
+        fault_duration: Duration::from_secs(arguments.seconds),
         prints: arguments.seed.is_some(),
         journals: arguments.journal.clone(),
         max_counter: arguments.max_counter,
@@ -107,16 +107,16 @@ fn main() -> ExitCode {
                 return ExitCode::FAILURE;
             }
         },
-        part: Part {
+        subset: Subset {
             faults: arguments.faults.clone().map(BTreeSet::from_iter),
             clients: arguments.clients,
         },
         ..Options::default()
     };
     if let Some(writes) = arguments.writes {
-        return match toll(writes, Duration::ZERO) {
-            Ok(toll) => {
-                outln!("{toll:?}");
+        return match write_cost(writes, Duration::ZERO) {
+            Ok(write_cost) => {
+                outln!("{write_cost:?}");
                 ExitCode::SUCCESS
             }
             Err(problem) => {
@@ -125,109 +125,109 @@ fn main() -> ExitCode {
             }
         };
     }
-    let mut incidents = INCIDENTS.iter();
-    let incident = incidents.find(|incident| arguments.incident.as_deref() == Some(incident.name));
-    if let (Some(seed), Some(incident)) = (arguments.seed, incident) {
-        let done = incident.run(seed, options.variant);
-        return end(done.map(|()| outln!("PASSED: it has done no harm")));
+    let mut scenarios = SCENARIOS.iter();
+    let scenario = scenarios.find(|scenario| arguments.scenario.as_deref() == Some(scenario.name));
+    if let (Some(seed), Some(scenario)) = (arguments.seed, scenario) {
+        let done = scenario.run(seed, options.variant);
+        return end(done.map(|()| outln!("PASSED: the scenario found no problem")));
     }
     if let (Some(seed), Some(megabytes)) = (arguments.seed, arguments.tree) {
         let done = on_large_tree(seed, megabytes, |line| outln!("{line}"));
-        return end(done.map(|()| outln!("PASSED: all limits are kept")));
+        return end(done.map(|()| outln!("PASSED: all limits were met")));
     }
     match arguments.seed {
-        Some(seed) if arguments.blackouts => end(blackouts(seed, 1).map(|(runs, holes)| {
-            outln!("PASSED: nothing acknowledged was lost in {runs} power cuts");
-            outln!("{holes} logs had holes, and their servers started all the same");
-        })),
-        Some(seed) if arguments.trials => end(trials(seed)),
+        Some(seed) if arguments.power_loss => {
+            end(sweep_power_loss(seed, 1).map(|(runs, holes)| {
+                outln!("PASSED: no acknowledged write was lost in {runs} power losses");
+                outln!("{holes} logs had holes, and their servers recovered");
+            }))
+        }
+        Some(seed) if arguments.single_faults => end(single_faults(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
-            .map(|answered| outln!("{answered} requests answered"))),
+            .map(|completed| outln!("{completed} requests completed"))),
         Some(seed) => match run(seed, &options) {
             Ok(report) => {
                 outln!("{report:#?}");
                 ExitCode::SUCCESS
             }
-            Err(_) => ExitCode::FAILURE, // Its last line has said it.
+            Err(_) => ExitCode::FAILURE, // The printed log ends with the failure.
         },
-        None => many(&arguments, &options),
+        None => run_batch(&arguments, &options),
     }
 }
 
-/// The end of what was done for one seed.
+/// Prints the failure of a single-seed command, if any, and returns the exit code.
 fn end(done: Result<(), Failure>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            outln!("{}\nFAILED: {}", failure.story.join("\n"), failure.what);
+            outln!("{}\nFAILED: {}", failure.log.join("\n"), failure.what);
             ExitCode::FAILURE
         }
     }
 }
 
-/// Says what clients notice of one thing alone.
-fn trials(seed: u64) -> Result<(), Failure> {
-    let bear = |noticed: Slowdown| match noticed.is_bearable() {
-        true => Ok(()),
-        false => Err(Failure {
+/// Runs the single-fault experiments and prints their measurements.
+fn single_faults(seed: u64) -> Result<(), Failure> {
+    let check_slowdown = |slowdown: Slowdown| {
+        if slowdown.is_acceptable() {
+            return Ok(());
+        }
+        Err(Failure {
             seed,
-            what: format!("answers take more than twice as long: {noticed:?}"),
+            what: format!("latency has more than doubled: {slowdown:?}"),
             faults: Vec::new(),
-            story: Vec::new(),
-        }),
+            log: Vec::new(),
+        })
     };
-    for kind in ALONE {
+    for kind in SINGLE_FAULTS {
         for hits_leader in [false, true] {
-            let noticed = one_fault(seed, kind, hits_leader)?;
-            outln!("{kind:?}: {noticed:?}");
-            bear(noticed)?;
+            let slowdown = one_fault(seed, kind, hits_leader)?;
+            outln!("{kind:?}: {slowdown:?}");
+            check_slowdown(slowdown)?;
         }
     }
     for flush in [1, 100, 500].map(Duration::from_millis) {
-        let life = use_up(seed, 9, flush)?;
-        outln!("nine epochs end, and a flush of the leader takes {flush:?}: {life:?}");
+        let rollover = exhaust_zxids(seed, 9, flush)?;
+        outln!("nine zxid rollovers with a leader fsync of {flush:?}: {rollover:?}");
     }
     for loss in [1, 10, 30, 100] {
-        let noticed = lose(seed, loss)?;
-        outln!("of 1,000 datagrams {loss} are lost: {noticed:?}");
+        let slowdown = measure_loss(seed, loss)?;
+        outln!("{loss} of 1,000 datagrams lost: {slowdown:?}");
     }
     for loss in [0, 10, 30] {
         let took = write_large(seed, 20, loss)?;
-        outln!("of 1,000 datagrams {loss} are lost: 20 values of 900 KB take {took:?}");
+        outln!("{loss} of 1,000 datagrams lost: 20 values of 900 KB take {took:?}");
     }
     for loss in [10, 30, 100] {
-        let times = give_up(seed, loss)?;
-        outln!(
-            "of 1,000 datagrams {loss} are lost: the leader lacks a follower at {times} looks of 1,200"
-        );
+        let times = count_dropped_followers(seed, loss)?;
+        outln!("{loss} of 1,000 datagrams lost: a follower is missing in {times} of 1,200 samples");
     }
-    let (noticed, took) = learn_anew(seed, 20_000, 5 << 20)?;
-    outln!("a member learns 20 MB anew, 5 MB a second: it takes {took:?}; {noticed:?}");
-    bear(noticed)?;
-    let took = need_latecomer(seed, 20_000, 3 << 20)?;
-    outln!(
-        "a leader needs a member that lacks 20 MB, 3 MB a second: it has a quorum after {took:?}"
-    );
+    let (slowdown, took) = resynchronize(seed, 20_000, 5 << 20)?;
+    outln!("resynchronizing 20 MB at 5 MB/s takes {took:?}; {slowdown:?}");
+    check_slowdown(slowdown)?;
+    let took = measure_late_quorum(seed, 20_000, 3 << 20)?;
+    outln!("quorum needs a member that lacks 20 MB, at 3 MB/s: reached after {took:?}");
     Ok(())
 }
 
-/// The variant of the protocol with this name.
+/// Looks up a protocol mutant by name.
 fn variant(name: &str) -> Result<Mutant, String> {
     let plain = |name: &str| name.replace('_', "").to_lowercase();
     let mut all = Mutant::ALL.iter();
     let found = all.find(|variant| plain(&format!("{variant:?}")) == plain(name));
-    found.copied().ok_or_else(|| {
-        format!("there is no mutant {name} of the protocol; `check list` names them")
-    })
+    found
+        .copied()
+        .ok_or_else(|| format!("unknown protocol mutant {name}; see `check list`"))
 }
 
-fn many(arguments: &Arguments, options: &Options) -> ExitCode {
+fn run_batch(arguments: &Arguments, options: &Options) -> ExitCode {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let from = arguments.from.unwrap_or(now.unwrap_or_default().as_secs());
     let shard = arguments.shard.unwrap_or(Shard::ALL);
     let seeds = shard.part(&(from..from.saturating_add(arguments.runs)));
     if seeds.is_empty() {
-        outln!("PASSED: there is no run in this part");
+        outln!("PASSED: this shard has no runs");
         return ExitCode::SUCCESS;
     }
     outln!("seeds {} to {}", seeds.start, seeds.end - 1);
@@ -253,7 +253,7 @@ fn many(arguments: &Arguments, options: &Options) -> ExitCode {
                             .unwrap_or_else(PoisonError::into_inner)
                             .push(report),
                         Err(failure) => {
-                            tell(arguments, options, &failure);
+                            report_failure(arguments, options, &failure);
                             failures
                                 .lock()
                                 .unwrap_or_else(PoisonError::into_inner)
@@ -269,28 +269,21 @@ fn many(arguments: &Arguments, options: &Options) -> ExitCode {
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner);
     let missed = summarize(&reports, began.elapsed());
-    match failures.is_empty() {
-        true if !missed.is_empty() && reports.len() as u64 >= STANDARD => {
-            outln!("FAILED: what should be rare has not happened at all: {missed:?}");
-            ExitCode::FAILURE
-        }
-        true => {
-            outln!("PASSED: nothing was wrong in {} runs", reports.len());
-            ExitCode::SUCCESS
-        }
-        false => {
-            outln!(
-                "FAILED: something was wrong in {} runs of {}",
-                failures.len(),
-                failures.len() + reports.len()
-            );
-            ExitCode::FAILURE
-        }
+    if !failures.is_empty() {
+        let runs = failures.len() + reports.len();
+        outln!("FAILED: {} of {runs} runs failed", failures.len());
+        return ExitCode::FAILURE;
     }
+    if !missed.is_empty() && reports.len() as u64 >= MIN_RUNS_FOR_COVERAGE {
+        outln!("FAILED: no run reached these coverage marks: {missed:?}");
+        return ExitCode::FAILURE;
+    }
+    outln!("PASSED: no failure in {} runs", reports.len());
+    ExitCode::SUCCESS
 }
 
-/// Says what is wrong, and looks for a smaller run that fails as well.
-fn tell(arguments: &Arguments, options: &Options, failure: &Failure) {
+/// Prints a failure, shrinks the run, and prints the commands that replay both.
+fn report_failure(arguments: &Arguments, options: &Options, failure: &Failure) {
     let Failure { seed, what, .. } = failure;
     outln!(
         "seed {seed}: {what}\n    {}",
@@ -306,23 +299,24 @@ fn tell(arguments: &Arguments, options: &Options, failure: &Failure) {
     );
 }
 
-/// What makes this run.
+/// Returns the command line that replays a run.
 fn command(arguments: &Arguments, options: &Options, seed: u64) -> String {
     let mut command = format!(
         "keepright-simulate --seconds {} --seed {seed}",
-        options.turmoil.as_secs()
+        options.fault_duration.as_secs()
     );
-    let part = &options.part;
-    let faults = part.faults.as_ref().map(|faults| match faults.is_empty() {
-        true => "0".to_owned(),
-        false => {
-            let faults: Vec<String> = faults.iter().map(u64::to_string).collect();
+    let subset = &options.subset;
+    let faults = subset.faults.as_ref().map(|faults| {
+        let faults: Vec<String> = faults.iter().map(u64::to_string).collect();
+        if faults.is_empty() {
+            "0".to_owned()
+        } else {
             faults.join(",")
         }
     });
     let rest = [
         ("faults", faults),
-        ("clients", part.clients.map(|clients| clients.to_string())),
+        ("clients", subset.clients.map(|clients| clients.to_string())),
         (
             "max-counter",
             arguments.max_counter.map(|counter| counter.to_string()),
@@ -335,10 +329,10 @@ fn command(arguments: &Arguments, options: &Options, seed: u64) -> String {
     command
 }
 
-/// Says what the runs come to, and returns the marks that none has met.
+/// Prints the statistics of all runs, and returns the coverage marks that no run reached.
 fn summarize(reports: &[Report], took: Duration) -> Vec<&'static str> {
     let simulated: Duration = reports.iter().map(|report| report.simulated).sum();
-    let answered: u64 = reports.iter().map(|report| report.answered).sum();
+    let completed: u64 = reports.iter().map(|report| report.completed).sum();
     let expirations: u64 = reports.iter().map(|report| report.expirations).sum();
     let mut faults = BTreeMap::new();
     let mut marks = BTreeMap::new();
@@ -353,30 +347,26 @@ fn summarize(reports: &[Report], took: Duration) -> Vec<&'static str> {
     let mut recovered: Vec<Duration> = reports.iter().map(|report| report.recovered).collect();
     recovered.sort();
     outln!(
-        "{:.1} simulated hours in {:.0} s, {:.0} times real time; {answered} requests answered, {expirations} sessions expired",
+        "{:.1} simulated hours in {:.0} s, {:.0} times real time; {completed} requests completed, {expirations} sessions expired",
         simulated.as_secs_f64() / 3600.0,
         took.as_secs_f64(),
         simulated.as_secs_f64() / took.as_secs_f64()
     );
     if let (Some(half), Some(most)) = (recovered.get(recovered.len() / 2), recovered.last()) {
-        outln!(
-            "everybody was served again after {half:?} in half of the runs, and after {most:?} at most"
-        );
+        outln!("time until all clients were served again: median {half:?}, maximum {most:?}");
     }
     let mut leaderless: Vec<u64> = reports.iter().map(|report| report.leaderless).collect();
     leaderless.sort_unstable();
     if let (Some(half), Some(most)) = (leaderless.get(leaderless.len() / 2), leaderless.last()) {
-        outln!(
-            "nobody served for {half} ticks after the last fault in half of the runs, and for {most} at most"
-        );
+        outln!("ticks without service after the last fault: median {half}, maximum {most}");
     }
     let kept = reports.iter().map(|report| report.kept).max();
     outln!(
-        "no server kept more than {} KB because of another one",
+        "largest buffer for one peer: {} KB",
         kept.unwrap_or_default() >> 10
     );
     outln!("faults: {faults:?}");
-    outln!("met on the way: {marks:?}");
+    outln!("coverage marks: {marks:?}");
     let missed = MARKS.iter().filter(|mark| !marks.contains_key(*mark));
     missed.copied().collect()
 }

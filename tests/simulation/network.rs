@@ -1,41 +1,43 @@
-//! The simulated network between servers: it loses, repeats, delays, reorders and damages datagrams, and links may be narrow, or cut one way.
+//! The simulated network between servers. It loses, duplicates, delays, reorders and corrupts
+//! datagrams. Links can have limited bandwidth, or fail in one direction.
 
 use server::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How many bytes wait for a narrow link at most.
-const QUEUE: u64 = 256 << 10;
+/// The queue capacity of a link with limited bandwidth.
+const QUEUE_BYTES: u64 = 256 << 10;
 
-/// What the network does to datagrams.
+/// The current state of the network.
 #[derive(Clone, Debug)]
 pub struct Network {
-    /// Of 1,000 datagrams so many are lost, repeated, and have a bit that is wrong.
+    /// The rates of loss, duplication and single-bit corruption, per 1,000 datagrams.
     pub loss: u64,
     pub repetition: u64,
-    pub damage: u64,
-    /// How long one is under way at least, and how much longer at most.
+    pub corruption: u64,
+    /// The minimum latency.
     pub delay: Duration,
+    /// The maximum random addition to the latency.
     pub jitter: Duration,
-    /// From whom to whom nothing arrives.
+    /// The failed links, as pairs of sender and receiver.
     pub cut: BTreeSet<(u8, u8)>,
-    /// How many bytes a link carries in a second; `None` where that is no matter.
+    /// The bandwidth of each link in bytes per second, or `None` for no limit.
     pub bandwidth: Option<u64>,
-    /// Until when each link is busy with what waits for it.
+    /// The time at which each link's queue becomes empty.
     pub busy: BTreeMap<(u8, u8), Instant>,
-    /// A server that no datagram of more than so many bytes reaches.
+    /// A server and a size in bytes. Larger datagrams to that server are lost.
     pub black_hole: Option<(u8, usize)>,
-    /// How many bytes were sent to each server, whether they have arrived or not.
+    /// The bytes sent to each server, including lost ones.
     pub sent_to: BTreeMap<u8, usize>,
 }
 
 impl Network {
-    /// A good network.
+    /// Returns a network without faults.
     pub fn good() -> Self {
         Self {
             loss: 0,
             repetition: 0,
-            damage: 0,
+            corruption: 0,
             delay: Duration::from_micros(200),
             jitter: Duration::from_micros(100),
             cut: BTreeSet::new(),
@@ -46,7 +48,8 @@ impl Network {
         }
     }
 
-    /// How long a datagram of this length waits until a link has carried it; `None` if too many wait already.
+    /// Returns the queuing and transmission delay of a datagram, or `None` if the link's queue is
+    /// full.
     fn wait(&mut self, now: Instant, link: (u8, u8), length: usize) -> Option<Duration> {
         let Some(bandwidth) = self.bandwidth else {
             return Some(Duration::ZERO);
@@ -54,14 +57,14 @@ impl Network {
         let takes = |bytes: u64| Duration::from_nanos(bytes * 1_000_000_000 / bandwidth);
         let free = self.busy.entry(link).or_insert(now);
         *free = (*free).max(now);
-        if *free - now > takes(QUEUE) {
+        if *free - now > takes(QUEUE_BYTES) {
             return None;
         }
         *free += takes(length as u64);
         Some(*free - now)
     }
 
-    /// What arrives of a datagram, be it repeated, and after what time each.
+    /// Sends a datagram. Returns the up to two copies that arrive, each with its delay.
     pub fn carry(
         &mut self,
         now: Instant,
@@ -81,7 +84,7 @@ impl Network {
         let again = (rng.below(1000) < self.repetition).then(|| datagram.clone());
         [Some(datagram), again].map(|copy| {
             let mut copy = copy?;
-            if !copy.is_empty() && rng.below(1000) < self.damage {
+            if !copy.is_empty() && rng.below(1000) < self.corruption {
                 let bit = rng.below(8 * copy.len() as u64) as usize;
                 copy[bit / 8] ^= 1 << (bit % 8);
             }

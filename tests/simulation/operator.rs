@@ -1,7 +1,9 @@
-//! What people do to an ensemble at work: they restart one server after the other, replace members, and put copies of directories back.
+//! A simulated operator, who performs rolling restarts, reconfigurations and restores.
 //!
-//! Spec: `spec/11-simulation.md`, "Faults"; `docs/src/operators/`. What it must never do: what the guides forbid, such as to switch off a
-//! server whose vote still counts, or to put old data back while the others do not have everything.
+//! The operator follows the guides in `docs/src/operators/`. For example, it never retires a server
+//! whose vote still counts, and restores old data only when all other servers are up to date.
+//!
+//! Spec: `spec/11-simulation.md`.
 
 use super::machine::{Machine, line};
 use super::{CLIENTS, Event, World};
@@ -14,38 +16,38 @@ use std::time::{Duration, Instant};
 use types::ServerId;
 use zab::DiskState;
 
-/// How often an operator looks how things are.
-const LOOK: Duration = Duration::from_millis(100);
-/// After so long an operator gives up what does not get on.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How many machines there are at most.
-const MACHINES: usize = 7;
+/// The interval at which the operator checks its current step.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The operator abandons a procedure if one step takes longer than this.
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// The maximum number of machines.
+const MAX_MACHINES: usize = 7;
 
-/// One step of what an operator has begun.
+/// A step of an operator's procedure.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// A server is stopped in order, and starts again.
+    /// Stop a server cleanly and start it again.
     Restart(u8),
-    /// It serves.
+    /// Wait until a server serves.
     Await(u8),
-    /// A server is stopped, its directory copied, and it starts again.
+    /// Stop a server, copy its directory, and start it again.
     Copy(u8),
-    /// A server gets what was copied, as soon as all others have everything.
+    /// Restore the copy on a server, once all other servers are up to date.
     Restore(u8),
-    /// The members are replaced by these, for which this is asked.
+    /// Send the request until the ensemble has this membership.
     Replace(Box<(Members, Reconfiguration)>),
-    /// A server that is no member any more is switched off.
+    /// Shut down a server that has been removed.
     Retire(u8),
-    /// The file with the keys is changed on all servers.
+    /// Change the key file on all servers.
     Keys(Vec<u8>),
-    /// So much time passes.
+    /// Wait for this duration.
     Wait(Duration),
 }
 
-/// An operator, who does one thing at a time.
+/// The operator, who runs one procedure at a time.
 pub struct Operator {
     steps: VecDeque<Step>,
-    /// When the present step was begun.
+    /// The start of the current step.
     since: Instant,
     /// The latest copy of a directory.
     copy: Option<PathBuf>,
@@ -60,44 +62,47 @@ impl Operator {
         }
     }
 
-    /// Whether anything is under way.
+    /// Returns whether a procedure is in progress.
     pub fn is_busy(&self) -> bool {
         !self.steps.is_empty()
     }
 }
 
 impl World {
-    /// The members that the ensemble has agreed on, or those of the configuration.
+    /// Returns the committed membership, or the initial one if there is no commit yet.
     pub(super) fn members(&self) -> Members {
-        let tree = self.chronicle.tree(self.chronicle.last());
+        let tree = self.oracle.tree(self.oracle.last());
         let agreed = tree.and_then(reconfig::agreed);
-        agreed.unwrap_or_else(|| self.founders.clone())
+        agreed.unwrap_or_else(|| self.initial_members.clone())
     }
 
-    /// Whether this server is one of them.
+    /// Returns whether a server is a member.
     pub(super) fn is_member(&self, sid: u8) -> bool {
         self.members().servers().contains_key(&ServerId(sid))
     }
 
-    /// Whether this server is a member that has data of this ensemble.
-    fn is_sound(&self, sid: u8) -> bool {
-        self.is_member(sid) && self.machines[&sid].stranger.is_none()
+    /// Returns whether a server is a member and holds this ensemble's data.
+    fn is_valid_member(&self, sid: u8) -> bool {
+        self.is_member(sid) && self.machines[&sid].foreign_data.is_none()
     }
 
-    /// Whether the ensemble can bear that a member forgets what it has promised. It can once, where the others are a quorum, stay members, and have
-    /// forgotten nothing: who has just joined had an empty disk, too.
-    pub(super) fn may_forget(&self) -> bool {
+    /// Returns whether the ensemble can tolerate a wiped disk now.
+    ///
+    /// This is allowed once per run, if the other voters form a quorum, remain members, and have
+    /// intact disks. A voter that has just joined does not count as intact, because it started with
+    /// an empty disk.
+    pub(super) fn may_wipe_disk(&self) -> bool {
         let members = self.members();
         let voters = members.membership().voters;
-        !self.has_forgotten
+        !self.has_wiped_disk
             && voters.len() > 2
             && !self.operator.is_busy()
-            && self.chronicle.is_in_force()
-            && self.all_remember(&members)
+            && self.oracle.is_membership_active()
+            && self.all_disks_intact(&members)
     }
 
-    /// Whether no disk of a voter has forgotten what its server promised.
-    fn all_remember(&self, members: &Members) -> bool {
+    /// Returns whether all voters are running with intact disks.
+    fn all_disks_intact(&self, members: &Members) -> bool {
         let mut voters = members.membership().voters.iter();
         voters.all(|sid| {
             let process = self.machines[&sid.0].process.as_ref();
@@ -107,12 +112,12 @@ impl World {
         })
     }
 
-    /// Begins something, unless the operator is busy.
+    /// Starts a procedure, unless another one is in progress.
     pub(super) fn instruct(&mut self, steps: impl IntoIterator<Item = Step>) {
         if !self.operator.is_busy() {
             self.operator.steps.extend(steps);
             self.operator.since = self.now;
-            self.later(Duration::ZERO, Event::Operator);
+            self.schedule(Duration::ZERO, Event::Operator);
         }
     }
 
@@ -123,16 +128,16 @@ impl World {
         if self.carry_out(&step) {
             self.operator.steps.pop_front();
             self.operator.since = self.now;
-        } else if self.now - self.operator.since > PATIENCE {
-            self.note(|| format!("the operator gives up: {step:?}"));
+        } else if self.now - self.operator.since > STEP_TIMEOUT {
+            self.note(|| format!("the operator abandons {step:?}"));
             self.rest();
         }
         if self.operator.is_busy() {
-            self.later(LOOK, Event::Operator);
+            self.schedule(POLL_INTERVAL, Event::Operator);
         }
     }
 
-    /// The operator gives up what was begun.
+    /// Abandons the current procedure.
     pub(super) fn rest(&mut self) {
         self.operator.steps.clear();
         if let Some(administrator) = self.clients.get_mut(CLIENTS) {
@@ -140,7 +145,7 @@ impl World {
         }
     }
 
-    /// Does what a step needs now, and says whether it is done.
+    /// Continues a step, and returns whether it has finished.
     fn carry_out(&mut self, step: &Step) -> bool {
         match step {
             Step::Restart(sid) => {
@@ -160,15 +165,15 @@ impl World {
             }
             Step::Restore(sid) => self.restore(*sid),
             Step::Replace(change) => {
-                let (wanted, asked) = &**change;
+                let (wanted, request) = &**change;
                 if self.members().servers() == wanted.servers() {
                     return true;
                 }
-                self.clients[CLIENTS].want(Some(asked));
+                self.clients[CLIENTS].want(Some(request));
                 false
             }
             Step::Retire(sid) => {
-                let may_go = self.chronicle.is_in_force() && !self.is_member(*sid);
+                let may_go = self.oracle.is_membership_active() && !self.is_member(*sid);
                 if may_go {
                     self.stop(*sid);
                     self.machine(*sid).is_retired = true;
@@ -184,10 +189,10 @@ impl World {
         }
     }
 
-    /// A server stops in order.
+    /// Stops a server cleanly.
     pub(super) fn stop(&mut self, sid: u8) {
         self.note(|| format!("server {sid} is stopped"));
-        self.turn(sid, |server| {
+        self.iterate(sid, |server| {
             server.end_iteration();
             server.send_shutdown_notice();
         });
@@ -195,14 +200,16 @@ impl World {
         self.break_connections(sid);
     }
 
-    /// Puts the latest copy into the place of a server's directory, if all others serve in the latest epoch and have everything that is committed: who has old data
-    /// has forgotten what it promised and acknowledged, and nobody can see that it has.
+    /// Restores the latest copy on a server, and returns whether the step has finished.
+    ///
+    /// All other servers must be up to date in the latest epoch. A server with old data has lost
+    /// its promises and acknowledgements, and no server can detect that.
     fn restore(&mut self, sid: u8) -> bool {
-        let (epoch, last) = (self.chronicle.epoch(), self.chronicle.last());
+        let (epoch, last) = (self.oracle.epoch(), self.oracle.last());
         let members = self.members();
         let mut others = members.servers().keys().filter(|id| id.0 != sid);
-        let are_level = others.all(|id| self.machines[&id.0].is_level(epoch, last));
-        if !are_level || !self.chronicle.is_in_force() {
+        let are_caught_up = others.all(|id| self.machines[&id.0].is_caught_up(epoch, last));
+        if !are_caught_up || !self.oracle.is_membership_active() {
             return false;
         }
         if let Some(copy) = self.operator.copy.take() {
@@ -215,17 +222,20 @@ impl World {
         true
     }
 
-    /// Begins to restart all servers, one after the other.
+    /// Starts a rolling restart.
     pub(super) fn restart_all(&mut self) {
-        let sids = self.sids().into_iter().filter(|sid| self.is_sound(*sid));
+        let sids = self
+            .sids()
+            .into_iter()
+            .filter(|sid| self.is_valid_member(*sid));
         let steps = sids.flat_map(|sid| [Step::Restart(sid), Step::Await(sid)]);
         let steps: Vec<Step> = steps.collect();
         self.instruct(steps);
     }
 
-    /// Copies a directory, or puts a copy back if there is one.
+    /// Copies a server's directory, or restores the previous copy if there is one.
     pub(super) fn copy_or_restore(&mut self, sid: u8) {
-        if !self.is_sound(sid) {
+        if !self.is_valid_member(sid) {
             return;
         }
         match self.operator.copy {
@@ -234,57 +244,57 @@ impl World {
         }
     }
 
-    /// Begins to replace members: one joins, leaves, does both in the place of another, or gets a vote or loses it.
+    /// Starts a random reconfiguration: adds, removes or replaces a member, or switches one between
+    /// voter and observer.
     pub(super) fn replace_members(&mut self) {
         let members = self.members();
-        // Who joins has an empty disk, too: with another one there may be no quorum that remembers.
-        if self.operator.is_busy() || self.has_forgotten && !self.all_remember(&members) {
+        // A joining server has an empty disk. Together with a wiped one, it could leave no quorum
+        // of intact disks.
+        if self.operator.is_busy() || self.has_wiped_disk && !self.all_disks_intact(&members) {
             return;
         }
         let present: Vec<u8> = members.servers().keys().map(|id| id.0).collect();
         let any = present[self.rng.below(present.len() as u64) as usize];
         let (joins, leaves) = [(true, false), (false, true), (true, true), (false, false)]
             [self.rng.below(4) as usize];
-        let newcomer = match joins {
-            true => match self.outsider() {
-                Some(sid) => Some(sid),
-                None => return,
-            },
-            false => None,
-        };
+        let joiner = if joins { self.outsider() } else { None };
+        if joins && joiner.is_none() {
+            return;
+        }
         let observes = self.rng.below(4) == 0;
-        let joining = match newcomer {
+        let joining = match joiner {
             Some(sid) => line(sid, observes),
             None if leaves => String::new(),
             None => line(any, !members.servers()[&ServerId(any)].observer),
         };
-        let leaving = match leaves {
-            true => any.to_string(),
-            false => String::new(),
+        let leaving = if leaves {
+            any.to_string()
+        } else {
+            String::new()
         };
         let lists = [&leaving, &joining].map(|list| {
-            let words = Some(list.as_str()).filter(|list| !list.is_empty());
-            words.into_iter().collect::<Vec<_>>()
+            let entry = Some(list.as_str()).filter(|list| !list.is_empty());
+            entry.into_iter().collect::<Vec<_>>()
         });
         let Ok(wanted) = members.change(&lists[0], &lists[1]) else {
-            return; // Nobody would vote.
+            return; // The change would leave no voter.
         };
-        // Two voters cannot do without one that has forgotten its promises.
-        let least = if self.has_forgotten { 3 } else { 2 };
+        // With only two voters, every quorum would include the wiped server.
+        let least = if self.has_wiped_disk { 3 } else { 2 };
         if wanted.membership().voters.len() < least {
             return;
         }
         self.note(|| format!("joins: `{joining}`; leaves: `{leaving}`"));
-        if let Some(sid) = newcomer {
+        if let Some(sid) = joiner {
             self.install(sid, &members, &joining);
         }
-        let asked = Reconfiguration {
+        let request = Reconfiguration {
             joining,
             leaving,
             members: String::new(),
             version: -1,
         };
-        let replaces = Step::Replace(Box::new((wanted, asked)));
+        let replaces = Step::Replace(Box::new((wanted, request)));
         let goes = leaves && self.rng.below(2) == 0;
         self.instruct(
             [replaces]
@@ -293,20 +303,21 @@ impl World {
         );
     }
 
-    /// A machine that is no member: one that has left, or a new one. `None` if there are enough machines.
+    /// Chooses a removed machine or a new one to join. Returns `None` if no machine is available.
     fn outsider(&mut self) -> Option<u8> {
         let members = self.members();
         let machines = self.machines.values();
         let free = machines.filter(|machine| {
-            machine.stranger.is_none() && !members.servers().contains_key(&ServerId(machine.sid))
+            machine.foreign_data.is_none()
+                && !members.servers().contains_key(&ServerId(machine.sid))
         });
         let mut free: Vec<u8> = free.map(|machine| machine.sid).collect();
-        free.extend((self.machines.len() < MACHINES).then(|| self.machines.len() as u8 + 1));
+        free.extend((self.machines.len() < MAX_MACHINES).then(|| self.machines.len() as u8 + 1));
         let choice = self.rng.below(free.len().max(1) as u64);
         free.get(choice as usize).copied()
     }
 
-    /// Starts a server that is about to join: its `zoo.cfg` lists the present members and itself.
+    /// Starts a server that is about to join. Its `zoo.cfg` lists the current members and itself.
     pub(super) fn install(&mut self, sid: u8, members: &Members, own: &str) {
         let list = with_itself(members, sid, own);
         if !self.machines.contains_key(&sid) {
@@ -321,7 +332,7 @@ impl World {
         self.start(sid);
     }
 
-    /// The `zoo.cfg` of a server whose data are gone gets the present members.
+    /// Writes the current membership to the `zoo.cfg` of a server that has lost its data.
     pub(super) fn renew_configuration(&mut self, sid: u8) {
         let members = self.members();
         let own = line(sid, false);
@@ -329,7 +340,7 @@ impl World {
     }
 }
 
-/// The lines of the members, with one of the server itself if it is none of them.
+/// Returns the `server.N` lines of the members, and adds `own` if `sid` is not a member.
 fn with_itself(members: &Members, sid: u8, own: &str) -> String {
     let servers = members.servers().iter();
     let mut lines: Vec<String> = servers

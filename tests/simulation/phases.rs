@@ -1,54 +1,56 @@
-//! The course of a run: the ensemble starts, suffers, and has to be well again.
+//! The phases of a run: startup, fault injection, recovery and the final checks.
 //!
-//! Spec: `spec/11-simulation.md`, "Judges". What it must never do: call a run good in which somebody was not served in the end.
+//! A run passes only if every member serves and every client is served after the faults end.
+//!
+//! Spec: `spec/11-simulation.md`.
 
 use super::client::Client;
 use super::machine::Machine;
-use super::{PACES_MS, Report, World};
+use super::{Report, THINK_TIMES_MS, World};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use types::{Epoch, ServerId};
 use znode::{Lifetime, Node, SessionId};
 
-/// How many requests each client must have answered when the faults have ended.
-const PROOFS: u64 = 20;
+/// The number of requests that each client must complete after the faults have ended.
+const RECOVERY_REQUESTS: u64 = 20;
 
-/// What a server may keep because of another one, in bytes: the tree has a tenth of that, and so has what clients write in a second.
-const KEPT: usize = 4 << 20;
+/// The limit on the data that a server buffers for one peer. It is about ten times the size of the
+/// tree, or of one second of writes.
+const MAX_PEER_BUFFER_BYTES: usize = 4 << 20;
 
-/// The client that is gone in the end.
-const GONE: usize = 0;
+/// The client that disappears at the end of a run, so that its session expires.
+const VANISHING_CLIENT: usize = 0;
 
 impl World {
-    pub(super) fn run(&mut self, turmoil: Duration) {
-        // A session wants to hear of its client.
+    pub(super) fn run(&mut self, fault_duration: Duration) {
+        // Clients must act often enough to keep their sessions alive.
         let longest = self.session_timeout.as_millis() as u64 / 4;
-        self.thinks_ms = PACES_MS[self.rng.below(3) as usize].min(longest);
-        self.go(Duration::from_secs(2));
+        self.think_time_ms = THINK_TIMES_MS[self.rng.below(3) as usize].min(longest);
+        self.advance(Duration::from_secs(2));
         let kinds = self.draw_kinds();
-        self.note(|| format!("what may go wrong: {kinds:?}"));
-        self.suffer(kinds, turmoil);
-        if self.kept > KEPT {
+        self.note(|| format!("enabled faults: {kinds:?}"));
+        self.inject_faults(kinds, fault_duration);
+        if self.kept > MAX_PEER_BUFFER_BYTES {
             let kept = self.kept;
-            self.fail(format!(
-                "a server has kept {kept} bytes because of another one"
-            ));
+            self.fail(format!("a server buffered {kept} bytes for one peer"));
         }
         self.heal();
         self.recover();
         self.finish();
     }
 
-    /// Everybody serves and is served again, and soon.
+    /// Waits until all members serve and all clients make progress. Fails the run after a time
+    /// limit.
     pub(super) fn recover(&mut self) {
-        // Four times what a session lasts, and a half of a minute for those who have to catch up.
+        // Allow four session timeouts, plus 30 seconds for servers to catch up.
         let limit = self.session_timeout * 4 + Duration::from_secs(30);
         let since = self.now;
-        let before: Vec<u64> = self.clients.iter().map(|client| client.answered).collect();
+        let before: Vec<u64> = self.clients.iter().map(|client| client.completed).collect();
         while self.failure.is_none() {
-            self.go(Duration::from_millis(20));
+            self.advance(Duration::from_millis(20));
             let is_served = |(client, before): (&Client, &u64)| {
-                client.is_absent || client.answered >= before + PROOFS
+                client.is_absent || client.completed >= before + RECOVERY_REQUESTS
             };
             let served = self.clients.iter().zip(&before).all(is_served);
             let members = self.members();
@@ -60,7 +62,7 @@ impl World {
                 self.leaderless = self.recovered;
             }
             if served && serving {
-                return self.note(|| "everybody serves and is served".to_owned());
+                return self.note(|| "the ensemble has recovered".to_owned());
             }
             if self.recovered > limit {
                 let idle: Vec<u8> = self
@@ -84,34 +86,36 @@ impl World {
         }
     }
 
-    /// When nobody asks for anything any more, all servers have the same, and all of it.
+    /// Stops the workload, lets one session expire, and runs the final checks.
     pub(super) fn finish(&mut self) {
         if self.failure.is_some() {
             return;
         }
         for client in &mut self.clients {
-            client.rests = true;
+            client.only_pings = true;
         }
-        // The leader is to hear that everybody is there: others tell it at their session ticks, of which a session's time has eight.
-        self.go(self.session_timeout / 4);
-        // One of them is gone, without a word.
-        self.clients[GONE].stands_still_until = self.now + Duration::from_secs(3600);
-        // Whoever only says that it is there says it seldom.
-        self.thinks_ms = self.session_timeout.as_millis() as u64 / 4;
-        // A session may be over whose client has not heard of it yet.
+        // Let the leader learn that all sessions are alive. Followers report them at session ticks,
+        // of which there are eight per timeout.
+        self.advance(self.session_timeout / 4);
+        // One client disappears without closing its session.
+        self.clients[VANISHING_CLIENT].paused_until = self.now + Duration::from_secs(3600);
+        // The others send pings at a low rate.
+        self.think_time_ms = self.session_timeout.as_millis() as u64 / 4;
+        // A session may have expired without its client knowing yet.
         let there = self.sessions();
         let used = self.clients.iter().map(Client::session);
         let before: Vec<SessionId> = used.filter(|session| there.contains(session)).collect();
-        let time = self.chronicle.time();
-        // A leader that has been replaced may need syncLimit, five ticks, to notice: a session lasts four.
-        self.go(self.session_timeout * 2 + Duration::from_secs(3));
+        let time = self.oracle.time();
+        // A replaced leader may need `syncLimit` (five ticks) to notice. A session lasts four
+        // ticks.
+        self.advance(self.session_timeout * 2 + Duration::from_secs(3));
         let checks = [
             self.check_sessions(&before),
             self.check_time(&before, time),
             self.check_unused(),
             self.check_servers(),
             self.check_clients(),
-            self.check_kept(),
+            self.check_leaks(),
         ];
         if let Some(error) = checks.into_iter().find_map(Result::err) {
             self.fail(error);
@@ -119,9 +123,9 @@ impl World {
         self.examine_disks();
     }
 
-    /// All members have the whole history.
+    /// Checks that all members have applied the whole history.
     fn check_servers(&self) -> Result<(), String> {
-        let (last, members) = (self.chronicle.last(), self.members());
+        let (last, members) = (self.oracle.last(), self.members());
         for (sid, machine) in &self.machines {
             if !members.servers().contains_key(&ServerId(*sid)) {
                 continue;
@@ -139,11 +143,12 @@ impl World {
 
     fn check_clients(&self) -> Result<(), String> {
         let mut clients = self.clients.iter();
-        clients.try_for_each(|client| client.check_past(&self.chronicle))
+        clients.try_for_each(|client| client.check_history(&self.oracle))
     }
 
-    /// Nothing is kept for clients but what those have who are there: connections, watches, and no request.
-    fn check_kept(&self) -> Result<(), String> {
+    /// Checks for leaks: servers hold only the connections and watches of connected clients, and no
+    /// requests.
+    fn check_leaks(&self) -> Result<(), String> {
         for machine in self.machines.values() {
             let Some(process) = &machine.process else {
                 continue;
@@ -171,7 +176,7 @@ impl World {
                 || process.port.scheduler.count() > streams
             {
                 return Err(format!(
-                    "in the end server {} keeps {kept:?} connections, watches and requests, and {} lines; its clients have {streams} and {watches}",
+                    "in the end server {} holds {kept:?} connections, watches and requests, and {} queues; its clients have {streams} connections and {watches} watches",
                     machine.sid,
                     process.port.scheduler.count()
                 ));
@@ -184,43 +189,47 @@ impl World {
         self.clients.iter().map(|client| client.expirations).sum()
     }
 
-    /// The sessions that there are.
+    /// Returns the open sessions in the committed tree.
     fn sessions(&self) -> Vec<SessionId> {
-        let tree = self.chronicle.tree(self.chronicle.last());
+        let tree = self.oracle.tree(self.oracle.last());
         tree.map_or(Vec::new(), |tree| tree.sessions().keys().copied().collect())
     }
 
-    /// Only who is still there has a session, and the one that it had `before`. With a session its ephemeral znodes go.
+    /// Checks that live clients kept their sessions from `before`, that all other sessions expired,
+    /// and that no ephemeral znode outlived its session.
     fn check_sessions(&self, before: &[SessionId]) -> Result<(), String> {
-        let Some(tree) = self.chronicle.tree(self.chronicle.last()) else {
+        let Some(tree) = self.oracle.tree(self.oracle.last()) else {
             return Ok(());
         };
         let sessions = tree.sessions();
-        let present = self.clients.iter().filter(|client| client.number != GONE);
+        let present = self
+            .clients
+            .iter()
+            .filter(|client| client.number != VANISHING_CLIENT);
         let used: Vec<SessionId> = present.map(Client::session).collect();
-        let gone = self.clients[GONE].session();
+        let gone = self.clients[VANISHING_CLIENT].session();
         let mut kept = before.iter().filter(|session| **session != gone);
         if kept.any(|session| !sessions.contains_key(session)) {
-            return Err("a session has expired whose client says that it is there".to_owned());
+            return Err("a session expired although its client sent pings".to_owned());
         }
         if let Some(unused) = sessions.keys().find(|session| !used.contains(session)) {
             return Err(format!(
-                "session {unused} does not expire, which no client uses any more"
+                "session {unused} does not expire, although no client uses it"
             ));
         }
         let mut ephemerals = tree.walk().filter(|(_, node)| node.is_ephemeral());
         match ephemerals.find(|(_, node)| !sessions.contains_key(&node.ephemeral_owner)) {
             Some((path, node)) => Err(format!(
-                "{path} is left of session {}, which is over",
+                "ephemeral znode {path} outlives its session {}",
                 node.ephemeral_owner
             )),
             None => Ok(()),
         }
     }
 
-    /// Of the znodes that end when nobody uses them none is left, but for those that may go unused for long.
+    /// Checks that expired TTL znodes and emptied containers were deleted.
     fn check_unused(&self) -> Result<(), String> {
-        let Some(tree) = self.chronicle.tree(self.chronicle.last()) else {
+        let Some(tree) = self.oracle.tree(self.oracle.last()) else {
             return Ok(());
         };
         let is_unused = |node: &Node<'_>| match node.lifetime() {
@@ -230,32 +239,33 @@ impl World {
         };
         let mut mortals = tree.containers_and_ttl_znodes();
         match mortals.find(|path| tree.node(path).is_some_and(|node| is_unused(&node))) {
-            Some(path) => Err(format!("{path} is left, and nobody uses it")),
+            Some(path) => Err(format!("unused znode {path} was not deleted")),
             None => Ok(()),
         }
     }
 
-    /// The last transaction has ended the session of who is gone, so the leader's time has passed since the one before. A clock that is
-    /// wrong may go at half the speed.
+    /// Checks that transaction timestamps advance. The last transaction expired a session, so the
+    /// leader's time must have moved since the earlier transaction `then`. A skewed clock may
+    /// advance at half speed.
     fn check_time(&self, sessions: &[SessionId], then: Option<(Epoch, i64)>) -> Result<(), String> {
-        let (Some((epoch, before)), Some((same, after))) = (then, self.chronicle.time()) else {
+        let (Some((epoch, before)), Some((same, after))) = (then, self.oracle.time()) else {
             return Ok(());
         };
-        let has_expired = sessions.contains(&self.clients[GONE].session());
+        let has_expired = sessions.contains(&self.clients[VANISHING_CLIENT].session());
         let least = self.session_timeout.as_millis() as i64 / 4;
-        match epoch == same && has_expired && after - before < least {
-            true => Err(format!(
-                "time stands still: {before} ms, and then {after} ms; the last transactions: {}",
-                self.chronicle.latest()
-            )),
-            false => Ok(()),
+        if epoch == same && has_expired && after - before < least {
+            return Err(format!(
+                "timestamps do not advance: {before} ms, and then {after} ms; last transactions: {}",
+                self.oracle.latest()
+            ));
         }
+        Ok(())
     }
 
     pub(super) fn report(&mut self) -> Report {
         Report {
             simulated: self.now - self.began,
-            answered: self.clients.iter().map(|client| client.answered).sum(),
+            completed: self.clients.iter().map(|client| client.completed).sum(),
             expirations: self.expirations(),
             faults: std::mem::take(&mut self.faults),
             recovered: self.recovered,

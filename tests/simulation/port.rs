@@ -1,7 +1,9 @@
-//! The client port of a simulated server: who is served next, what it costs, and what clients leave lying.
+//! The client port of a simulated server.
 //!
-//! Spec: `spec/11-simulation.md`; `spec/6-server.md`, "Greedy clients". Whose turn it is says the code of production, `client/turns.rs`.
-//! What it must never do: keep more for a connection than there is room for.
+//! It uses the production request scheduler, and charges simulated processing time for each
+//! request.
+//!
+//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
 
 use super::{Event, World};
 use ::port::ConnectionId;
@@ -10,18 +12,20 @@ use service::{ClientInput, Input};
 use stateright::actor::Id;
 use std::time::{Duration, Instant};
 
-/// What a request costs a server, and what each byte of its answer does.
+/// The fixed processing time of a request.
 const REQUEST: Duration = Duration::from_micros(10);
+/// The processing time for each byte of a response.
 const BYTE: Duration = Duration::from_nanos(1);
-/// How much of its answers may lie ready for a connection: 500 small ones and a large one, with a megabyte that is not read on for.
-pub const MOST: usize = 10 << 20;
+/// The limit on a connection's unread output. It allows for 500 small responses, one large
+/// response, and the megabyte at which reading pauses.
+pub const MAX_UNREAD_BYTES: usize = 10 << 20;
 
 /// The client port of a process.
 pub struct Port {
     pub scheduler: Scheduler,
-    /// When it has done what it has begun.
+    /// The time at which the current request finishes.
     free: Instant,
-    /// Whether it is to go on then.
+    /// Whether an event is scheduled for that time.
     is_due: bool,
 }
 
@@ -35,29 +39,29 @@ impl Port {
     }
 }
 
-/// The connection that a stream is to its server.
+/// Returns the connection id of a stream.
 pub fn connection(stream: u64) -> ConnectionId {
     ConnectionId::from_actor(Id::from(stream as usize))
-        .expect("streams count from the first connection on")
+        .expect("stream ids start at the first connection id")
 }
 
 impl World {
-    /// The port of a server, if this life of it lasts.
-    pub(super) fn port(&mut self, sid: u8, life: u64) -> Option<&mut Port> {
+    /// Returns a server's port, if the process `process_id` is still running.
+    pub(super) fn port(&mut self, sid: u8, process_id: u64) -> Option<&mut Port> {
         let process = self.machines.get_mut(&sid)?.process.as_mut()?;
-        (process.life == life).then_some(&mut process.port)
+        (process.process_id == process_id).then_some(&mut process.port)
     }
 
-    /// A server has time for the next request.
+    /// Continues with a server's next request, after any pause has ended.
     pub(super) fn on_free(&mut self, sid: u8) {
-        if let Some(rest) = self.is_still(sid) {
-            let life = self.machines[&sid]
+        if let Some(rest) = self.remaining_pause(sid) {
+            let process_id = self.machines[&sid]
                 .process
                 .as_ref()
-                .map(|process| process.life);
-            return life
+                .map(|process| process.process_id);
+            return process_id
                 .into_iter()
-                .for_each(|life| self.later(rest, Event::Free { sid, life }));
+                .for_each(|process_id| self.schedule(rest, Event::Free { sid, process_id }));
         }
         if let Some(process) = &mut self.machine(sid).process {
             process.port.is_due = false;
@@ -65,7 +69,7 @@ impl World {
         self.serve(sid);
     }
 
-    /// Serves the next request, unless the server is busy; then it comes later.
+    /// Serves the next request, or schedules it if the server is busy.
     pub(super) fn serve(&mut self, sid: u8) {
         let now = self.now;
         let Some(process) = &mut self.machine(sid).process else {
@@ -87,14 +91,14 @@ impl World {
         port.scheduler.on_served(id, took);
         port.free = now + took;
         let stream = usize::from(Id::from(id)) as u64;
-        self.turn(sid, |server| {
+        self.iterate(sid, |server| {
             server.update_clock();
             server.step(Input::Client(stream, input));
         });
         self.go_on(sid);
     }
 
-    /// If anybody waits, the server goes on with that when it has time.
+    /// Schedules the next request, if one is waiting.
     fn go_on(&mut self, sid: u8) {
         let now = self.now;
         let Some(process) = &mut self.machine(sid).process else {
@@ -102,8 +106,8 @@ impl World {
         };
         let port = &mut process.port;
         if port.scheduler.is_ready() && !std::mem::replace(&mut port.is_due, true) {
-            let (rest, life) = (port.free.saturating_duration_since(now), process.life);
-            self.later(rest, Event::Free { sid, life });
+            let (rest, process_id) = (port.free.saturating_duration_since(now), process.process_id);
+            self.schedule(rest, Event::Free { sid, process_id });
         }
     }
 }

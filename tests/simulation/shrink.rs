@@ -1,46 +1,48 @@
-//! A smaller run that fails as well: it is shorter, and has fewer faults and clients.
+//! Shrinks a failing run to a shorter one with fewer faults and clients.
 //!
-//! Spec: `spec/11-simulation.md`, "When a run fails". Parts of the run are left out as long as it still fails: first many at a time, in the end one
-//! by one. What it must never do: end with another failure than the one that it began with.
+//! Faults are removed in large groups first, and then one by one. A removal is kept only if the run
+//! still fails in the same way.
+//!
+//! Spec: `spec/11-simulation.md`.
 
 use super::{CLIENTS, Failure, Options, run};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What of a run is made: by default all.
+/// The faults and clients that a run includes. The default includes all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Part {
-    /// The faults that happen, by their numbers.
+pub struct Subset {
+    /// The sequence numbers of the faults to inject.
     pub faults: Option<BTreeSet<u64>>,
-    /// How many clients take part. The administrator always does.
+    /// The number of ordinary clients. The administrator client is always included.
     pub clients: Option<usize>,
 }
 
-impl Part {
-    /// Whether the fault of this number does not happen.
+impl Subset {
+    /// Returns whether the fault with this sequence number is skipped.
     pub(super) fn leaves_out(&self, fault: u64) -> bool {
         let faults = self.faults.as_ref();
         faults.is_some_and(|faults| !faults.contains(&fault))
     }
 
-    /// Whether a client takes no part.
+    /// Returns whether a client is excluded.
     pub(super) fn is_absent(&self, client: usize) -> bool {
         let clients = self.clients.unwrap_or(CLIENTS);
         (clients..CLIENTS).contains(&client)
     }
 }
 
-/// Looks for the smallest run that fails like this one, and says what it is asked for and how it fails.
+/// Searches for a smaller run with the same kind of failure. Returns its options and its failure.
 pub fn shrink(options: &Options, failure: &Failure) -> (Options, Failure) {
     let mut best = (options.clone(), failure.clone());
     let tries = |options: &Options| {
         let failed = run(failure.seed, options).err();
         failed.filter(|failed| kind(&failed.what) == kind(&failure.what))
     };
-    while best.0.turmoil >= Duration::from_secs(2) {
-        // Whole seconds, as they are asked for.
-        let half = Duration::from_secs(best.0.turmoil.as_secs() / 2);
-        let shorter = with(&best.0, |options| options.turmoil = half);
+    while best.0.fault_duration >= Duration::from_secs(2) {
+        // Use whole seconds, so that `--seconds` can replay the run.
+        let half = Duration::from_secs(best.0.fault_duration.as_secs() / 2);
+        let shorter = with(&best.0, |options| options.fault_duration = half);
         let Some(failure) = tries(&shorter) else {
             break;
         };
@@ -51,9 +53,9 @@ pub fn shrink(options: &Options, failure: &Failure) -> (Options, Failure) {
         let mut first = 0;
         while first < best.1.faults.len() {
             let happened = (0..).zip(&best.1.faults);
-            let kept = happened.filter(|(place, _)| !(first..first + size).contains(place));
+            let kept = happened.filter(|(index, _)| !(first..first + size).contains(index));
             let kept: BTreeSet<u64> = kept.map(|(_, fault)| *fault).collect();
-            let fewer = with(&best.0, |options| options.part.faults = Some(kept));
+            let fewer = with(&best.0, |options| options.subset.faults = Some(kept));
             match tries(&fewer) {
                 Some(failure) => best = (fewer, failure),
                 None => first += size,
@@ -62,7 +64,7 @@ pub fn shrink(options: &Options, failure: &Failure) -> (Options, Failure) {
         size = if size > 1 { size.div_ceil(2) } else { 0 };
     }
     for clients in 1..CLIENTS {
-        let fewer = with(&best.0, |options| options.part.clients = Some(clients));
+        let fewer = with(&best.0, |options| options.subset.clients = Some(clients));
         if let Some(failure) = tries(&fewer) {
             return (fewer, failure);
         }
@@ -76,7 +78,8 @@ fn with(options: &Options, change: impl FnOnce(&mut Options)) -> Options {
     changed
 }
 
-/// What is wrong, without who and what it was: the first words, but for names and numbers.
+/// Classifies a failure by the first three plain words of its description, which skips ids and
+/// numbers.
 fn kind(what: &str) -> Vec<&str> {
     let is_plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_lowercase());
     what.split(' ').filter(is_plain).take(3).collect()

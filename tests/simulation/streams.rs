@@ -1,10 +1,11 @@
-//! The connections between clients and servers: streams of messages, in order, that may break.
+//! Client connections, modelled as ordered streams of messages that can break.
 //!
-//! Spec: `spec/11-simulation.md`. What it must never do: bring a message out of order, or to another process than the one that was
-//! connected to.
+//! A stream belongs to one server process, and does not survive its restart.
+//!
+//! Spec: `spec/11-simulation.md`.
 
 use super::client::Step;
-use super::port::{MOST, connection};
+use super::port::{MAX_UNREAD_BYTES, connection};
 use super::{CLIENT_DELAY, CLIENTS, Event, Stream, World};
 use service::{ClientInput, ClientOutput};
 use std::collections::VecDeque;
@@ -12,15 +13,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use znode::AuthId;
 
-/// How often a server tries to accept a client that it has no descriptor for.
-const ACCEPTS_AGAIN: Duration = Duration::from_millis(100);
-/// How often it is seen whether a client that has too much open may be read again.
-const READS_AGAIN: Duration = Duration::from_millis(5);
+/// The retry interval of a server that has no file descriptor to accept a client.
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// The interval at which a server checks whether backpressure on a stream has ended.
+const READ_RETRY: Duration = Duration::from_millis(5);
 
 impl World {
-    /// What a server says to a client leaves in bytes.
-    pub(super) fn tell(&mut self, stream: u64, output: ClientOutput) {
-        let answers = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
+    /// Encodes a server's output and sends it to the client.
+    pub(super) fn send_output(&mut self, stream: u64, output: ClientOutput) {
+        let responses = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
         let message = match output {
             ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
             ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
@@ -29,130 +30,138 @@ impl World {
             ClientOutput::Close => None,
         };
         let Some(known) = self.streams.get_mut(&stream) else {
-            return; // The server has not read yet that the connection has ended.
+            return; // The stream has ended, but the actor does not know yet.
         };
         let bytes = message.as_ref().map_or(0, Vec::len);
-        known.untaken += bytes;
-        let (client, sid, life, untaken) = (known.client, known.sid, known.life, known.untaken);
-        if let Some(port) = self.port(sid, life) {
-            let answers = usize::from(answers);
-            port.scheduler.on_output(connection(stream), answers, bytes);
+        known.unread_bytes += bytes;
+        let (client, sid, process_id, unread_bytes) = (
+            known.client,
+            known.sid,
+            known.process_id,
+            known.unread_bytes,
+        );
+        if let Some(port) = self.port(sid, process_id) {
+            let responses = usize::from(responses);
+            port.scheduler
+                .on_output(connection(stream), responses, bytes);
         }
-        if untaken > MOST {
+        if unread_bytes > MAX_UNREAD_BYTES {
             self.fail(format!(
-                "server {sid} keeps {untaken} bytes for client {client}, which does not take them"
+                "server {sid} holds {unread_bytes} unread bytes for client {client}"
             ));
         }
         self.send_down(stream, message);
     }
 
-    /// A message for a client, or the end of its connection, is under way.
+    /// Sends a message to the client. `None` closes the stream.
     fn send_down(&mut self, stream: u64, message: Option<Vec<u8>>) {
         if let Some(known) = self.streams.get_mut(&stream) {
-            known.answers.push_back(message);
-            self.later(CLIENT_DELAY, Event::ToClient(stream));
+            known.responses.push_back(message);
+            self.schedule(CLIENT_DELAY, Event::ToClient(stream));
         }
     }
 
-    /// The next message of a stream reaches its client, whenever that reads it.
-    pub(super) fn on_answer(&mut self, stream: u64) {
+    /// Delivers the next message to the client, or defers it while the client does not read.
+    pub(super) fn on_client_message(&mut self, stream: u64) {
         let Some(known) = self.streams.get_mut(&stream) else {
             return;
         };
         let client = &mut self.clients[known.client];
         let is_there = client.stream == Some(stream);
-        if is_there && client.deaf_until > self.now {
-            let rest = client.deaf_until - self.now;
-            return self.later(rest, Event::ToClient(stream));
+        if is_there && client.not_reading_until > self.now {
+            let rest = client.not_reading_until - self.now;
+            return self.schedule(rest, Event::ToClient(stream));
         }
-        let Some(message) = known.answers.pop_front() else {
+        let Some(message) = known.responses.pop_front() else {
             return;
         };
-        let (number, sid, life) = (known.client, known.sid, known.life);
+        let (number, sid, process_id) = (known.client, known.sid, known.process_id);
         let Some(message) = message else {
             if is_there {
                 client.lose_connection();
             }
-            // The server reads on, up to the end that is under way to it.
-            if known.under_way.is_empty() {
+            // The server keeps reading until the end of the stream reaches it.
+            if known.in_flight.is_empty() {
                 self.end(stream);
             }
             return;
         };
-        known.untaken -= message.len();
-        if let Some(port) = self.port(sid, life) {
+        known.unread_bytes -= message.len();
+        if let Some(port) = self.port(sid, process_id) {
             port.scheduler.on_written(connection(stream), message.len());
             self.serve(sid);
         }
         if !is_there {
-            return; // It has given this connection up.
+            return; // The client has abandoned this connection.
         }
-        let heard = self.clients[number].hear(self.now, &message[4..], &mut self.chronicle);
-        match heard {
-            Ok(says) => self.say(stream, says),
+        let received = self.clients[number].receive(self.now, &message[4..], &mut self.oracle);
+        match received {
+            Ok(messages) => self.send_all(stream, messages),
             Err(error) => self.fail(error),
         }
     }
 
-    /// A server knows that a connection has ended.
+    /// Removes a stream and informs the server's scheduler.
     fn end(&mut self, stream: u64) {
-        if let Some(Stream { sid, life, .. }) = self.streams.remove(&stream)
-            && let Some(port) = self.port(sid, life)
+        if let Some(Stream {
+            sid, process_id, ..
+        }) = self.streams.remove(&stream)
+            && let Some(port) = self.port(sid, process_id)
         {
             port.scheduler.on_closed(connection(stream));
             self.serve(sid);
         }
     }
 
-    fn say(&mut self, stream: u64, messages: Vec<Vec<u8>>) {
+    fn send_all(&mut self, stream: u64, messages: Vec<Vec<u8>>) {
         for message in messages {
             self.send_up(stream, Some(message));
         }
     }
 
-    /// A message for a server, or the end of its connection, is under way.
+    /// Sends a message to the server. `None` closes the stream.
     fn send_up(&mut self, stream: u64, message: Option<Vec<u8>>) {
         if let Some(known) = self.streams.get_mut(&stream) {
-            known.under_way.push_back(message);
-            self.later(CLIENT_DELAY, Event::ToServer(stream));
+            known.in_flight.push_back(message);
+            self.schedule(CLIENT_DELAY, Event::ToServer(stream));
         }
     }
 
     pub(super) fn on_client(&mut self, number: usize) {
-        let thinks = Duration::from_millis(1 + self.rng.below(self.thinks_ms));
-        self.later(thinks, Event::Client(number));
-        let (now, floor) = (self.now, self.chronicle.seen);
+        let thinks = Duration::from_millis(1 + self.rng.below(self.think_time_ms));
+        self.schedule(thinks, Event::Client(number));
+        let (now, floor) = (self.now, self.oracle.seen);
         match self.clients[number].act(now, &mut self.rng, floor) {
-            Step::Rest => {}
-            Step::Connect(greeting) => {
+            Step::Idle => {}
+            Step::Connect(connect_request) => {
                 let any = 1 + self.rng.below(self.machines.len() as u64) as u8;
                 let sid = self.clients[number].server.unwrap_or(any);
                 let Some(process) = &self.machines[&sid].process else {
-                    return; // Nobody listens there: it tries another one soon.
+                    return; // The server is down. The client retries at its next action.
                 };
-                let life = process.life;
+                let process_id = process.process_id;
                 self.next_stream += 1;
                 let stream = self.next_stream;
                 let opened = Stream {
                     client: number,
                     sid,
-                    life,
-                    greeted: false,
-                    under_way: VecDeque::new(),
+                    process_id,
+                    is_established: false,
+                    in_flight: VecDeque::new(),
                     held: 0,
-                    answers: VecDeque::new(),
-                    untaken: 0,
+                    responses: VecDeque::new(),
+                    unread_bytes: 0,
                 };
                 self.streams.insert(stream, opened);
                 self.clients[number].stream = Some(stream);
-                self.say(stream, vec![greeting]);
+                self.send_all(stream, vec![connect_request]);
             }
-            Step::Say(messages) => {
+            Step::Send(messages) => {
                 if let Some(stream) = self.clients[number].stream {
-                    self.say(stream, messages);
+                    self.send_all(stream, messages);
                 }
             }
-            Step::GiveUp => {
+            Step::Disconnect => {
                 let stream = self.clients[number].stream;
                 self.clients[number].lose_connection();
                 if let Some(stream) = stream {
@@ -162,86 +171,88 @@ impl World {
         }
     }
 
-    /// The next message of a stream reaches its server, whenever that is: a server that stands still may go on sooner or later than it
-    /// was to.
+    /// Delivers the next message to the server. The event carries no message, so the order is
+    /// preserved even if a pause changes the order of events.
     pub(super) fn on_message(&mut self, stream: u64) {
         let Some(known) = self.streams.get(&stream) else {
             return;
         };
-        let (client, sid, life) = (known.client, known.sid, known.life);
-        if !self.lives(sid, life) {
-            return; // Its end is under way to the client.
+        let (client, sid, process_id) = (known.client, known.sid, known.process_id);
+        if !self.is_running(sid, process_id) {
+            return; // The process has exited, and the client is about to find out.
         }
-        if let Some(rest) = self.is_still(sid) {
-            return self.later(rest, Event::ToServer(stream));
+        if let Some(rest) = self.remaining_pause(sid) {
+            return self.schedule(rest, Event::ToServer(stream));
         }
-        if !known.greeted && self.machines[&sid].lacks_descriptors {
-            // It waits until the server can accept it, which tries that again and again.
-            return self.later(ACCEPTS_AGAIN, Event::ToServer(stream));
+        if !known.is_established && self.machines[&sid].lacks_descriptors {
+            // The connection waits until the server can accept it.
+            return self.schedule(ACCEPT_RETRY, Event::ToServer(stream));
         }
         let is_there = self.clients[client].stream == Some(stream);
-        let stops_until = self.clients[client].stops_until;
-        let greeted = known.greeted;
+        let stalled_until = self.clients[client].stalled_until;
+        let is_established = known.is_established;
         let may_read = |world: &mut Self| {
-            let port = world.port(sid, life);
+            let port = world.port(sid, process_id);
             port.is_some_and(|port| port.scheduler.may_read(connection(stream)))
         };
-        if greeted && is_there && stops_until > self.now {
-            // A part of the message has come.
-            return self.later(stops_until - self.now, Event::ToServer(stream));
+        if is_established && is_there && stalled_until > self.now {
+            // The client has sent only part of the message.
+            return self.schedule(stalled_until - self.now, Event::ToServer(stream));
         }
-        if greeted && !may_read(self) {
-            match is_there {
-                true => return self.hold_back(stream),
-                // What is written to it does not arrive.
-                false => return self.end(stream),
-            }
+        if is_established && !may_read(self) {
+            // Writing to a connection that the client has closed fails, which ends the stream.
+            return if is_there {
+                self.hold_back(stream)
+            } else {
+                self.end(stream)
+            };
         }
         let Some(known) = self.streams.get_mut(&stream) else {
             return;
         };
-        let Some(message) = known.under_way.pop_front() else {
+        let Some(message) = known.in_flight.pop_front() else {
             return;
         };
-        known.greeted = true;
+        known.is_established = true;
         let Some(message) = message else {
             return self.end(stream);
         };
-        let input = match greeted {
-            false => match jute::decode_connect(&message[4..]) {
+        let input = if is_established {
+            match jute::decode_request(&message[4..]) {
+                Ok((xid, request)) => ClientInput::Request { xid, request },
+                Err(error) => return self.fail(format!("malformed request: {error}")),
+            }
+        } else {
+            match jute::decode_connect(&message[4..]) {
                 Ok(request) => ClientInput::Connect {
                     request,
                     from: IpAddr::V4(Ipv4Addr::LOCALHOST),
-                    // The administrator may do everything.
+                    // The administrator client is the superuser.
                     proved: (client == CLIENTS)
                         .then(AuthId::superuser)
                         .into_iter()
                         .collect(),
                 },
-                Err(error) => return self.fail(format!("a greeting cannot be read: {error}")),
-            },
-            true => match jute::decode_request(&message[4..]) {
-                Ok((xid, request)) => ClientInput::Request { xid, request },
-                Err(error) => return self.fail(format!("a request cannot be read: {error}")),
-            },
+                Err(error) => return self.fail(format!("malformed connect request: {error}")),
+            }
         };
-        if let Some(port) = self.port(sid, life) {
+        if let Some(port) = self.port(sid, process_id) {
             port.scheduler.push(connection(stream), input);
             self.serve(sid);
         }
     }
 
-    /// A message has come that its server does not read yet. However many there are, the server looks once at a time.
+    /// Defers a message because of backpressure. One retry event covers all deferred messages.
     fn hold_back(&mut self, stream: u64) {
         if let Some(known) = self.streams.get_mut(&stream) {
             known.held += 1;
             if known.held == 1 {
-                self.later(READS_AGAIN, Event::ReadOn(stream));
+                self.schedule(READ_RETRY, Event::ReadOn(stream));
             }
         }
     }
 
-    /// A server looks whether it may read on, and does as far as it may.
+    /// Reads deferred messages until backpressure applies again.
     pub(super) fn on_read_on(&mut self, stream: u64) {
         let Some(known) = self.streams.get_mut(&stream) else {
             return;
@@ -251,7 +262,7 @@ impl World {
             self.on_message(stream);
             held -= 1;
             match self.streams.get_mut(&stream) {
-                // What is behind the one that is held back is so, too.
+                // The messages behind a deferred one are deferred too.
                 Some(known) if known.held > 0 => {
                     known.held += held;
                     return;
@@ -262,7 +273,7 @@ impl World {
         }
     }
 
-    /// The connections of a server's clients end on both sides.
+    /// Closes all client connections of a server in both directions.
     pub(super) fn break_connections(&mut self, sid: u8) {
         let streams: Vec<u64> = self
             .streams

@@ -1,54 +1,59 @@
-//! Some runs of every kind, and that a run is always the same.
+//! Runs each kind of simulation briefly, and checks that runs are deterministic.
 
 use super::*;
 
 fn short() -> Options {
     Options {
-        turmoil: Duration::from_secs(20),
+        fault_duration: Duration::from_secs(20),
         ..Options::default()
     }
 }
 
 #[test]
-fn a_run_follows_from_its_seed() {
-    let runs = [1, 1].map(|seed| run(seed, &short()).expect("nothing is wrong"));
-    let [one, other] = runs.map(|run| (run.fingerprint, run.answered, run.simulated));
+fn the_same_seed_gives_the_same_run() {
+    let runs = [1, 1].map(|seed| run(seed, &short()).expect("the run passes"));
+    let [one, other] = runs.map(|run| (run.fingerprint, run.completed, run.simulated));
     assert_eq!(one, other);
 }
 
 #[test]
-fn whatever_goes_wrong_nothing_acknowledged_is_lost_and_everybody_is_served_again() {
-    // Some seeds are new each time.
-    let fresh = u64::from(getrandom::u32().expect("there are random numbers"));
+fn random_faults_lose_no_acknowledged_write_and_the_ensemble_recovers() {
+    // Add five seeds that differ in every test run.
+    let fresh = u64::from(getrandom::u32().expect("the system provides random numbers"));
     for seed in (0..20).chain(fresh..fresh + 5) {
         if let Err(failure) = run(seed, &short()) {
             panic!(
                 "keepright-simulate --seconds 20 --seed {seed}: {}\n{}",
                 failure.what,
-                failure.story.join("\n")
+                failure.log.join("\n")
             );
         }
     }
 }
 
 #[test]
-fn the_other_faults_stay_as_they_are_when_some_are_left_out() {
-    let all = run(1, &short()).expect("nothing is wrong");
+fn skipping_faults_does_not_change_the_others() {
+    let all = run(1, &short()).expect("the run passes");
     let options = Options {
-        part: Part {
+        subset: Subset {
             faults: Some([2].into()),
             clients: Some(1),
         },
         ..short()
     };
-    let part = run(1, &options).expect("nothing is wrong");
-    assert_eq!(part.faults.values().sum::<u64>(), 1);
-    assert!(part.faults.keys().all(|kind| all.faults.contains_key(kind)));
-    assert!(part.answered < all.answered);
+    let subset = run(1, &options).expect("the run passes");
+    assert_eq!(subset.faults.values().sum::<u64>(), 1);
+    assert!(
+        subset
+            .faults
+            .keys()
+            .all(|kind| all.faults.contains_key(kind))
+    );
+    assert!(subset.completed < all.completed);
 }
 
 #[test]
-fn a_run_that_fails_is_shrunk_and_fails_again_in_the_same_way() {
+fn a_shrunk_run_fails_in_the_same_way() {
     let options = Options {
         variant: Mutant::HalfIsQuorum,
         ..short()
@@ -57,130 +62,134 @@ fn a_run_that_fails_is_shrunk_and_fails_again_in_the_same_way() {
     let failure = failure.expect("two leaders commit different things");
     let (shrunk, smaller) = shrink(&options, &failure);
     assert!(smaller.faults.len() < failure.faults.len(), "{smaller:?}");
-    let again = run(failure.seed, &shrunk).expect_err("it has failed");
+    let again = run(failure.seed, &shrunk).expect_err("the shrunk run fails");
     assert_eq!(again.what, smaller.what);
 }
 
 #[test]
-fn the_power_of_all_may_fail_at_any_call_to_a_disk() {
-    match blackouts(3, 7) {
+fn power_loss_at_any_disk_operation_is_survived() {
+    match sweep_power_loss(3, 7) {
         Ok((runs, holes)) => assert!(runs > 20 && holes > 0, "{runs}, {holes}"),
-        Err(failure) => panic!("{}\n{}", failure.what, failure.story.join("\n")),
+        Err(failure) => panic!("{}\n{}", failure.what, failure.log.join("\n")),
     }
 }
 
 #[test]
-fn an_epoch_without_zxids_ends_without_an_election_and_hardly_anybody_notices() {
-    let life = use_up(1, 9, FLUSH).expect("nothing is wrong");
-    assert_eq!(life.leaders.len(), 1, "{life:?}");
-    assert!(life.slowest < Duration::from_millis(50), "{life:?}");
+fn zxid_rollover_needs_no_election_and_adds_little_latency() {
+    let rollover = exhaust_zxids(1, 9, FLUSH).expect("the run passes");
+    assert_eq!(rollover.leaders.len(), 1, "{rollover:?}");
+    assert!(rollover.slowest < Duration::from_millis(50), "{rollover:?}");
 }
 
-/// The leader's own promise of the next epoch must be durable before it proposes it, and its disk may have begun with something else.
+/// The leader must save its promise for the next epoch before it proposes that epoch, and another
+/// fsync may already be in progress.
 #[test]
-fn the_end_of_an_epoch_waits_for_two_flushes_of_the_leader_at_most() {
+fn zxid_rollover_waits_for_at_most_two_leader_fsyncs() {
     let flush = Duration::from_millis(100);
-    let life = use_up(1, 9, flush).expect("nothing is wrong");
-    assert_eq!(life.leaders.len(), 1, "{life:?}");
+    let rollover = exhaust_zxids(1, 9, flush).expect("the run passes");
+    assert_eq!(rollover.leaders.len(), 1, "{rollover:?}");
     assert!(
-        life.slowest < 2 * flush + Duration::from_millis(50),
-        "{life:?}"
+        rollover.slowest < 2 * flush + Duration::from_millis(50),
+        "{rollover:?}"
     );
 }
 
-/// With these flushes a follower says nothing for longer than syncLimit, which is a second here, and what it lacks is more than a datagram.
+/// With these fsyncs, a follower is silent for longer than `syncLimit` (one second here), and then
+/// lacks more than one datagram of data.
 #[test]
-fn who_was_given_up_for_its_slow_disk_is_brought_up_to_date_when_it_speaks_again() {
-    if let Err(failure) = use_up(2, 9, Duration::from_millis(500)) {
-        panic!("{}\n{}", failure.what, failure.story.join("\n"));
+fn a_follower_dropped_because_of_a_slow_disk_catches_up_again() {
+    if let Err(failure) = exhaust_zxids(2, 9, Duration::from_millis(500)) {
+        panic!("{}\n{}", failure.what, failure.log.join("\n"));
     }
 }
 
 #[test]
-fn epochs_may_end_every_second_whatever_goes_wrong() {
+fn frequent_zxid_rollover_survives_random_faults() {
     let options = Options {
         max_counter: Some(50),
         ..short()
     };
     for seed in 0..5 {
-        let report = run(seed, &options).expect("nothing is wrong");
+        let report = run(seed, &options).expect("the run passes");
         assert!(report.marks["are used up"] >= 5, "{report:?}");
     }
 }
 
-/// What nothing comes after is repeated soon.
+/// A lost datagram is retransmitted quickly, even if no later datagram reveals the gap.
 #[test]
 fn a_lost_datagram_costs_clients_a_few_milliseconds() {
-    let Slowdown { after, .. } = lose(1, 10).expect("nothing is wrong");
+    let Slowdown { after, .. } = measure_loss(1, 10).expect("the run passes");
     assert!(after < Duration::from_millis(20), "{after:?}");
 }
 
-/// A link is down when many hellos are missing, not when one or two are.
+/// A link counts as down only after many missed heartbeats.
 #[test]
-fn nobody_is_given_up_because_of_some_lost_datagrams() {
-    assert_eq!(give_up(1, 30).expect("nothing is wrong"), 0);
+fn a_few_lost_datagrams_drop_no_follower() {
+    assert_eq!(count_dropped_followers(1, 30).expect("the run passes"), 0);
 }
 
-/// What is lost of a large message is sent again at once: to give the message up and make it anew would take ten seconds.
+/// Lost fragments are retransmitted at once. Discarding and resending the whole message would take
+/// ten seconds.
 #[test]
-fn large_values_take_hardly_longer_where_datagrams_are_lost() {
-    let [well, lossy] = [0, 10].map(|loss| write_large(1, 20, loss).expect("nothing is wrong"));
+fn datagram_loss_barely_slows_large_values() {
+    let [well, lossy] = [0, 10].map(|loss| write_large(1, 20, loss).expect("the run passes"));
     assert!(
         lossy < 2 * well + Duration::from_secs(1),
         "{well:?}, {lossy:?}"
     );
 }
 
-/// It takes several times as long as initLimit, and whoever gets on is not given up.
+/// The transfer takes several times `initLimit`, which is extended while it makes progress.
 #[test]
-fn a_member_learns_a_large_tree_by_a_slow_network_and_the_others_hardly_notice() {
-    let (slowdown, took) = learn_anew(1, 20_000, 5 << 20).expect("nothing is wrong");
-    assert!(slowdown.is_bearable(), "{slowdown:?}");
+fn a_slow_snapshot_transfer_completes_and_barely_slows_other_clients() {
+    let (slowdown, took) = resynchronize(1, 20_000, 5 << 20).expect("the run passes");
+    assert!(slowdown.is_acceptable(), "{slowdown:?}");
     assert!(took < Duration::from_secs(10), "{took:?}");
 }
 
-/// It takes more than four times initLimit, which is 2 s here: an epoch that ended after that would begin anew for ever.
+/// The transfer takes more than four times `initLimit` (2 s here). If the leader abandoned the
+/// epoch at `initLimit`, it would retry forever.
 #[test]
 fn a_quorum_that_needs_a_large_tree_to_arrive_waits_for_it() {
-    let took = need_latecomer(1, 20_000, 3 << 20).unwrap_or_else(|failure| {
-        panic!("{}\n{}", failure.what, failure.story.join("\n"));
+    let took = measure_late_quorum(1, 20_000, 3 << 20).unwrap_or_else(|failure| {
+        panic!("{}\n{}", failure.what, failure.log.join("\n"));
     });
     assert!(took > Duration::from_secs(9), "{took:?}");
 }
 
-/// What happens to one server, clients elsewhere hardly notice: from a second on answers take at most twice as long, and a flush.
+/// From one second after a fault of one server, the latency on the other servers is at most twice
+/// the old latency plus one fsync.
 #[test]
 fn one_fault_costs_the_others_no_more_than_a_second() {
-    let cases = ALONE
+    let cases = SINGLE_FAULTS
         .into_iter()
         .flat_map(|kind| [(kind, false), (kind, true)]);
     for (seed, (kind, hits_leader)) in (0..).zip(cases) {
-        let slowdown = one_fault(seed, kind, hits_leader).expect("nothing is wrong");
-        assert!(slowdown.is_bearable(), "{kind:?}: {slowdown:?}");
+        let slowdown = one_fault(seed, kind, hits_leader).expect("the run passes");
+        assert!(slowdown.is_acceptable(), "{kind:?}: {slowdown:?}");
     }
 }
 
 #[test]
 fn the_limits_hold_on_a_tree_of_large_znodes() {
     if let Err(failure) = on_large_tree(1, 10, |_| ()) {
-        panic!("{}\n{}", failure.what, failure.story.join("\n"));
+        panic!("{}\n{}", failure.what, failure.log.join("\n"));
     }
 }
 
-/// `tests/regressions` shows that each does harm where its fix is taken out.
+/// `tests/regressions` checks that each scenario fails if its fix is removed.
 #[test]
-fn what_has_once_done_harm_does_none() {
-    for incident in INCIDENTS {
-        if let Err(Failure { what, story, .. }) = incident.run(1, Mutant::Unmodified) {
-            panic!("{}: {what}\n{}", incident.name, story.join("\n"));
+fn all_regression_scenarios_pass() {
+    for scenario in SCENARIOS {
+        if let Err(Failure { what, log, .. }) = scenario.run(1, Mutant::Unmodified) {
+            panic!("{}: {what}\n{}", scenario.name, log.join("\n"));
         }
     }
 }
 
-/// More epochs have gone by than a history remembers, and what it remembers does not fit into a datagram.
+/// The ensemble has had more epochs than a lineage retains, and the lineage exceeds one datagram.
 #[test]
-fn the_data_of_another_ensemble_are_refused_after_many_epochs_and_their_server_let_in_without_them()
-{
+fn foreign_data_is_rejected_after_many_epochs_and_its_server_rejoins_after_a_reset() {
     let options = Options {
         settings: Some(Settings {
             max_counter: 20,
@@ -189,62 +198,65 @@ fn the_data_of_another_ensemble_are_refused_after_many_epochs_and_their_server_l
         ..Options::default()
     };
     let act = |world: &mut World| {
-        while world.failure.is_none() && world.chronicle.epoch().0 < 80 {
-            world.go(Duration::from_millis(100));
+        while world.failure.is_none() && world.oracle.epoch().0 < 80 {
+            world.advance(Duration::from_millis(100));
         }
-        // It may come at an address of its own, too.
+        // The fault may choose a new server instead of the member, so repeat it.
         let is_member = |world: &World| {
             let mut machines = world.machines.values();
-            machines.any(|machine| machine.sid == 1 && machine.stranger.is_some())
+            machines.any(|machine| machine.sid == 1 && machine.foreign_data.is_some())
         };
         while !is_member(world) {
-            world.bring_stranger(1);
+            world.add_foreign_server(1);
         }
-        world.go(Duration::from_secs(5));
-        world.adopt_strangers();
+        world.advance(Duration::from_secs(5));
+        world.reset_foreign_servers();
         world.recover();
     };
-    if let Err(failure) = judge(1, &options, act) {
-        panic!("{}\n{}", failure.what, failure.story.join("\n"));
+    if let Err(failure) = simulate(1, &options, act) {
+        panic!("{}\n{}", failure.what, failure.log.join("\n"));
     }
 }
 
-/// Nobody would elect the first server, if the others stood for election, too.
+/// An ordinary election would never choose the server with the lowest id.
 #[test]
-fn the_server_that_is_named_leads_next() {
-    assert_eq!(move_leader(1, 8).expect("nothing is wrong"), 8);
+fn leadership_moves_to_the_requested_server() {
+    assert_eq!(move_leader(1, 8).expect("the run passes"), 8);
 }
 
 #[test]
-fn another_leader_may_be_asked_for_at_any_time_whatever_goes_wrong() {
+fn leadership_transfer_survives_random_faults() {
     for seed in 0..5 {
-        if let Err(failure) = move_leader_in_turmoil(seed, 30) {
-            panic!(
-                "seed {seed}: {}\n{}",
-                failure.what,
-                failure.story.join("\n")
-            );
+        if let Err(failure) = move_leader_under_faults(seed, 30) {
+            panic!("seed {seed}: {}\n{}", failure.what, failure.log.join("\n"));
         }
     }
 }
 
-/// What a write costs must not grow unnoticed. Whoever means it to writes down what there is now: `keepright-simulate --writes 5000`.
+/// Guards against unnoticed growth of the cost of a write. After an intended change, update the
+/// limits from `keepright-simulate --writes 5000`.
 #[test]
-fn a_thousand_writes_cost_no_more_flushes_and_datagrams_than_they_did() {
-    let toll = toll(5000, Duration::ZERO).expect("nothing is wrong");
-    let of_a_thousand = |count: usize| count * 1000 / toll.writes as usize;
-    let costs = [toll.disk_calls, toll.datagrams, toll.bytes].map(of_a_thousand);
+fn the_io_cost_of_writes_stays_within_its_limits() {
+    let write_cost = write_cost(5000, Duration::ZERO).expect("the run passes");
+    let of_a_thousand = |count: usize| count * 1000 / write_cost.writes as usize;
+    let costs = [
+        write_cost.disk_calls,
+        write_cost.datagrams,
+        write_cost.bytes,
+    ]
+    .map(of_a_thousand);
     assert!(
         costs[0] <= 33 && costs[1] <= 22 && costs[2] <= 450_000,
         "{costs:?}"
     );
 }
 
-/// What was forwarded to a leader that does nothing for a while is not lost. The others send some of it again, less and less often.
+/// Writes that were forwarded to a paused leader are not lost, so followers retransmit them with
+/// backoff.
 #[test]
-fn a_pause_of_the_leader_makes_the_others_forward_few_writes_again() {
+fn a_paused_leader_causes_few_retransmitted_writes() {
     let pauses = [0, 100].map(Duration::from_millis);
-    let [without, with] = pauses.map(|pause| toll(5000, pause).expect("nothing is wrong"));
+    let [without, with] = pauses.map(|pause| write_cost(5000, pause).expect("the run passes"));
     let again = with.bytes.saturating_sub(without.bytes);
     assert!(again < without.bytes / 10, "{without:?}, {with:?}");
 }

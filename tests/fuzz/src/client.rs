@@ -1,6 +1,6 @@
-//! What clients send: a stream of messages, and the requests in them.
+//! Fuzz targets for client input: message framing and requests.
 
-use super::{BUFFERS, Door, GROWTH};
+use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE};
 use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
 use port::frames::Frames;
 use std::io;
@@ -9,9 +9,9 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, ReadBuf};
 use znode::acl;
 
-/// A message behind its length: the first one of a connection, or a request. What was understood is written as something that means
-/// the same.
-pub const REQUESTS: Door = Door {
+/// Decodes a connect request or a request, without its length prefix. A decoded value must survive
+/// encoding and decoding.
+pub const REQUESTS: Target = Target {
     name: "requests",
     seeds: || {
         let connect = ConnectRequest {
@@ -27,13 +27,13 @@ pub const REQUESTS: Door = Door {
         let all = requests.chain([jute::encode_connect(&connect)]);
         all.map(|message| message[4..].to_vec()).collect()
     },
-    enter: |bytes| {
+    run: |bytes| {
         if let Ok(connect) = jute::decode_connect(bytes) {
             let again = jute::encode_connect(&connect);
             assert_eq!(jute::decode_connect(&again[4..]), Ok(connect));
         }
         if let Ok((xid, request)) = jute::decode_request(bytes)
-            && !is_out_of_place(&request)
+            && !is_inconsistent(&request)
         {
             let again = jute::encode_request(xid, &request);
             assert_eq!(jute::decode_request(&again[4..]), Ok((xid, request)));
@@ -42,12 +42,12 @@ pub const REQUESTS: Door = Door {
         let _ = jute::decode_request_header(bytes);
         let _ = jute::peek_operation(bytes);
     },
-    room: (BUFFERS, GROWTH),
+    memory_limit: (BASE_BYTES, BYTES_PER_INPUT_BYTE),
 };
 
-/// Whether a request will be refused because its parts do not go together: an operation that no multi may have, a mode that only
-/// another opcode has. Nothing can be made to write it.
-fn is_out_of_place(request: &Request) -> bool {
+/// Returns whether a request is inconsistent, such as a create mode that needs another opcode. The
+/// server rejects such requests, and the encoder cannot produce them.
+fn is_inconsistent(request: &Request) -> bool {
     match request {
         Request::Create {
             mode, with_stat, ..
@@ -57,7 +57,7 @@ fn is_out_of_place(request: &Request) -> bool {
         },
         Request::Multi(requests) => requests.iter().any(|request| {
             let is_unknown = |mode: &CreateMode| matches!(mode, CreateMode::Other(_));
-            is_out_of_place(request)
+            is_inconsistent(request)
                 || matches!(request, Request::Create { mode, .. } if is_unknown(mode))
         }),
         Request::Unimplemented(_) => true,
@@ -121,9 +121,9 @@ fn requests() -> Vec<Request> {
     ]
 }
 
-/// A stream, which arrives in parts of the length that the first byte says. The messages that come out are those that are in it,
-/// and what is announced and does not come takes no memory.
-pub const FRAMES: Door = Door {
+/// Splits a stream into messages. The first byte selects the size of the stream's segments. The
+/// messages must match the input, and an announced length must not allocate memory.
+pub const FRAMES: Target = Target {
     name: "frames",
     seeds: || {
         let stream = |part: u8| {
@@ -136,7 +136,7 @@ pub const FRAMES: Door = Door {
         };
         vec![stream(0), stream(1), stream(255)]
     },
-    enter: |bytes| {
+    run: |bytes| {
         let Some((part, mut rest)) = bytes.split_first() else {
             return;
         };
@@ -155,10 +155,10 @@ pub const FRAMES: Door = Door {
         }
         assert!(rest.len() < 4);
     },
-    room: (BUFFERS, GROWTH),
+    memory_limit: (BASE_BYTES, BYTES_PER_INPUT_BYTE),
 };
 
-/// A stream of which everything is there.
+/// A stream that is always ready, and returns at most `part` bytes per read.
 struct Stream<'a> {
     rest: &'a [u8],
     part: usize,
@@ -178,10 +178,10 @@ impl AsyncRead for Stream<'_> {
     }
 }
 
-/// The result of a function that has nothing to wait for.
+/// Returns the result of a future that is immediately ready.
 fn now<T>(function: impl Future<Output = T>) -> T {
     match pin!(function).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
-        Poll::Pending => unreachable!("everything is there"),
+        Poll::Pending => unreachable!("the stream is always ready"),
     }
 }

@@ -1,6 +1,6 @@
-//! What an operator writes: configurations, lists of members, users, keys and certificates.
+//! Fuzz targets for operator input: configuration, membership lists, JAAS files and PEM files.
 
-use super::{BUFFERS, Door, GROWTH, pieces};
+use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, pieces};
 use ::config::Config;
 use ::config::{ClientAuth, TlsProtocols, Tls, jaas};
 use members::Members;
@@ -9,10 +9,10 @@ use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
 
-/// Stands for the directory of the files.
+/// The placeholder in an input for the path of the temporary directory.
 const DIR: &str = "DIR";
 
-/// A directory with the pieces of an input under these names.
+/// Writes the pieces of an input to files with these names in a temporary directory.
 fn unpack(bytes: &[u8], names: &[&str]) -> TempDir {
     let dir = TempDir::new_in("/dev/shm")
         .or_else(|_| TempDir::new())
@@ -28,8 +28,9 @@ fn unpack(bytes: &[u8], names: &[&str]) -> TempDir {
 const ENSEMBLE: &str = "server.1=10.0.0.1:2888:3888;2181\nserver.2=[::1]:2888:3888:observer;[::1]:2182\n\
     server.3=c.example:2888:3888|d.example:2888:3888\n";
 
-/// A `zoo.cfg`, `myid`, the dynamic file, and a file of users. An error names what would mend it.
-pub const ZOO_CFG: Door = Door {
+/// Loads `zoo.cfg`, `myid`, the dynamic configuration and a JAAS file. Every error must have a
+/// hint.
+pub const ZOO_CFG: Target = Target {
     name: "zoo_cfg",
     seeds: || {
         let alone = "dataDir=DIR\nclientPort=2181\ntickTime=2000\nsnapshot.compression.method=gz\n\
@@ -44,10 +45,10 @@ pub const ZOO_CFG: Door = Door {
             pieces::join([named, "3\n", &groups, USERS]),
         ]
     },
-    enter: |bytes| {
+    run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         if text.contains("/dev") || text.contains("/proc") {
-            return; // Some files there have no end.
+            return; // Some files in these directories are endless.
         }
         let dir = unpack(bytes, &["zoo.cfg", "myid", "dynamic", "jaas"]);
         match Config::load(&dir.path().join("zoo.cfg")) {
@@ -59,38 +60,38 @@ pub const ZOO_CFG: Door = Door {
             Err(error) => assert!(!error.hint.is_empty(), "{error}"),
         }
     },
-    room: (BUFFERS, 4 * GROWTH),
+    memory_limit: (BASE_BYTES, 4 * BYTES_PER_INPUT_BYTE),
 };
 
-/// A list of members, as `reconfig` and the dynamic file have it. What was read is written as the same list.
-pub const MEMBERS: Door = Door {
+/// Parses a membership list. A parsed list must survive formatting and parsing.
+pub const MEMBERS: Target = Target {
     name: "members",
     seeds: || {
         let groups = "group.1=1:3\nweight.1=2\nversion=0000000100000002";
         vec![ENSEMBLE.into(), format!("{ENSEMBLE}{groups}").into()]
     },
-    enter: |bytes| {
+    run: |bytes| {
         let text = String::from_utf8_lossy(bytes);
         if let Ok(members) = Members::parse(&text) {
             assert_eq!(Members::parse(&members.to_string()).as_ref(), Ok(&members));
         }
-        // A change of a list, as clients ask for it.
+        // Also use the input as the arguments of an incremental `reconfig`.
         let list = Members::parse(ENSEMBLE).expect("a list");
         let changes: Vec<_> = text.split(',').collect();
         let _ = list.change(&[], &changes);
         let _ = list.change(&changes, &[]);
     },
-    room: (BUFFERS, 4 * GROWTH),
+    memory_limit: (BASE_BYTES, 4 * BYTES_PER_INPUT_BYTE),
 };
 
 const USERS: &str = "Server { /* those of\n DIGEST-MD5 */ a.B required # three\n user_ann=\"a \\\"b\\\"\" \
     user_super=secret;\n};\n// Others\nClient { a.B required username='c'; };";
 
-/// The file of SASL's users. What was read is written as the same users.
-pub const JAAS: Door = Door {
+/// Parses a JAAS file. The parsed users must survive formatting and parsing.
+pub const JAAS: Target = Target {
     name: "jaas",
     seeds: || vec![USERS.into()],
-    enter: |bytes| {
+    run: |bytes| {
         let Ok(Some(users)) = jaas::users(&String::from_utf8_lossy(bytes), "Server") else {
             return;
         };
@@ -106,16 +107,16 @@ pub const JAAS: Door = Door {
             })
             .collect::<Vec<_>>();
         let text = format!("Server {{ a.B required {}; }};", options.join(" "));
-        // A line may not end within quotation marks, but for an escaped end.
+        // A quoted string cannot contain an unescaped newline.
         if !text.contains('\n') {
             assert_eq!(jaas::users(&text, "Server"), Ok(Some(users)), "{text}");
         }
     },
-    room: (BUFFERS, 4 * GROWTH),
+    memory_limit: (BASE_BYTES, 4 * BYTES_PER_INPUT_BYTE),
 };
 
-/// A key with its certificate, and the certificates of authorities, as PEM; and a certificate as a client shows it.
-pub const PEM: Door = Door {
+/// Parses a PEM key store and trust store, and a client's DER certificate.
+pub const PEM: Target = Target {
     name: "pem",
     seeds: || {
         let files = ["server.pem", "client-v1.pem", "ca.pem"].map(|name| {
@@ -132,7 +133,7 @@ pub const PEM: Door = Door {
             .chain(shown.map(|shown| shown.to_vec()))
             .collect()
     },
-    enter: |bytes| {
+    run: |bytes| {
         let _ = tls::subject(&CertificateDer::from(bytes));
         let dir = unpack(bytes, &["key", "trust"]);
         let tls = Tls {
@@ -146,5 +147,5 @@ pub const PEM: Door = Door {
         };
         let _ = tls::ReloadingAcceptor::new(&tls);
     },
-    room: (4 * BUFFERS, GROWTH),
+    memory_limit: (4 * BASE_BYTES, BYTES_PER_INPUT_BYTE),
 };

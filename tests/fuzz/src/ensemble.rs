@@ -1,5 +1,6 @@
-//! Three servers that have elected a leader and made a znode, and all that they have said to each other: the states in which strange
-//! messages find a server, and real ones to begin with.
+//! An in-memory ensemble of three servers that have elected a leader and created znodes.
+//!
+//! Their states are the starting point for fuzzed messages, and their inputs are the seeds.
 
 use jute::{ConnectRequest, CreateMode, Request};
 use service::replica::{State, Timer};
@@ -14,7 +15,7 @@ use types::quorum::Membership;
 use zab::{Storage, Zab};
 use znode::{SessionId, acl};
 
-/// A server, and what it was given so far.
+/// A server with all the inputs that it has received.
 #[derive(Clone)]
 pub struct Server {
     pub replica: Replica,
@@ -34,9 +35,9 @@ impl Server {
         }
     }
 
-    /// Gives it an input, and says that all is durable. What does it say to the others?
+    /// Handles an input, completes all saves at once, and returns the messages to peers.
     pub fn step(&mut self, input: Input) -> Vec<(ServerId, PeerMsg)> {
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         let mut next = Some(input);
         while let Some(input) = next.take() {
             self.inputs.push(input.clone());
@@ -46,15 +47,15 @@ impl Server {
             for command in out {
                 match command {
                     Command::Send(to, Msg::Peer(message)) => {
-                        said.extend(ServerId::from_actor(to).map(|to| (to, message)));
+                        sent.extend(ServerId::from_actor(to).map(|to| (to, message)));
                     }
                     Command::Save(_) => saves += 1,
-                    _ => {} // Words for clients and the log; timers fire when there is nothing else.
+                    _ => {} // Ignore client output, logging and timers. The caller fires the timers.
                 }
             }
             next = (saves > 0).then_some(Input::Saved(saves));
         }
-        said
+        sent
     }
 
     fn serves(&self) -> bool {
@@ -62,21 +63,21 @@ impl Server {
     }
 }
 
-/// The three, the leader and one of its followers among them. Made once.
+/// The leader and its two followers, built on first use.
 pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
     let mut servers = [1, 2, 3].map(ServerId).map(Server::new);
-    let mut said = VecDeque::new();
-    let mut tell = |servers: &mut [Server; 3], sid: u8, input| {
-        let answers = servers[usize::from(sid) - 1].step(input);
-        said.extend(
-            answers
+    let mut sent = VecDeque::new();
+    let mut deliver = |servers: &mut [Server; 3], sid: u8, input| {
+        let responses = servers[usize::from(sid) - 1].step(input);
+        sent.extend(
+            responses
                 .into_iter()
                 .map(|(to, message)| (ServerId(sid), to, message)),
         );
-        while let Some((from, to, message)) = said.pop_front() {
-            let answers = servers[usize::from(to.0) - 1].step(Input::Peer(from, message));
-            said.extend(
-                answers
+        while let Some((from, to, message)) = sent.pop_front() {
+            let responses = servers[usize::from(to.0) - 1].step(Input::Peer(from, message));
+            sent.extend(
+                responses
                     .into_iter()
                     .map(|(next, message)| (to, next, message)),
             );
@@ -84,14 +85,14 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
     };
     for sid in 1..=3_u8 {
         let storage = Storage::<ZooKeeper>::default();
-        // Those that have not started hear nothing.
+        // Discard the first messages, because their recipients may not have started.
         servers[usize::from(sid) - 1].step(Input::Start(Box::new(storage)));
     }
     for round in 0.. {
-        assert!(round < 100, "nobody leads");
+        assert!(round < 100, "no leader was elected");
         for timer in [zab::Timer::Heartbeat, zab::Timer::Finalize] {
             for sid in 1..=3 {
-                tell(&mut servers, sid, Input::Timeout(Timer::Zab(timer)));
+                deliver(&mut servers, sid, Input::Timeout(Timer::Zab(timer)));
             }
         }
         if servers.iter().all(Server::serves) {
@@ -125,7 +126,7 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
             request: create,
         };
         for input in [connect, create] {
-            tell(&mut servers, sid, Input::Client(connection, input));
+            deliver(&mut servers, sid, Input::Client(connection, input));
         }
     }
     servers

@@ -1,6 +1,6 @@
-//! What is in a data directory: records of logs, snapshots, and all of its files together.
+//! Fuzz targets for data files: log records, snapshots and whole data directories.
 
-use super::{BUFFERS, Door, GROWTH, peers, pieces};
+use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, peers, pieces};
 use service::{PeerMsg, ZooKeeper};
 use std::fs;
 use std::path::Path;
@@ -12,8 +12,8 @@ use types::{Epoch, Zxid};
 use zab::{Entry, Message, Snapshot};
 use znode::{Tree, Txn, TxnBody};
 
-/// A transaction of a log. What was read is written as one that means the same.
-pub const TRANSACTIONS: Door = Door {
+/// Decodes a log record. A decoded transaction must survive encoding and decoding.
+pub const TRANSACTIONS: Target = Target {
     name: "transactions",
     seeds: || {
         let known = txns().into_iter();
@@ -21,7 +21,7 @@ pub const TRANSACTIONS: Door = Door {
             .map(|entry| jute::encode_txn(entry.zxid, &entry.txn))
             .collect()
     },
-    enter: |bytes| {
+    run: |bytes| {
         if let Ok((zxid, txn)) = jute::decode_txn(bytes)
             && !has_empty_paths(&txn)
         {
@@ -29,10 +29,11 @@ pub const TRANSACTIONS: Door = Door {
             assert_eq!(jute::decode_txn(&again), Ok((zxid, txn)));
         }
     },
-    room: (BUFFERS, GROWTH),
+    memory_limit: (BASE_BYTES, BYTES_PER_INPUT_BYTE),
 };
 
-/// Whether a session ends with ephemerals that have no names. No path is empty, and two that were would look like a digest.
+/// Returns whether a `CloseSession` lists an empty path. Real paths are never empty, and two empty
+/// ones are encoded like a digest.
 fn has_empty_paths(txn: &Txn) -> bool {
     match &txn.body {
         TxnBody::CloseSession { ephemerals } => ephemerals.iter().any(String::is_empty),
@@ -40,7 +41,7 @@ fn has_empty_paths(txn: &Txn) -> bool {
     }
 }
 
-/// One of each kind.
+/// Returns one transaction of each kind.
 fn txns() -> Vec<Entry<Arc<Txn>>> {
     let proposed = peers::known().filter_map(|message| match message {
         PeerMsg::Zab(Message::Propose(zab::Proposal { entry, .. })) => Some(entry),
@@ -51,18 +52,18 @@ fn txns() -> Vec<Entry<Arc<Txn>>> {
 
 /// The zxid in the name of a snapshot.
 const NAME: Zxid = Zxid(0x1_0000_0003);
-/// The checksum of a snapshot, and the mark after it.
+/// A snapshot's trailer: the checksum and the end marker.
 const END: [u8; 13] = *b"\0\0\0\0\0\0\0\0\0\0\0\x01/";
 
-/// A snapshot, whose last checksum is made right. What was read is written as one that has the same tree.
-pub const SNAPSHOTS: Door = Door {
+/// Reads a snapshot after repairing its final checksum. The tree must survive writing and reading.
+pub const SNAPSHOTS: Target = Target {
     name: "snapshots",
     seeds: || {
         let mut bytes = Vec::new();
         jute::write_snapshot(&tree(), false, &mut bytes).expect("in memory");
         vec![bytes]
     },
-    enter: |bytes| {
+    run: |bytes| {
         let Some((content, _)) = bytes.split_last_chunk::<{ END.len() }>() else {
             return;
         };
@@ -76,10 +77,10 @@ pub const SNAPSHOTS: Door = Door {
         let again = jute::read_snapshot(&written[..], tree.last_zxid()).expect("we wrote it");
         assert!(again == tree, "{again:?} is not {tree:?}");
     },
-    room: (4 * BUFFERS, 8 * GROWTH),
+    memory_limit: (4 * BASE_BYTES, 8 * BYTES_PER_INPUT_BYTE),
 };
 
-/// A tree with a session and some znodes.
+/// Returns a tree with a session and some znodes.
 fn tree() -> Tree {
     let mut tree = Tree::default();
     for (entry, counter) in log().into_iter().zip(1..=3) {
@@ -88,7 +89,7 @@ fn tree() -> Tree {
     tree
 }
 
-/// Transactions of which each changes something.
+/// Returns transactions that each change the tree.
 fn log() -> Vec<Txn> {
     let session = TxnBody::CreateSession { timeout_ms: 4000 };
     let creates = txns().into_iter().map(|entry| entry.txn.body.clone());
@@ -109,7 +110,7 @@ fn log() -> Vec<Txn> {
     std::iter::once(session).chain(numbered).map(txn).collect()
 }
 
-/// The files that a directory may have here.
+/// The file names that an input can select.
 const FILES: [&str; 15] = [
     "acceptedEpoch",
     "currentEpoch",
@@ -127,18 +128,18 @@ const FILES: [&str; 15] = [
     "log.100000003",
     "log.100000004",
 ];
-/// With this bit a piece has the checksums that it should have.
-const RIGHT: u8 = 0x80;
+/// If this bit is set in a piece's first byte, the file's checksums are repaired.
+const REPAIR: u8 = 0x80;
 
-/// The files of a directory, each a piece: the number of its name, and its content. What a server starts on it starts on again, with
-/// the same history; and `fsck` says before whether it does.
-pub const DIRECTORIES: Door = Door {
+/// Recovers from a data directory. Each piece is a file: the index of its name, and its content.
+/// `fsck` must predict whether recovery succeeds, and a second recovery must give the same state.
+pub const DIRECTORIES: Target = Target {
     name: "directories",
     seeds: || {
         let (first, second) = (directory(2), directory(4));
         [first, second].map(|dir| pack(dir.path())).to_vec()
     },
-    enter: |bytes| {
+    run: |bytes| {
         let dir = scratch();
         let version = dir.path().join("version-2");
         fs::create_dir(&version).expect("a directory");
@@ -146,26 +147,27 @@ pub const DIRECTORIES: Door = Door {
             let Some((number, content)) = piece.split_first() else {
                 continue;
             };
-            let name = FILES[usize::from(number & !RIGHT) % FILES.len()];
+            let name = FILES[usize::from(number & !REPAIR) % FILES.len()];
             let mut content = content.to_vec();
-            if number & RIGHT != 0 {
-                match name.starts_with("log.") {
-                    true => make_records_right(&mut content),
-                    false => make_line_right(&mut content),
+            if number & REPAIR != 0 {
+                if name.starts_with("log.") {
+                repair_records(&mut content);
+                } else {
+                repair_line(&mut content);
                 }
             }
             fs::write(version.join(name), content).expect("a file");
         }
-        let foreseen = fsck(&layout(dir.path())).expect("it is there").start;
+        let predicted = fsck(&layout(dir.path())).expect("it is there").start;
         let open = || {
             let opened = DataDir::open(layout(dir.path()), ZooKeeperCodec::default());
             opened.map(|opened| opened.storage().clone())
         };
         let first = open();
         assert_eq!(
-            foreseen.is_ok(),
+            predicted.is_ok(),
             first.is_ok(),
-            "{foreseen:?}, {:?}",
+            "{predicted:?}, {:?}",
             first.as_ref().err()
         );
         if let Ok(first) = first {
@@ -173,10 +175,10 @@ pub const DIRECTORIES: Door = Door {
             assert!(second == first, "{second:?} is not {first:?}");
         }
     },
-    room: (16 * BUFFERS, 8 * GROWTH),
+    memory_limit: (16 * BASE_BYTES, 8 * BYTES_PER_INPUT_BYTE),
 };
 
-/// A directory where files cost little.
+/// Creates a temporary directory, in memory if possible.
 fn scratch() -> TempDir {
     TempDir::new_in("/dev/shm")
         .or_else(|_| TempDir::new())
@@ -193,7 +195,7 @@ fn layout(dir: &Path) -> Layout {
     }
 }
 
-/// The directory of a server that has made so many transactions, and a snapshot after the third.
+/// Returns a data directory with `count` transactions, and a snapshot after the third.
 fn directory(count: u32) -> TempDir {
     let dir = scratch();
     let opened = DataDir::open(layout(dir.path()), ZooKeeperCodec::default()).expect("it is new");
@@ -216,17 +218,17 @@ fn directory(count: u32) -> TempDir {
     dir
 }
 
-/// The files of a directory as an input.
+/// Encodes the files of a directory as an input.
 fn pack(dir: &Path) -> Vec<u8> {
     let files = FILES.iter().zip(0..).filter_map(|(name, number)| {
         let content = fs::read(dir.join("version-2").join(name)).ok()?;
-        Some([vec![number | RIGHT], content].concat())
+        Some([vec![number | REPAIR], content].concat())
     });
     pieces::join(files)
 }
 
-/// Gives the records of a log the checksums that fit them, as far as their lengths make sense.
-fn make_records_right(log: &mut [u8]) {
+/// Repairs the checksums of a log's records, up to the first invalid length.
+fn repair_records(log: &mut [u8]) {
     const HEADER: usize = 16;
     const BEFORE: usize = 12;
     let mut at = HEADER;
@@ -241,8 +243,8 @@ fn make_records_right(log: &mut [u8]) {
     }
 }
 
-/// Gives the first line of a small file the checksum that fits it.
-fn make_line_right(content: &mut Vec<u8>) {
+/// Keeps the first line of a metadata file, and appends its checksum.
+fn repair_line(content: &mut Vec<u8>) {
     if let Some(end) = content.iter().position(|byte| *byte == b'\n') {
         content.truncate(end);
         let checksum = simd_adler32::adler32(&&content[..]);

@@ -1,15 +1,16 @@
-//! The journal of a server, as `check replay` reads it.
+//! The fuzz target for server journals, which `check replay` reads.
 
 use super::ensemble::SERVERS;
-use super::{BUFFERS, Door};
+use super::{BASE_BYTES, Target};
 use journal::{Frame, MAGIC, ChainDigests};
 use stateright::actor::Out;
 
-/// What stands before the frames: the magic and the version.
+/// The size of the magic number and the version, which precede the frames.
 const START: usize = MAGIC.len() + 4;
 
-/// A file, whose frames get the checksums that fit them. An input that is read is written as what means the same.
-pub const JOURNALS: Door = Door {
+/// Reads a journal after repairing its checksums. Each decoded input must survive encoding and
+/// decoding.
+pub const JOURNALS: Target = Target {
     name: "journals",
     seeds: || {
         let journals = SERVERS.iter().map(|server| {
@@ -29,11 +30,11 @@ pub const JOURNALS: Door = Door {
         });
         journals.collect()
     },
-    enter: |bytes| {
+    run: |bytes| {
         let mut rest = bytes.get(START..).unwrap_or_default().to_vec();
         let _ = journal::read_frame(&rest);
         while !rest.is_empty() {
-            make_right(&mut rest);
+            repair_frame(&mut rest);
             let Frame::Complete {
                 content,
                 rest: after,
@@ -49,12 +50,12 @@ pub const JOURNALS: Door = Door {
             rest = after.to_vec();
         }
     },
-    // As for messages.
-    room: (BUFFERS + (8 << 20), 1024),
+    // The same limit as for the `messages` target.
+    memory_limit: (BASE_BYTES + (8 << 20), 1024),
 };
 
-/// Gives the first frame the complement of its length, and the checksum.
-fn make_right(frames: &mut [u8]) {
+/// Repairs the length complement and the checksum of the first frame.
+fn repair_frame(frames: &mut [u8]) {
     let Some((head, rest)) = frames.split_first_chunk_mut::<{ journal::FRAME_HEADER_BYTES }>() else {
         return;
     };

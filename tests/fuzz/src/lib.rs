@@ -1,7 +1,8 @@
-//! The doors of keepright: every function that takes bytes which somebody else has written.
+//! Fuzz targets for every parser of external input in keepright.
 //!
-//! Each [`Door`] takes any bytes at all. It must not panic, nor take memory that they do not justify; and what its file says beside that
-//! must hold. A panic is the verdict. Bytes come from libFuzzer (`main.rs`), or by chance (`mutation.rs`).
+//! Each [`Target`] accepts arbitrary bytes. It fails by panicking, which includes exceeding its
+//! memory limit or violating a property that it asserts. The inputs come from libFuzzer (`main.rs`)
+//! or from random mutation (`mutation.rs`).
 
 mod client;
 mod config;
@@ -14,23 +15,24 @@ mod mutation;
 mod peers;
 mod pieces;
 
-/// A function that takes bytes, and what it has to do with them.
-pub struct Door {
+/// A fuzz target.
+pub struct Target {
+    /// The name by which `run.sh` selects the target.
     pub name: &'static str,
-    /// Real values, to begin with.
+    /// Returns valid inputs, from which mutation starts.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    enter: fn(&[u8]),
-    /// How much memory it may take at a time: so many bytes, and so many for each byte of the input.
-    room: (usize, usize),
+    run: fn(&[u8]),
+    /// The limit on peak memory: a fixed number of bytes, and a number of bytes per input byte.
+    memory_limit: (usize, usize),
 }
 
-/// What a door may need for its own buffers, in bytes.
-const BUFFERS: usize = 256 << 10;
-/// Bytes of memory for each byte of the input: a list of short texts takes most.
-const GROWTH: usize = 64;
+/// The usual fixed memory allowance of a target, in bytes.
+const BASE_BYTES: usize = 256 << 10;
+/// The usual memory allowance per input byte. Lists of short strings need the most.
+const BYTES_PER_INPUT_BYTE: usize = 64;
 
-/// All doors.
-pub const ALL: [Door; 13] = [
+/// All fuzz targets.
+pub const ALL: [Target; 13] = [
     client::REQUESTS,
     client::FRAMES,
     peers::DATAGRAMS,
@@ -46,17 +48,17 @@ pub const ALL: [Door; 13] = [
     journal::JOURNALS,
 ];
 
-impl Door {
-    /// Takes some bytes.
+impl Target {
+    /// Runs the target on one input.
     ///
     /// # Panics
-    /// If something that must hold does not.
-    pub fn enter(&self, bytes: &[u8]) {
-        let taken = memory::most_during(|| (self.enter)(bytes));
-        let (own, each) = self.room;
-        let most = own + each * bytes.len();
+    /// Panics if the target fails or exceeds its memory limit.
+    pub fn run(&self, bytes: &[u8]) {
+        let taken = memory::peak_during(|| (self.run)(bytes));
+        let (own, each) = self.memory_limit;
+        let peak = own + each * bytes.len();
         assert!(
-            taken <= most,
+            taken <= peak,
             "{}: {taken} bytes of memory for {} bytes",
             self.name,
             bytes.len()

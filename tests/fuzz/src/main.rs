@@ -1,5 +1,7 @@
-//! libFuzzer at the door that `DOOR` names, for `run.sh` and `cargo fuzz`. It begins with the real values of that door, which are
-//! written to `target/corpus/DOOR`.
+//! The libFuzzer entry point for `run.sh` and `cargo fuzz`.
+//!
+//! The variable `FUZZ_TARGET` selects the target. Its seed inputs are written to
+//! `target/corpus/NAME` at startup.
 
 #![cfg_attr(fuzzing, no_main)]
 
@@ -7,23 +9,23 @@
 libfuzzer_sys::fuzz_target!(
     init: {
         let corpus = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("target/corpus");
-        let corpus = corpus.join(DOOR.name);
+        let corpus = corpus.join(TARGET.name);
         std::fs::create_dir_all(&corpus).expect("a folder");
-        for (number, seed) in (DOOR.seeds)().into_iter().enumerate() {
+        for (number, seed) in (TARGET.seeds)().into_iter().enumerate() {
             std::fs::write(corpus.join(format!("seed-{number}")), seed).expect("a file");
         }
     },
-    |bytes: &[u8]| DOOR.enter(bytes)
+    |bytes: &[u8]| TARGET.run(bytes)
 );
 
 #[cfg(fuzzing)]
-static DOOR: std::sync::LazyLock<doors::Door> = std::sync::LazyLock::new(|| {
-    let name = std::env::var("DOOR").expect("DOOR names a door");
-    let door = doors::ALL.into_iter().find(|door| door.name == name);
-    door.expect("there is such a door")
+static TARGET: std::sync::LazyLock<targets::Target> = std::sync::LazyLock::new(|| {
+    let name = std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET is set");
+    let target = targets::ALL.into_iter().find(|target| target.name == name);
+    target.expect("FUZZ_TARGET names a target")
 });
 
 #[cfg(not(fuzzing))]
 fn main() {
-    eprintln!("this is for libFuzzer: see tests/fuzz/README.md");
+    eprintln!("this program needs libFuzzer; see tests/fuzz/README.md");
 }

@@ -1,26 +1,26 @@
-//! How much memory a function takes at a time.
+//! Measures the peak heap memory of a function.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// The system's allocator, which counts.
+/// Wraps the system allocator and counts the allocated bytes.
 struct Counting;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
 thread_local! {
-    /// The bytes that this thread has taken and not given back, and the most that these were.
+    /// The current and the peak number of bytes that this thread has allocated.
     static TAKEN: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
 }
 
 fn count(bytes: isize) {
-    let (now, most) = TAKEN.get();
+    let (now, peak) = TAKEN.get();
     let now = now + bytes;
-    TAKEN.set((now, most.max(now)));
+    TAKEN.set((now, peak.max(now)));
 }
 
-// SAFETY: everything is the system's.
+// SAFETY: Every method forwards its arguments unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
@@ -43,17 +43,17 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Runs a function. How many bytes more than before did this thread have at one time?
-pub fn most_during(run: impl FnOnce()) -> usize {
+/// Calls `run`, and returns the peak of the additional bytes that this thread allocated.
+pub fn peak_during(run: impl FnOnce()) -> usize {
     let (before, _) = TAKEN.get();
     TAKEN.set((before, before));
     run();
-    let (_, most) = TAKEN.get();
-    (most - before) as usize
+    let (_, peak) = TAKEN.get();
+    (peak - before) as usize
 }
 
 #[test]
-fn memory_that_is_only_announced_counts_too() {
-    let most = most_during(|| drop(Vec::<u8>::with_capacity(1 << 30)));
-    assert_eq!(most, 1 << 30);
+fn reserved_capacity_is_counted() {
+    let peak = peak_during(|| drop(Vec::<u8>::with_capacity(1 << 30)));
+    assert_eq!(peak, 1 << 30);
 }

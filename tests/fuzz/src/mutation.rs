@@ -1,48 +1,46 @@
-//! The doors without libFuzzer: real values of which some bytes are changed, by chance but always the same ones.
+//! Runs the targets without libFuzzer, on deterministic random mutations of their seed inputs.
 
 use super::ALL;
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
 
-/// How many inputs are made of each real value, unless `ROUNDS` says otherwise.
+/// The default number of mutations per seed input. The variable `ROUNDS` overrides it.
 const ROUNDS: usize = 200;
 
-/// splitmix64.
-struct Chance(u64);
+/// A seeded random source.
+struct Rng(ChaCha8Rng);
 
-impl Chance {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % bound.max(1) as u64) as usize
+impl Rng {
+fn below(&mut self, bound: usize) -> usize {
+(self.0.next_u64() % bound.max(1) as u64) as usize
     }
 }
 
-/// Bytes at which something changes in most formats.
+/// Byte values that are boundaries in most formats.
 const EDGES: [u8; 8] = [0, 1, 2, 0x7f, 0x80, 0xfe, 0xff, b'\n'];
-/// How much is copied, left out or changed at a time, in bytes.
-const MOST: usize = 16;
+/// The maximum number of bytes that one mutation copies, deletes or overwrites.
+const MAX_MUTATION_BYTES: usize = 16;
 
-/// Changes some bytes in one or a few places.
-fn mutate(bytes: &mut Vec<u8>, chance: &mut Chance) {
-    for _ in 0..1 + chance.below(4) {
-        let at = chance.below(bytes.len());
-        let end = bytes.len().min(at + 1 + chance.below(MOST));
-        match chance.below(6) {
+/// Applies one to four random mutations.
+fn mutate(bytes: &mut Vec<u8>, rng: &mut Rng) {
+    for _ in 0..1 + rng.below(4) {
+        let at = rng.below(bytes.len());
+        let end = bytes.len().min(at + 1 + rng.below(MAX_MUTATION_BYTES));
+        match rng.below(6) {
             0 => drop(bytes.drain(at..end)),
             1 => bytes
-                .splice(at..at, [EDGES[chance.below(EDGES.len())]])
+                .splice(at..at, [EDGES[rng.below(EDGES.len())]])
                 .for_each(drop),
             2 => {
                 let copy = bytes[at..end].to_vec();
-                let to = chance.below(bytes.len());
+                let to = rng.below(bytes.len());
                 bytes.splice(to..to, copy).for_each(drop);
             }
-            3 => bytes[at..end].fill(EDGES[chance.below(EDGES.len())]),
+            3 => bytes[at..end].fill(EDGES[rng.below(EDGES.len())]),
             4 => bytes.truncate(end),
             _ => {
                 if let Some(byte) = bytes.get_mut(at) {
-                    *byte ^= 1 << chance.below(8);
+                    *byte ^= 1 << rng.below(8);
                 }
             }
         }
@@ -50,17 +48,17 @@ fn mutate(bytes: &mut Vec<u8>, chance: &mut Chance) {
 }
 
 #[test]
-fn every_door_bears_what_is_nearly_right() {
-    let asked = std::env::var("ROUNDS").map(|rounds| rounds.parse().expect("a number"));
-    for door in ALL {
-        let mut chance = Chance(1);
-        for seed in (door.seeds)() {
-            door.enter(&seed);
-            for _ in 0..asked.clone().unwrap_or(ROUNDS) {
+fn every_target_survives_mutated_seeds() {
+    let rounds = std::env::var("ROUNDS").map(|rounds| rounds.parse().expect("a number"));
+    for target in ALL {
+        let mut rng = Rng(ChaCha8Rng::seed_from_u64(1));
+        for seed in (target.seeds)() {
+            target.run(&seed);
+            for _ in 0..rounds.clone().unwrap_or(ROUNDS) {
                 let mut bytes = seed.clone();
-                mutate(&mut bytes, &mut chance);
-                println!("{}: {}", door.name, bytes.escape_ascii());
-                door.enter(&bytes);
+                mutate(&mut bytes, &mut rng);
+                println!("{}: {}", target.name, bytes.escape_ascii());
+                target.run(&bytes);
             }
         }
     }

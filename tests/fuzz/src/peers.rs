@@ -1,7 +1,7 @@
-//! What other servers send: datagrams, the handshakes of channels, and the messages in them.
+//! Fuzz targets for peer input: datagrams, channel handshakes and protocol messages.
 
 use super::ensemble::SERVERS;
-use super::{BUFFERS, Door, GROWTH, pieces};
+use super::{BASE_BYTES, Target, BYTES_PER_INPUT_BYTE, pieces};
 use config::Credentials;
 use peer::channel::{Channels, Identity};
 use peer::transport::{PROTOCOL, Request, Transport};
@@ -19,15 +19,15 @@ fn address(server: ServerId) -> SocketAddr {
     ([10, 0, 0, server.0], 2888).into()
 }
 
-/// How far the clock goes on from one datagram to the next.
+/// The simulated time between two datagrams.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Bytes before the content of a datagram; `src/peer/transport/wire.rs` has them.
+/// The size of a datagram's header. See `src/peer/transport/wire.rs`.
 const HEADER: usize = 8;
 
-/// Datagrams from a member, each a piece: its kind and its content, to which the right header is added. What this server answers is
-/// understood by others.
-pub const DATAGRAMS: Door = Door {
+/// Delivers datagrams from a member. Each piece is a kind and a payload, to which a valid header is
+/// added. The peer must be able to parse every response.
+pub const DATAGRAMS: Target = Target {
     name: "datagrams",
     seeds: || {
         let mut seeds = Vec::new();
@@ -47,15 +47,15 @@ pub const DATAGRAMS: Door = Door {
             own.transmit(now, |_, datagram| {
                 peer.on_datagram(now, address(OWN), datagram, |_, _| ());
             });
-            let mut said = Vec::new();
+            let mut sent = Vec::new();
             peer.transmit(now, |_, datagram| {
-                said.push([&datagram[2..3], &datagram[HEADER..]].concat());
+                sent.push([&datagram[2..3], &datagram[HEADER..]].concat());
             });
-            seeds.push(pieces::join(said));
+            seeds.push(pieces::join(sent));
         }
         seeds
     },
-    enter: |bytes| {
+    run: |bytes| {
         let mut now = Instant::now();
         let (mut own, mut peer) = (transport(OWN), transport(PEER));
         own.send(now, PEER, None, LARGE.to_vec());
@@ -75,14 +75,14 @@ pub const DATAGRAMS: Door = Door {
         }
         assert_eq!(peer.counters().garbage, 0);
     },
-    // A fragment may lie 16 MB ahead of the others, of which each may be a byte long.
-    room: (256 << 20, GROWTH),
+    // A fragment may be 16 MB ahead of the others, and fragments may be one byte long.
+    memory_limit: (256 << 20, BYTES_PER_INPUT_BYTE),
 };
 
-/// A message of some fragments.
+/// A message that needs several fragments.
 const LARGE: &[u8] = &[7; 10_000];
 
-/// That of one of two servers.
+/// Returns the transport of one server in an ensemble of two.
 fn transport(own: ServerId) -> Transport {
     let mut transport = Transport::new(own, 7, false);
     transport.set_members([OWN, PEER].into_iter().collect());
@@ -91,8 +91,9 @@ fn transport(own: ServerId) -> Transport {
     transport
 }
 
-/// Datagrams from anywhere to a server with a key. After them one that has the key as well is heard as if nothing had been.
-pub const HANDSHAKES: Door = Door {
+/// Delivers unauthenticated datagrams to a server with a key. A peer with the key must still
+/// complete its handshake afterwards.
+pub const HANDSHAKES: Target = Target {
     name: "handshakes",
     seeds: || {
         let (mut own, mut peer) = (channels(OWN), channels(PEER));
@@ -106,7 +107,7 @@ pub const HANDSHAKES: Door = Door {
         let second: Vec<_> = own.take_outbox().into_iter().map(|(_, d)| d).collect();
         vec![pieces::join(first), pieces::join(second)]
     },
-    enter: |bytes| {
+    run: |bytes| {
         let mut now = Instant::now();
         let (mut own, mut peer) = (channels(OWN), channels(PEER));
         let mut opened = Vec::new();
@@ -115,7 +116,7 @@ pub const HANDSHAKES: Door = Door {
         }
         own.take_outbox();
         for _ in 0..3 {
-            now += BEAT;
+            now += HEARTBEAT_INTERVAL;
             own.beat(now, [(PEER, address(PEER))].into_iter());
             peer.beat(now, [(OWN, address(OWN))].into_iter());
             for _ in 0..3 {
@@ -129,10 +130,10 @@ pub const HANDSHAKES: Door = Door {
         }
         assert!(own.sealer(PEER).is_ok() && peer.sealer(OWN).is_ok());
     },
-    room: (8 << 20, GROWTH),
+    memory_limit: (8 << 20, BYTES_PER_INPUT_BYTE),
 };
 
-const BEAT: Duration = Duration::from_millis(50);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
 fn channels(own: ServerId) -> Channels {
     static IDENTITY: LazyLock<Identity> = LazyLock::new(|| {
@@ -149,7 +150,7 @@ fn channels(own: ServerId) -> Channels {
     Channels::new(own, IDENTITY.clone(), false)
 }
 
-/// The golden bytes of a message of each kind.
+/// Returns the golden encoding of each kind of message.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
     let lines = include_str!("../../../src/peer/transport/golden.txt").lines();
     let messages = lines.filter(|line| !line.starts_with(['#', 'd']));
@@ -163,34 +164,35 @@ fn golden() -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// What was said in messages that are known.
+/// Returns the decoded golden messages.
 pub fn known() -> impl Iterator<Item = PeerMsg> {
     golden().map(|bytes| postcard::from_bytes(&bytes).expect("a message"))
 }
 
-/// Messages to one of three servers, which has a leader or is it: the first byte says to which. Each is a piece, the number of its
-/// sender and its bytes. What is understood is encoded as what means the same, and no server ends by it.
-pub const MESSAGES: Door = Door {
+/// Delivers messages to the serving server that the first byte selects. Each piece is a sender id
+/// and an encoded message. A decoded message must survive encoding and decoding, and must not make
+/// the server panic.
+pub const MESSAGES: Target = Target {
     name: "messages",
     seeds: || {
         let mut seeds = Vec::new();
         for (number, server) in SERVERS.iter().enumerate() {
-            let heard = server.inputs.iter().filter_map(|input| match input {
+            let received = server.inputs.iter().filter_map(|input| match input {
                 Input::Peer(from, message) => {
                     let bytes = postcard::to_stdvec(message).expect("in memory");
                     Some([vec![from.0], bytes].concat())
                 }
                 _ => None,
             });
-            let heard: Vec<_> = heard.collect();
-            let groups = heard.chunks(8).map(pieces::join);
+            let received: Vec<_> = received.collect();
+            let groups = received.chunks(8).map(pieces::join);
             seeds.extend(groups.map(|group| [vec![number as u8], group].concat()));
         }
         let golden = golden().map(|bytes| pieces::join([[vec![PEER.0], bytes].concat()]));
         seeds.extend(golden.map(|group| [vec![0], group].concat()));
         seeds
     },
-    enter: |bytes| {
+    run: |bytes| {
         let Some((number, bytes)) = bytes.split_first() else {
             return;
         };
@@ -209,6 +211,6 @@ pub const MESSAGES: Door = Door {
             server.step(Input::Timeout(Timer::Session));
         }
     },
-    // serde sets up to 1 MB aside for a list that says how long it is, and there are lists in lists.
-    room: (BUFFERS + (8 << 20), 1024),
+    // serde preallocates up to 1 MB for a list of announced length, and lists can be nested.
+    memory_limit: (BASE_BYTES + (8 << 20), 1024),
 };

@@ -1,9 +1,9 @@
-//! Several byte strings in one, for doors that take more than one thing. Every input is some pieces.
+//! Packs several byte strings into one fuzz input. Any byte sequence can be split into pieces.
 
-/// What stands before a piece: its length.
+/// The size of a piece's length prefix.
 const HEAD: usize = 2;
 
-/// Puts them together. Those beyond 64 KB are cut.
+/// Joins pieces into one input, and truncates each to 65,535 bytes.
 pub fn join<P: AsRef<[u8]>>(pieces: impl IntoIterator<Item = P>) -> Vec<u8> {
     let mut joined = Vec::new();
     for piece in pieces {
@@ -15,7 +15,7 @@ pub fn join<P: AsRef<[u8]>>(pieces: impl IntoIterator<Item = P>) -> Vec<u8> {
     joined
 }
 
-/// Takes them apart.
+/// Splits an input into its pieces.
 pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (head, rest) = bytes.split_first_chunk::<HEAD>()?;
@@ -27,7 +27,7 @@ pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 #[test]
-fn what_was_put_together_comes_apart() {
+fn split_reverses_join() {
     let pieces = [&b"one"[..], b"", b"other"];
     let joined = join(pieces);
     assert!(split(&joined).eq(pieces));

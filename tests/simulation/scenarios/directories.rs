@@ -1,6 +1,8 @@
-//! Incidents in which files are missing from the directory of a server.
+//! Scenarios in which files are missing from a data directory.
 //!
-//! Spec: `spec/11-simulation.md`, "Past faults"; `spec/6-server.md`, "Recovery". A start has to be refused, and to succeed when the files are back.
+//! The server must refuse to start, and must start again once the files are restored.
+//!
+//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
 
 use super::super::{BEGINNING, World};
 use super::SECOND;
@@ -14,7 +16,7 @@ pub fn log_missing(world: &mut World) {
     start_without(world, "the log of an epoch", |dir| remove(dir, "log.2"));
 }
 
-/// The snapshots are missing, and the log of the first epoch, which they would have made superfluous.
+/// All snapshots are missing, together with the log of the first epoch, which they cover.
 pub fn snapshots_missing(world: &mut World) {
     start_without(world, "its snapshots and its first log", |dir| {
         remove(dir, "snapshot.")?;
@@ -22,41 +24,42 @@ pub fn snapshots_missing(world: &mut World) {
     });
 }
 
-/// `dataLogDir` names another directory than before, which is empty.
+/// `dataLogDir` points to a new, empty directory.
 pub fn other_log_directory(world: &mut World) {
     start_without(world, "the directory of its logs", |dir| {
         fs::remove_dir_all(dir.join("logs"))
     });
 }
 
-/// After three epochs, each with a log of its own, something happens to the directory of the first server.
-fn start_without(world: &mut World, what: &str, damage: impl FnOnce(&Path) -> io::Result<()>) {
+/// Runs three epochs with one log each, applies `corrupt` to the directory of server 1, and checks
+/// that the server does not start.
+fn start_without(world: &mut World, what: &str, corrupt: impl FnOnce(&Path) -> io::Result<()>) {
     for _ in 0..2 {
         world.stop_all();
         world.start_all();
-        world.go(2 * SECOND);
+        world.advance(2 * SECOND);
     }
     world.stop(1);
-    let [whole, damaged] = ["whole", "damaged"].map(|name| world.root.path().join(name));
-    world.machine(1).copy_to(&whole);
-    world.machine(1).copy_to(&damaged);
-    if let Err(error) = damage(&damaged) {
+    let [intact, corrupted] = ["intact", "corrupt"].map(|name| world.root.path().join(name));
+    world.machine(1).copy_to(&intact);
+    world.machine(1).copy_to(&corrupted);
+    if let Err(error) = corrupt(&corrupted) {
         return world.fail(format!("{what} cannot be removed: {error}"));
     }
     let (now, mut rng) = (world.now, Rng::new(world.rng.next_u64()));
     let wall = BEGINNING + (now - world.began);
     let machine = world.machine(1);
-    machine.restore(&damaged);
+    machine.restore(&corrupted);
     match machine.start(now, (wall, wall), &mut rng) {
         Ok(()) => world.fail(format!("server 1 starts without {what}")),
         Err(error) => {
-            machine.restore(&whole);
+            machine.restore(&intact);
             world.note(|| format!("server 1 does not start: {error}"));
         }
     }
 }
 
-/// Removes the files whose names begin so. There must be one.
+/// Removes the files whose names start with `beginning`. Fails if there is no such file.
 fn remove(dir: &Path, beginning: &str) -> io::Result<()> {
     let mut files: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(dir.join("version-2"))? {
@@ -65,8 +68,8 @@ fn remove(dir: &Path, beginning: &str) -> io::Result<()> {
             files.push(entry.path());
         }
     }
-    match files.is_empty() {
-        true => Err(io::ErrorKind::NotFound.into()),
-        false => files.iter().try_for_each(fs::remove_file),
+    if files.is_empty() {
+        return Err(io::ErrorKind::NotFound.into());
     }
+    files.iter().try_for_each(fs::remove_file)
 }

@@ -1,17 +1,18 @@
-//! Incidents in which a client asks for something unusual.
+//! Scenarios with unusual client requests.
 //!
-//! Spec: `spec/11-simulation.md`, "Past faults"; `spec/5-service.md`.
+//! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::{Client, Habit};
-use super::super::trials::create;
+use super::super::client::{Client, Workload};
+use super::super::experiments::create;
 use super::{SECOND, SOON};
 use jute::{CreateMode, Request};
 use std::time::Duration;
 use types::Zxid;
 use znode::acl;
 
-/// A create without data. That of a container has an opcode of its own only `with_stat`.
+/// Returns a create request without data. A container uses its own opcode only if `with_stat` is
+/// set.
 pub fn create_as(path: &str, mode: CreateMode, with_stat: bool) -> Request {
     Request::Create {
         path: path.to_owned(),
@@ -22,31 +23,33 @@ pub fn create_as(path: &str, mode: CreateMode, with_stat: bool) -> Request {
     }
 }
 
-/// An ordinary create with the flags of a container makes an ordinary znode, as in ZooKeeper.
+/// An ordinary create request with the container flag must create an ordinary znode, as in
+/// ZooKeeper.
 pub fn container_flags(world: &mut World) {
     use_once(world, create_as("/parent", CreateMode::Container, false));
-    world.go(2 * SECOND);
+    world.advance(2 * SECOND);
     if !world.has("/parent") {
         world.fail("an ordinary znode is deleted with its last child".to_owned());
     }
 }
 
-/// A container is empty for a moment, in which all servers are restarted. The new leader looks at it after the interval, half a second, and not before.
+/// All servers restart while a container is empty. The new leader must not delete it before the
+/// check interval of 500 ms has passed.
 pub fn container_at_restart(world: &mut World) {
     use_once(world, create_as("/parent", CreateMode::Container, true));
     let was_there = world.has("/parent");
     world.stop_all();
     world.start_all();
     world.leader();
-    world.go(Duration::from_millis(400));
+    world.advance(Duration::from_millis(400));
     if was_there && !world.has("/parent") {
         world.fail("a container is deleted right after a start".to_owned());
     }
 }
 
-/// `/parent` is created so, gets a child, and loses it.
+/// Creates `/parent` with the given request, and then creates and deletes a child.
 fn use_once(world: &mut World, parent: Request) {
-    world.direct_clients(Habit::Pings, None);
+    world.direct_clients(Workload::Pings, None);
     let path = "/parent/child".to_owned();
     world.ask(1, parent);
     world.ask(1, create(path.clone(), Vec::new()));
@@ -57,26 +60,28 @@ fn use_once(world: &mut World, parent: Request) {
     });
 }
 
-/// A client resumes its session with four times the timeout, and is silent for three times the first one.
+/// A client resumes its session with a timeout four times as long, and then pauses for three times
+/// the old timeout. The session must survive.
 pub fn longer_session(world: &mut World) {
     world.clients[1].timeout *= 4;
-    world.direct_clients(Habit::Pings, None);
+    world.direct_clients(Workload::Pings, None);
     let (session, silence) = (world.clients[1].session(), 3 * world.session_timeout);
-    world.clients[1].stands_still_until = world.now + silence;
-    world.go(silence);
-    if world.chronicle.is_over(session) {
+    world.clients[1].paused_until = world.now + silence;
+    world.advance(silence);
+    if world.oracle.is_over(session) {
         world.fail(format!(
             "session {session} has expired before the timeout with which it was resumed"
         ));
     }
 }
 
-/// A client that counts from zxid -1 is away while what it watches is changed. It complains itself if it is not told.
+/// A watched znode changes while its client is disconnected, and the client restores the watch from
+/// zxid -1. It must receive the event.
 pub fn negative_zxid(world: &mut World) {
     let mut client = Client::new(1, world.session_timeout, world.now);
     client.counts_from = Some(Zxid(u64::MAX));
     world.clients[1] = client;
-    world.direct_clients(Habit::Pings, None);
+    world.direct_clients(Workload::Pings, None);
     let path = "/watched".to_owned();
     world.ask(1, create(path.clone(), Vec::new()));
     world.ask(
@@ -89,8 +94,8 @@ pub fn negative_zxid(world: &mut World) {
     world.within(SOON, "the watch is set", |world| {
         world.clients[1].watch_count() > 0
     });
-    world.clients[1].stands_still_until = world.now + 2 * SECOND;
-    world.direct_clients(Habit::Pings, None);
+    world.clients[1].paused_until = world.now + 2 * SECOND;
+    world.direct_clients(Workload::Pings, None);
     let (data, version) = (vec![1].into(), -1);
     world.ask(
         2,
@@ -105,16 +110,17 @@ pub fn negative_zxid(world: &mut World) {
     });
 }
 
-/// A client asks for hundreds of large answers, and reads none. What a server may keep for it is judged as in any run.
-pub fn unread_answers(world: &mut World) {
-    world.direct_clients(Habit::Pings, None);
-    // It is one of those that a greedy client asks for.
+/// A client requests hundreds of large responses and reads none. The usual limit on unread output
+/// applies.
+pub fn unread_responses(world: &mut World) {
+    world.direct_clients(Workload::Pings, None);
+    // A greedy client reads this path.
     world.ask(1, create("/k0".to_owned(), vec![0; 500_000]));
-    world.go(SECOND);
+    world.advance(SECOND);
     let (until, client) = (world.now + SECOND, &mut world.clients[1]);
-    (client.greedy_until, client.deaf_until) = (until, until);
-    world.go(SECOND);
-    // It goes, and leaves them lying.
-    world.clients[1].behave(until);
-    world.direct_clients(Habit::Pings, None);
+    (client.greedy_until, client.not_reading_until) = (until, until);
+    world.advance(SECOND);
+    // The client disconnects without reading the responses.
+    world.clients[1].end_faults(until);
+    world.direct_clients(Workload::Pings, None);
 }

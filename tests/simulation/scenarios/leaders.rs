@@ -1,10 +1,13 @@
-//! Incidents in which a leader is lost. No host says here that nobody listens, as behind a firewall.
+//! Scenarios in which the ensemble loses its leader.
 //!
-//! Spec: `spec/11-simulation.md`, "Past faults"; `spec/6-server.md`, "Links". Clients write all the time, and must not wait for syncLimit.
+//! The network returns no ICMP errors, as behind a firewall. Clients write continuously, and
+//! failover must not take as long as `syncLimit`.
+//!
+//! Spec: `spec/11-simulation.md` and `spec/6-server.md`.
 
-use super::super::client::Habit;
+use super::super::client::Workload;
+use super::super::faults::FaultKind;
 use super::super::machine::{address, line};
-use super::super::turmoil::Kind;
 use super::super::{CLIENTS, World};
 use super::{SECOND, SOON};
 use jute::Request;
@@ -15,39 +18,39 @@ use std::time::{Duration, Instant};
 use types::{Epoch, ServerId};
 use zab::Message;
 
-/// For how long no write may be acknowledged.
+/// The longest acceptable interval without an acknowledged write.
 const OUTAGE: Duration = SECOND;
-/// How long a process is gone that is restarted at once.
+/// The downtime of a process that is restarted immediately.
 const RESTART: Duration = Duration::from_millis(20);
 
-/// It is killed.
+/// The leader is killed.
 pub fn killed(world: &mut World) {
     lose_leader(world, World::kill);
 }
 
-/// It is killed, and back before anybody has missed it.
+/// The leader is killed and restarts before any follower notices.
 pub fn killed_and_back(world: &mut World) {
     lose_leader(world, |world, leader| {
         world.kill(leader);
-        world.go(RESTART);
+        world.advance(RESTART);
         world.start(leader);
     });
 }
 
-/// The same by SIGTERM.
+/// The leader is stopped with SIGTERM and restarts immediately.
 pub fn stopped_and_back(world: &mut World) {
     lose_leader(world, restart);
 }
 
-/// It stands still for longer than syncLimit.
+/// The leader pauses for longer than `syncLimit`.
 pub fn hangs(world: &mut World) {
     lose_leader(world, |world, leader| {
-        world.strike_at(Kind::Pause, leader, 3 * SOON)
+        world.inject_fault(FaultKind::Pause, leader, 3 * SOON)
     });
 }
 
-/// It hears nobody.
-pub fn deaf(world: &mut World) {
+/// The leader can send, but receives nothing.
+pub fn cannot_receive(world: &mut World) {
     lose_leader(world, |world, leader| {
         world
             .network
@@ -56,28 +59,28 @@ pub fn deaf(world: &mut World) {
     });
 }
 
-/// Nobody hears it.
-pub fn unheard(world: &mut World) {
+/// The leader can receive, but its messages are lost.
+pub fn cannot_send(world: &mut World) {
     lose_leader(world, silence);
 }
 
-/// It is no member any more.
+/// A reconfiguration removes the leader.
 pub fn removed(world: &mut World) {
     lose_leader(world, |world, leader| {
         world.reconfigure(String::new(), leader.to_string())
     });
 }
 
-/// It is made an observer.
+/// A reconfiguration makes the leader an observer.
 pub fn demoted(world: &mut World) {
     lose_leader(world, |world, leader| {
         world.reconfigure(line(leader, true), String::new())
     });
 }
 
-/// Each server is restarted as soon as the one before it serves.
+/// Each server restarts as soon as the previous one serves again.
 pub fn rolling_restart(world: &mut World) {
-    world.direct_clients(Habit::Writes, None);
+    world.direct_clients(Workload::Writes, None);
     let since = world.now;
     for sid in world.sids() {
         restart(world, sid);
@@ -88,24 +91,25 @@ pub fn rolling_restart(world: &mut World) {
     check_outage(world, since);
 }
 
-/// Nobody hears a follower. It can serve no write, and must not say that it serves.
-pub fn follower_unheard(world: &mut World) {
+/// All messages from a follower are lost. It cannot forward writes, so it must stop serving.
+pub fn follower_cannot_send(world: &mut World) {
     let [sid, _] = world.followers();
     silence(world, sid);
     world.within(
         6 * SOON,
-        "a follower that nobody hears has stopped serving",
+        "a follower whose messages are lost has stopped serving",
         |world| !world.machines[&sid].serves(),
     );
 }
 
-/// A member is down while a server is added, which leads when it is back.
+/// While a member is down, a new server joins and becomes the leader. The member must find it after
+/// restarting.
 pub fn unknown(world: &mut World) {
     let (leader, [sid, _]) = (world.leader(), world.followers());
-    world.direct_clients(Habit::Writes, Some(leader));
+    world.direct_clients(Workload::Writes, Some(leader));
     world.stop(sid);
     let new = world.add_member();
-    world.go(SECOND);
+    world.advance(SECOND);
     world.ask(
         CLIENTS,
         Request::MoveLeader {
@@ -115,38 +119,44 @@ pub fn unknown(world: &mut World) {
     world.within(SOON, "the new member leads", |world| {
         world.machines[&new].leads()
     });
-    world.go(SECOND);
+    world.advance(SECOND);
     world.start(sid);
     world.within(
         6 * SOON,
-        "a member serves that has not heard of its leader",
+        "a member serves that did not know its leader",
         |world| world.machines[&sid].serves(),
     );
 }
 
-/// Somebody without the key says from the address of a follower that it has accepted a later epoch.
-pub fn deceived(world: &mut World) {
+/// An attacker without the key forges a follower's message that announces a later accepted epoch.
+/// The leader must ignore it.
+pub fn forged_datagram(world: &mut World) {
     let (leader, [sid, _]) = (world.leader(), world.followers());
-    let (now, epoch) = (world.now, world.chronicle.epoch());
+    let (now, epoch) = (world.now, world.oracle.epoch());
     let accepted_epoch = Epoch(epoch.0 + 1);
     let lie = encode(&PeerMsg::Zab(Message::FollowerInfo(zab::FollowerInfo {
         accepted_epoch,
     })));
     let mut forger = Transport::new(ServerId(sid), 0, false);
     forger.set_address(ServerId(leader), address(leader));
-    forger.send(now, ServerId(leader), None, lie.expect("it is short"));
+    forger.send(
+        now,
+        ServerId(leader),
+        None,
+        lie.expect("the message is small"),
+    );
     forger.transmit(now, |_, datagram| {
         world.on_datagram(sid, leader, datagram.to_vec(), false)
     });
-    world.go(SOON);
-    if world.chronicle.epoch() != epoch {
+    world.advance(SOON);
+    if world.oracle.epoch() != epoch {
         world.fail("a forged datagram has ended the leader's epoch".to_owned());
     }
 }
 
 fn restart(world: &mut World, sid: u8) {
     world.stop(sid);
-    world.go(RESTART);
+    world.advance(RESTART);
     world.start(sid);
 }
 
@@ -154,27 +164,28 @@ fn silence(world: &mut World, sid: u8) {
     world.network.cut.extend((1..=3).map(|other| (sid, other)));
 }
 
-/// Something happens to the leader while all clients write to a follower.
+/// Applies `act` to the leader while all clients write through a follower, and checks the outage.
 fn lose_leader(world: &mut World, act: impl FnOnce(&mut World, u8)) {
     let (leader, [follower, _]) = (world.leader(), world.followers());
-    world.direct_clients(Habit::Writes, Some(follower));
+    world.direct_clients(Workload::Writes, Some(follower));
     let since = world.now;
     act(world, leader);
     check_outage(world, since);
 }
 
-/// Writes are acknowledged again, and there was no long time without one since that moment.
+/// Checks that writes resume, and that no gap between acknowledgements after `since` exceeds
+/// [`OUTAGE`].
 fn check_outage(world: &mut World, since: Instant) {
-    world.go(2 * OUTAGE);
-    world.await_answers("writes are acknowledged again");
-    let answers = world.clients.iter().flat_map(|client| &client.took);
-    let mut moments: Vec<Instant> = answers
+    world.advance(2 * OUTAGE);
+    world.await_responses("writes are acknowledged again");
+    let latencies = world.clients.iter().flat_map(|client| &client.took);
+    let mut moments: Vec<Instant> = latencies
         .map(|(sent, took)| since.max(*sent + *took))
         .collect();
     moments.sort();
     let longest = moments.windows(2).map(|pair| pair[1] - pair[0]).max();
     let longest = longest.unwrap_or_default();
-    world.note(|| format!("the longest time without an answer: {longest:.2?}"));
+    world.note(|| format!("longest interval without a response: {longest:.2?}"));
     if longest > OUTAGE {
         world.fail(format!("no write is acknowledged for {longest:.1?}"));
     }

@@ -1,57 +1,60 @@
-//! Incidents in which the clock of a machine is wrong.
+//! Scenarios with incorrect wall clocks.
 //!
-//! Spec: `spec/11-simulation.md`, "Past faults"; `spec/5-service.md`, "Time".
+//! Spec: `spec/11-simulation.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::{Client, Habit};
+use super::super::client::{Client, Workload};
 use super::clients::create_as;
 use super::{SECOND, SOON};
 use jute::CreateMode;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// A znode with a TTL of a minute is created by a clock that is an hour behind that of the next leader. The chronicle knows when it may go.
+/// A znode with a TTL of one minute is created by a leader whose clock is an hour behind the next
+/// leader's. The oracle checks that it is not deleted early.
 pub fn slow_clock(world: &mut World) {
     for sid in world.followers() {
         world.machine(sid).skew_ms = HOUR_MS;
     }
     outlive_leader(world, 60_000);
-    world.go(SOON);
+    world.advance(SOON);
 }
 
-/// A znode with a TTL of three seconds is created by a clock that is an hour ahead of that of the next leader.
+/// A znode with a TTL of three seconds is created by a leader whose clock is an hour ahead of the
+/// next leader's. It must still expire.
 pub fn fast_clock(world: &mut World) {
     let leader = world.leader();
     world.machine(leader).skew_ms = HOUR_MS;
     outlive_leader(world, 3000);
     world.within(2 * SOON, "a znode with a TTL of 3 s is gone", |world| {
-        !world.has("/mortal")
+        !world.has("/ttl")
     });
 }
 
-/// A znode with a TTL is created, and the leader killed.
+/// Creates a znode with a TTL, and kills the leader.
 fn outlive_leader(world: &mut World, ttl_ms: i64) {
-    world.direct_clients(Habit::Pings, None);
-    world.ask(1, create_as("/mortal", CreateMode::Ttl(ttl_ms), true));
-    world.within(SOON, "the znode is created", |world| world.has("/mortal"));
+    world.direct_clients(Workload::Pings, None);
+    world.ask(1, create_as("/ttl", CreateMode::Ttl(ttl_ms), true));
+    world.within(SOON, "the znode is created", |world| world.has("/ttl"));
     let leader = world.leader();
     world.kill(leader);
 }
 
-/// A follower is restarted with a clock that was put back by an hour.
+/// A follower restarts with its clock set back by an hour. It must serve its clients.
 pub fn earlier_clock(world: &mut World) {
     let [sid, _] = world.followers();
-    world.direct_clients(Habit::Writes, Some(sid));
+    world.direct_clients(Workload::Writes, Some(sid));
     world.stop(sid);
     world.machine(sid).skew_ms = -HOUR_MS;
     world.start(sid);
-    world.await_answers("a server with an earlier clock serves its clients");
+    world.await_responses("a server with an earlier clock serves its clients");
 }
 
-/// A follower starts twice in the same millisecond by its clock, and opens a session each time. The first one is still in use.
+/// A follower starts twice at the same wall-clock time, and creates a session each time. The
+/// session ids must differ, because the first session is still open.
 pub fn same_start_time(world: &mut World) {
     let (leader, [sid, _]) = (world.leader(), world.followers());
-    world.direct_clients(Habit::Pings, Some(leader));
+    world.direct_clients(Workload::Pings, Some(leader));
     let first = world.now;
     for number in [1, 2] {
         world.stop(sid);
@@ -59,17 +62,17 @@ pub fn same_start_time(world: &mut World) {
         world.start(sid);
         world.reconnect();
         let mut client = Client::new(number, world.session_timeout, world.now);
-        (client.habit, client.server) = (Habit::Pings, Some(sid));
+        (client.workload, client.server) = (Workload::Pings, Some(sid));
         world.clients[number] = client;
         world.within(SOON, "a new client is served", |world| {
-            world.clients[number].answered > 0
+            world.clients[number].completed > 0
         });
         world.clients[number].server = Some(leader);
         if number == 1 {
-            // What the leader knows of the first start must not keep the second one out: it is another leader by then.
+            // Restart the leader, so that its record of the first start cannot block the second.
             world.stop(leader);
             world.start(leader);
-            world.go(2 * SECOND);
+            world.advance(2 * SECOND);
         }
     }
     let session = world.clients[1].session();

@@ -1,34 +1,36 @@
-//! Incidents in which a follower falls behind while clients write two megabytes a second.
+//! Scenarios in which a follower falls behind, most of them under 2 MB/s of writes.
 //!
-//! Spec: `spec/11-simulation.md`, "Past faults"; `spec/6-server.md`, "Repair"; `spec/5-service.md`, "Who is behind".
+//! Spec: `spec/11-simulation.md`, `spec/6-server.md` and `spec/5-service.md`.
 
 use super::super::World;
-use super::super::client::Habit;
+use super::super::client::Workload;
 use super::super::network::Network;
 use super::SECOND;
 use std::time::Duration;
 use types::Zxid;
 
-/// What a link carries in a second: twenty times what clients write.
+/// The link bandwidth in bytes per second, about 25 times the write rate.
 const BANDWIDTH: u64 = 50 << 20;
 
-/// A follower is down for three seconds. It serves only with what was committed before it was back, and is level soon.
+/// A follower is down for three seconds. It must not serve before it has the transactions that were
+/// committed before its restart, and it must catch up quickly.
 pub fn follower_restarted(world: &mut World) {
     let sid = load(world);
     world.network.bandwidth = Some(BANDWIDTH);
     world.kill(sid);
-    world.go(3 * SECOND);
-    let committed = world.chronicle.last();
+    world.advance(3 * SECOND);
+    let committed = world.oracle.last();
     world.start(sid);
     let soon = world.now + 2 * SECOND;
     while world.now < soon && world.failure.is_none() {
-        world.go(Duration::from_millis(1));
+        world.advance(Duration::from_millis(1));
         check_shown(world, sid, committed, "before its start");
     }
-    check_level(world, sid);
+    check_caught_up(world, sid);
 }
 
-/// A follower is down for ten seconds, where datagrams overtake each other, and the queue of a link is shorter than the largest window of a learner.
+/// A follower is down for ten seconds and must then catch up quickly. The network reorders
+/// datagrams, and the link's queue is smaller than the largest catch-up window.
 pub fn follower_far_behind(world: &mut World) {
     let sid = load(world);
     world.network = Network {
@@ -36,8 +38,8 @@ pub fn follower_far_behind(world: &mut World) {
         ..Network::good()
     };
     world.kill(sid);
-    world.go(10 * SECOND);
-    let (committed, since) = (world.chronicle.last(), world.now);
+    world.advance(10 * SECOND);
+    let (committed, since) = (world.oracle.last(), world.now);
     world.start(sid);
     world.within(60 * SECOND, "a follower has caught up", |world| {
         applied(world, sid) >= committed
@@ -45,80 +47,83 @@ pub fn follower_far_behind(world: &mut World) {
     let took = world.now - since;
     if took > 3 * SECOND {
         world.fail(format!(
-            "server {sid} takes {took:.1?} to catch up with what a link carries in half a second"
+            "server {sid} takes {took:.1?} to catch up, although the link needs only half a second"
         ));
     }
 }
 
-/// A follower has lost its disk. The tree takes six seconds to arrive, and a snapshot is due every four, with fewer writes than in the other incidents.
-pub fn snapshots_while_learning(world: &mut World) {
+/// A follower loses its disk and must resynchronize. The transfer takes six seconds, and the leader
+/// is due to take a snapshot every four. The write rate is lower than in the other scenarios.
+pub fn snapshots_during_sync(world: &mut World) {
     world.grow(12);
-    world.go(5 * SECOND);
+    world.advance(5 * SECOND);
     let [sid, _] = world.followers();
     world.network.bandwidth = Some(2_000_000);
     world.kill(sid);
     world.machine(sid).empty_disk();
     world.start(sid);
-    world.within(60 * SECOND, "a member has learnt the tree", |world| {
+    world.within(60 * SECOND, "a member has received the snapshot", |world| {
         world.machines[&sid].serves()
     });
 }
 
-/// A follower has lost its disk, and the tree fills a link whose queue holds what it carries in most of a second. Nobody writes meanwhile.
+/// A follower loses its disk, and the snapshot transfer fills a link that queues most of a second
+/// of traffic. There are no writes.
 pub fn link_full(world: &mut World) {
-    world.direct_clients(Habit::Pings, None);
+    world.direct_clients(Workload::Pings, None);
     world.grow(3);
     let [sid, _] = world.followers();
     world.network.bandwidth = Some(400_000);
     world.kill(sid);
     world.machine(sid).empty_disk();
     world.start(sid);
-    world.learn(sid);
+    world.await_sync(sid);
 }
 
-/// For five milliseconds nothing reaches a follower. Two seconds later it is level.
+/// A follower receives nothing for five milliseconds. It must catch up within two seconds.
 pub fn proposals_lost(world: &mut World) {
     let sid = load(world);
     world.network.black_hole = Some((sid, 0));
-    world.go(Duration::from_millis(5));
+    world.advance(Duration::from_millis(5));
     world.network.black_hole = None;
-    world.go(2 * SECOND);
-    check_level(world, sid);
+    world.advance(2 * SECOND);
+    check_caught_up(world, sid);
 }
 
-/// A follower hears its leader, but no datagram that is as long as a proposal. After syncLimit it serves nobody.
+/// A follower receives heartbeats, but no datagram as large as a proposal. It must stop serving
+/// after `syncLimit`.
 pub fn follower_behind(world: &mut World) {
     let sid = load(world);
     world.network.black_hole = Some((sid, 500));
-    world.go(SECOND / 10);
-    let committed = world.chronicle.last();
+    world.advance(SECOND / 10);
+    let committed = world.oracle.last();
     // The limit is five ticks.
-    world.go(Duration::from_millis(10 * world.settings.tick_ms));
+    world.advance(Duration::from_millis(10 * world.settings.tick_ms));
     check_shown(world, sid, committed, "twice syncLimit ago");
 }
 
-/// A follower is dead. A second later the leader sends it hardly more than its hellos.
+/// A follower is killed. A second later, the leader must send it little more than heartbeats.
 pub fn follower_dead(world: &mut World) {
     let sid = load(world);
     world.kill(sid);
-    world.go(SECOND);
+    world.advance(SECOND);
     world.network.sent_to.clear();
-    world.go(SECOND);
+    world.advance(SECOND);
     let sent = world.network.sent_to.get(&sid).copied().unwrap_or_default();
     if sent > 10_000 {
         world.fail(format!(
-            "{sent} bytes a second are sent to server {sid}, which is dead"
+            "{sent} bytes per second are sent to server {sid}, which is dead"
         ));
     }
 }
 
-/// All clients write to the leader, 2,000 times a second. Returns a follower.
+/// Makes the clients send 2,000 writes per second to the leader. Returns a follower.
 fn load(world: &mut World) -> u8 {
     let leader = world.leader();
-    // No datagram overtakes another one: that would make gaps, too.
+    // Disable reordering, which would cause additional gaps.
     world.network.jitter = Duration::ZERO;
-    world.thinks_ms = 6;
-    world.direct_clients(Habit::Writes, Some(leader));
+    world.think_time_ms = 6;
+    world.direct_clients(Workload::Writes, Some(leader));
     world.followers()[0]
 }
 
@@ -129,7 +134,7 @@ fn applied(world: &World, sid: u8) -> Zxid {
     })
 }
 
-/// A server that serves has what was committed then.
+/// Checks that a server which serves has applied `committed`.
 fn check_shown(world: &mut World, sid: u8, committed: Zxid, when: &str) {
     let applied = applied(world, sid);
     if world.machines[&sid].serves() && applied < committed {
@@ -139,10 +144,10 @@ fn check_shown(world: &mut World, sid: u8, committed: Zxid, when: &str) {
     }
 }
 
-/// A server is behind by less than a tenth of a second.
-fn check_level(world: &mut World, sid: u8) {
-    let committed = world.chronicle.last();
-    world.go(SECOND / 10);
+/// Checks that a server lags by less than 100 ms.
+fn check_caught_up(world: &mut World, sid: u8) {
+    let committed = world.oracle.last();
+    world.advance(SECOND / 10);
     let applied = applied(world, sid);
     if applied < committed {
         world.fail(format!(

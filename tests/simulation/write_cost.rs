@@ -1,11 +1,13 @@
-//! What writes cost three servers that have as many as they can take: calls to the disk, datagrams and bytes. These numbers, and those of
-//! instructions, are the same in each run, on however busy a machine.
+//! Measures the I/O cost of writes in a saturated ensemble of three: disk operations, datagrams and
+//! bytes.
 //!
-//! Spec: `spec/11-simulation.md`, "Judges". The servers take turns, each with all that has come for it since its last one, as real
-//! ones do under load. What this must never do: count a write that was not acknowledged.
+//! The servers run in rounds, and each handles all input since its last round, as real servers do
+//! under load. Only acknowledged writes count. The results do not depend on the load of the host.
+//!
+//! Spec: `spec/11-simulation.md`.
 
+use super::experiments::create;
 use super::machine::{Machine, Settings};
-use super::trials::create;
 use super::{BEGINNING, CONNECTIONS, scratch};
 use bytes::Bytes;
 use jute::{ConnectRequest, Request, Response};
@@ -18,24 +20,26 @@ use std::time::{Duration, Instant};
 use types::Zxid;
 use znode::SessionId;
 
-/// How long a turn of each server takes.
+/// The simulated duration of a round.
 const ROUND: Duration = Duration::from_millis(1);
 const CLIENTS: u64 = 16;
-/// How many writes each client has on the way, and how many of its clients' a server takes in a turn.
+/// The number of outstanding writes per client.
 const OUTSTANDING: usize = 100;
-const AT_A_TIME: usize = 100;
-/// The data of a write, in bytes.
-const SIZE: usize = 100;
+/// The maximum number of requests that a server handles per round.
+const REQUESTS_PER_ROUND: usize = 100;
+/// The data size of a write.
+const DATA_BYTES: usize = 100;
 
-/// What some writes have cost all servers together.
+/// The total I/O of all servers for a number of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Toll {
-    /// Those that were acknowledged.
+pub struct WriteCost {
+    /// The number of acknowledged writes.
     pub writes: u64,
-    /// To append to a file is one, and to flush it another.
+    /// The number of disk operations. An append and an fsync count as one each.
     pub disk_calls: usize,
-    /// Datagrams between servers, and their bytes.
+    /// The number of datagrams between servers.
     pub datagrams: usize,
+    /// The total size of those datagrams.
     pub bytes: usize,
 }
 
@@ -47,24 +51,31 @@ struct Server {
 
 struct Ensemble {
     servers: Vec<Server>,
-    /// Until when the leader does nothing.
-    rests_until: Instant,
+    /// The leader is paused until this time.
+    paused_until: Instant,
     now: Instant,
     elapsed: Duration,
-    toll: Toll,
+    write_cost: WriteCost,
 }
 
-/// Lets clients write to three servers until so many writes are acknowledged, and says what they have cost. First the leader pauses, as a
-/// process does that gets no processor.
+/// Measures the cost of at least `writes` acknowledged writes, after a warm-up. The leader is
+/// paused for `pause` when the measurement starts.
 ///
 /// # Errors
-/// If there is no leader, or a write fails.
-pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
+/// Fails if the ensemble makes no progress, or a write fails.
+pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
     let (root, mut rng, now) = (scratch(), Rng::new(1), Instant::now());
     let settings = Settings::PLAIN;
     let mut servers = Vec::new();
     for sid in 1..=settings.servers {
-        let mut machine = Machine::new(sid, &settings, settings.founders(), root.path(), None, now);
+        let mut machine = Machine::new(
+            sid,
+            &settings,
+            settings.initial_members(),
+            root.path(),
+            None,
+            now,
+        );
         machine.start(now, (BEGINNING, BEGINNING), &mut rng)?;
         servers.push(Server {
             machine,
@@ -74,10 +85,10 @@ pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
     }
     let mut ensemble = Ensemble {
         servers,
-        rests_until: now,
+        paused_until: now,
         now,
         elapsed: Duration::ZERO,
-        toll: Toll::default(),
+        write_cost: WriteCost::default(),
     };
     ensemble.go_until("all serve", |all| {
         all.servers.iter().all(|server| server.machine.serves())
@@ -92,7 +103,7 @@ pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
             read_only: None,
         };
         let (from, proved) = (Ipv4Addr::LOCALHOST.into(), Vec::new());
-        ensemble.say(
+        ensemble.submit(
             client,
             ClientInput::Connect {
                 request,
@@ -102,14 +113,14 @@ pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
         );
     }
     let warm = u64::from(settings.servers) * CLIENTS * OUTSTANDING as u64;
-    ensemble.go_until("clients write", |all| all.toll.writes >= warm)?;
-    let before = ensemble.toll();
-    ensemble.rests_until = ensemble.now + pause;
+    ensemble.go_until("clients write", |all| all.write_cost.writes >= warm)?;
+    let before = ensemble.write_cost();
+    ensemble.paused_until = ensemble.now + pause;
     ensemble.go_until("all is written", |all| {
-        all.toll.writes >= before.writes + writes
+        all.write_cost.writes >= before.writes + writes
     })?;
-    let after = ensemble.toll();
-    Ok(Toll {
+    let after = ensemble.write_cost();
+    Ok(WriteCost {
         writes: after.writes - before.writes,
         disk_calls: after.disk_calls - before.disk_calls,
         datagrams: after.datagrams - before.datagrams,
@@ -118,55 +129,57 @@ pub fn toll(writes: u64, pause: Duration) -> Result<Toll, String> {
 }
 
 impl Ensemble {
-    /// What everything has cost so far.
-    fn toll(&self) -> Toll {
+    /// Returns the cost so far.
+    fn write_cost(&self) -> WriteCost {
         let machines = self.servers.iter().map(|server| &server.machine);
-        Toll {
+        WriteCost {
             disk_calls: machines.map(Machine::disk_calls).sum(),
-            ..self.toll
+            ..self.write_cost
         }
     }
 
-    fn go_until(&mut self, what: &str, has_come: impl Fn(&Self) -> bool) -> Result<(), String> {
+    fn go_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) -> Result<(), String> {
         let mut silent = Duration::ZERO;
-        while !has_come(self) {
-            let before = self.toll.writes;
-            for place in 0..self.servers.len() {
-                self.turn(place)?;
+        while !condition(self) {
+            let before = self.write_cost.writes;
+            for index in 0..self.servers.len() {
+                self.iterate(index)?;
             }
             self.now += ROUND;
             self.elapsed += ROUND;
-            silent = if self.toll.writes > before {
+            silent = if self.write_cost.writes > before {
                 Duration::ZERO
             } else {
                 silent + ROUND
             };
             if silent > Duration::from_secs(10) {
-                return Err(format!("for {silent:?} nothing has come of it that {what}"));
+                return Err(format!(
+                    "no progress for {silent:?} while waiting until {what}"
+                ));
             }
         }
         Ok(())
     }
 
-    /// A turn of a server's event loop.
-    fn turn(&mut self, place: usize) -> Result<(), String> {
+    /// Runs one iteration of a server's event loop.
+    fn iterate(&mut self, index: usize) -> Result<(), String> {
         let Server {
             machine,
             datagrams,
             requests,
-        } = &mut self.servers[place];
+        } = &mut self.servers[index];
         let from = address(machine.sid);
         let Some(process) = &mut machine.process else {
-            return Err("a server has ended".to_owned());
+            return Err("a server has exited".to_owned());
         };
         let leads = process.event_loop.state().zab().is_leading();
-        if leads && self.now < self.rests_until {
+        if leads && self.now < self.paused_until {
             return Ok(());
         }
         let saved = process.write_log().map_err(|error| error.to_string())?;
         let server = &mut process.event_loop;
         let (now, time) = (self.now, BEGINNING + self.elapsed);
-        (server.io.now, server.io.wall, server.io.truth) = (now, time, time);
+        (server.io.now, server.io.wall, server.io.true_time) = (now, time, time);
         for (from, datagram) in datagrams.drain(..) {
             server.edge.on_datagram(now, from, &datagram);
         }
@@ -178,7 +191,7 @@ impl Ensemble {
             server.on_timers();
         }
         server.update_clock();
-        for (client, input) in requests.drain(..requests.len().min(AT_A_TIME)) {
+        for (client, input) in requests.drain(..requests.len().min(REQUESTS_PER_ROUND)) {
             server.step(Input::Client(client, input));
         }
         server.end_iteration();
@@ -188,15 +201,15 @@ impl Ensemble {
         for peer in server.io.peers.take().into_iter().flatten() {
             server.edge.transport.set_address(peer, address(peer.0));
         }
-        let (sent, told) = (
+        let (sent, outputs) = (
             std::mem::take(&mut server.io.sent),
-            std::mem::take(&mut server.io.told),
+            std::mem::take(&mut server.io.outputs),
         );
         let saves = std::mem::take(&mut server.io.saves);
         process.queue(saves);
         for (to, datagram) in sent {
-            self.toll.datagrams += 1;
-            self.toll.bytes += datagram.len();
+            self.write_cost.datagrams += 1;
+            self.write_cost.bytes += datagram.len();
             let recipient = self
                 .servers
                 .iter_mut()
@@ -205,32 +218,32 @@ impl Ensemble {
                 .into_iter()
                 .for_each(|server| server.datagrams.push((from, datagram.clone())));
         }
-        told.into_iter().try_for_each(|(client, output)| {
-            self.answer(usize::from(Id::from(client)) as u64, output)
+        outputs.into_iter().try_for_each(|(client, output)| {
+            self.on_response(usize::from(Id::from(client)) as u64, output)
         })
     }
 
-    /// A client is answered, and goes on.
-    fn answer(&mut self, client: u64, output: ClientOutput) -> Result<(), String> {
+    /// Handles a response by sending the client's next requests.
+    fn on_response(&mut self, client: u64, output: ClientOutput) -> Result<(), String> {
         let result = match output {
             ClientOutput::Connected(_) => {
-                self.ask(client, create(path(client), Vec::new()));
+                self.request(client, create(path(client), Vec::new()));
                 return Ok(());
             }
             ClientOutput::Reply { reply, .. } => reply.result,
-            output => return Err(format!("a client is told {output:?}")),
+            output => return Err(format!("unexpected output {output:?}")),
         };
         let more = match result {
             Ok(Response::Path(_)) => OUTSTANDING,
             Ok(Response::Stat(_)) => {
-                self.toll.writes += 1;
+                self.write_cost.writes += 1;
                 1
             }
-            result => return Err(format!("a write is answered {result:?}")),
+            result => return Err(format!("unexpected result of a write: {result:?}")),
         };
         for _ in 0..more {
-            let data = vec![7; SIZE].into();
-            self.ask(
+            let data = vec![7; DATA_BYTES].into();
+            self.request(
                 client,
                 Request::SetData {
                     path: path(client),
@@ -242,23 +255,23 @@ impl Ensemble {
         Ok(())
     }
 
-    fn ask(&mut self, client: u64, request: Request) {
-        self.say(client, ClientInput::Request { xid: 1, request });
+    fn request(&mut self, client: u64, request: Request) {
+        self.submit(client, ClientInput::Request { xid: 1, request });
     }
 
-    /// A client says something to its server.
-    fn say(&mut self, client: u64, input: ClientInput) {
-        let place = client as usize % self.servers.len();
-        self.servers[place].requests.push_back((client, input));
+    /// Queues an input at the client's server.
+    fn submit(&mut self, client: u64, input: ClientInput) {
+        let index = client as usize % self.servers.len();
+        self.servers[index].requests.push_back((client, input));
     }
 }
 
-/// The znode that a client writes to.
+/// Returns the znode that a client writes to.
 fn path(client: u64) -> String {
     format!("/client-{client}")
 }
 
-/// Where a server is: on loopback, where datagrams are as long as between the servers of a benchmark.
+/// Returns a loopback address, so that the datagram size matches that of the benchmarks.
 fn address(sid: u8) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 3000 + u16::from(sid)).into()
 }

@@ -1,9 +1,12 @@
-//! All that any server has committed, in order: what every server and every answer is held against.
+//! The oracle: the sequence of all transactions that any server has committed.
 //!
-//! Spec: `spec/11-simulation.md`, "Judges". What it must never do: take over what contradicts what it has.
+//! Every server state and every response is checked against it. A transaction that contradicts it
+//! fails the run.
+//!
+//! Spec: `spec/11-simulation.md`.
 
-use super::client::Awaits;
-use super::story;
+use super::client::WatchKind;
+use super::run_log;
 use jute::{MultiResult, Reply, Request, Response};
 use service::replica::State;
 use service::{ZooKeeper, reconfig};
@@ -15,64 +18,66 @@ use types::{Epoch, Zxid};
 use zab::{Broadcast, Change, Entry, History};
 use znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody};
 
-/// One committed transaction, the tree after it, and when it was committed.
-struct Moment {
+/// A committed transaction, with the resulting tree and the simulated time of the commit.
+struct Commit {
     entry: Entry<Arc<Txn>>,
     tree: Tree,
     at: Duration,
 }
 
-/// The history of the ensemble.
+/// The committed history of the ensemble.
 #[derive(Default)]
-pub struct Chronicle {
-    moments: Vec<Moment>,
-    /// Where each transaction is.
-    places: BTreeMap<Zxid, usize>,
-    /// How much of it each server has committed, in its present life.
-    reached: BTreeMap<u8, Zxid>,
-    /// What each server had after its last step, committed or not.
-    had: BTreeMap<u8, History<ZooKeeper>>,
+pub struct Oracle {
+    commits: Vec<Commit>,
+    /// The index of each transaction in `commits`.
+    indices: BTreeMap<Zxid, usize>,
+    /// The last zxid that each server has committed since it started.
+    server_commits: BTreeMap<u8, Zxid>,
+    /// Each server's history after its last step, including uncommitted transactions.
+    histories: BTreeMap<u8, History<ZooKeeper>>,
     leaders: BTreeMap<Epoch, u8>,
-    /// Whether other members are proposed, and not in force yet.
+    /// Whether a new membership has been proposed but not yet activated.
     changes_members: bool,
-    /// The creations, deletions and new data of each znode, and the changes of its list of children.
+    /// For each path, the transactions that created, deleted or set the znode.
     changes: BTreeMap<String, Vec<Zxid>>,
+    /// For each path, the transactions that changed its list of children.
     changes_of_children: BTreeMap<String, Vec<Zxid>>,
-    /// How much time has passed since the run began.
+    /// The simulated time since the run began.
     pub now: Duration,
-    /// What was found to be wrong with a transaction.
+    /// The first violation that was found while appending a transaction.
     wrong: Option<String>,
-    /// The latest state that any client has seen: what is written from now on comes after it.
+    /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
     pub seen: Zxid,
 }
 
-impl Chronicle {
-    /// The end of what is committed.
+impl Oracle {
+    /// Returns the last committed zxid.
     pub fn last(&self) -> Zxid {
-        self.moments
+        self.commits
             .last()
-            .map_or(Zxid::ZERO, |moment| moment.entry.zxid)
+            .map_or(Zxid::ZERO, |commit| commit.entry.zxid)
     }
 
-    /// Whether anything was committed between these two.
+    /// Returns whether a transaction was committed strictly between two zxids.
     pub fn is_between(&self, after: Zxid, before: Zxid) -> bool {
-        let later = self.places.range((Excluded(after), Excluded(before)));
-        later.count() > 0
+        let schedule = self.indices.range((Excluded(after), Excluded(before)));
+        schedule.count() > 0
     }
 
-    /// When the last transaction with a time was made, by its leader's clock and in milliseconds, and in which epoch.
+    /// Returns the epoch and the timestamp, in milliseconds, of the last transaction that has a
+    /// timestamp.
     pub fn time(&self) -> Option<(Epoch, i64)> {
-        let entries = self.moments.iter().rev().map(|moment| &moment.entry);
+        let entries = self.commits.iter().rev().map(|commit| &commit.entry);
         let mut times = entries.map(|entry| (entry.zxid.epoch(), entry.txn.time));
         times.find(|(_, time)| *time > 0)
     }
 
-    /// The last transactions, for who wonders.
+    /// Describes the last four transactions, for failure messages.
     pub fn latest(&self) -> String {
-        let latest = self.moments.iter().rev().take(4);
-        let latest = latest.map(|moment| {
-            let txn = &moment.entry.txn;
-            let (zxid, time) = (moment.entry.zxid, txn.time);
+        let latest = self.commits.iter().rev().take(4);
+        let latest = latest.map(|commit| {
+            let txn = &commit.entry.txn;
+            let (zxid, time) = (commit.entry.zxid, txn.time);
             format!(
                 "{zxid} at {time} ms of session {}: {}",
                 txn.session, txn.body
@@ -81,28 +86,29 @@ impl Chronicle {
         latest.collect::<Vec<_>>().join("; ")
     }
 
-    /// The latest epoch that anybody has led.
+    /// Returns the latest established epoch.
     pub fn epoch(&self) -> Epoch {
         self.leaders
             .last_key_value()
             .map_or(Epoch(0), |(epoch, _)| *epoch)
     }
 
-    /// The servers that have led.
+    /// Returns the servers that have been leaders.
     pub fn leaders(&self) -> BTreeSet<u8> {
         self.leaders.values().copied().collect()
     }
 
-    /// A server has started.
-    pub fn forget(&mut self, sid: u8) {
-        self.reached.remove(&sid);
-        self.had.remove(&sid);
+    /// Resets the record of a server that restarts.
+    pub fn on_restart(&mut self, sid: u8) {
+        self.server_commits.remove(&sid);
+        self.histories.remove(&sid);
     }
 
-    /// A server has taken a step: what it has committed is what the others have.
+    /// Checks a server after a step against the committed history, and appends its new commits.
     pub fn observe(&mut self, sid: u8, state: &State) -> Result<(), String> {
         let zab = state.zab();
-        // Who has used up the zxids of its epoch goes on serving, and has only proposed the next one.
+        // Count only established epochs. A leader that has exhausted its zxid counter keeps serving
+        // while its next epoch is merely proposed.
         if let Some(Broadcast {
             epoch,
             established: true,
@@ -117,21 +123,24 @@ impl Chronicle {
             }
         }
         let (committed, history) = (zab.committed(), &zab.storage().history);
-        let reached = self.reached.get(&sid).copied().unwrap_or(Zxid::ZERO);
+        let server_commits = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
         let ends = |history: &History<_>| (history.start(), history.last_zxid());
-        let had = self.had.get(&sid);
-        if committed == reached && had.is_some_and(|had| ends(had) == ends(history)) {
+        let histories = self.histories.get(&sid);
+        if committed == server_commits
+            && histories.is_some_and(|histories| ends(histories) == ends(history))
+        {
             return Ok(());
         }
-        let had = self.had.insert(sid, history.clone());
-        if committed == reached {
+        let histories = self.histories.insert(sid, history.clone());
+        if committed == server_commits {
             return Ok(());
         }
-        let mut after = reached;
-        if history.start() > reached {
-            // What one step has committed and put into a snapshot is in what the server had before, and nobody else need have committed it.
-            if let Some(had) = had.filter(|had| had.covers(self.last())) {
-                let entries = had.after(self.last());
+        let mut after = server_commits;
+        if history.start() > server_commits {
+            // One step can commit transactions and compact them into a snapshot. They may then
+            // exist only in this server's previous history.
+            if let Some(histories) = histories.filter(|histories| histories.covers(self.last())) {
+                let entries = histories.after(self.last());
                 let new = entries.take_while(|entry| entry.zxid <= committed);
                 new.for_each(|entry| self.append(entry));
             }
@@ -142,21 +151,21 @@ impl Chronicle {
         let first = match after {
             Zxid::ZERO => 0,
             after => {
-                1 + self.place(after).ok_or_else(|| {
+                1 + self.index(after).ok_or_else(|| {
                     let (last, start) = (self.last(), history.start());
                     format!(
-                        "server {sid}, whose history begins after {start}, goes on from {after}; what others have committed ends with {last}"
+                        "server {sid}, whose history starts after {start}, continues from {after}, but the committed history ends at {last}"
                     )
                 })?
             }
         };
         let entries = history.after(after);
         let entries = entries.take_while(|entry| entry.zxid <= committed);
-        for (place, entry) in (first..).zip(entries) {
-            match self.moments.get(place) {
-                Some(moment) if moment.entry == *entry => {}
-                Some(moment) => {
-                    let (other, own) = (&moment.entry, entry);
+        for (index, entry) in (first..).zip(entries) {
+            match self.commits.get(index) {
+                Some(commit) if commit.entry == *entry => {}
+                Some(commit) => {
+                    let (other, own) = (&commit.entry, entry);
                     return Err(format!(
                         "server {sid} commits {own:?} where others have {other:?}"
                     ));
@@ -164,19 +173,19 @@ impl Chronicle {
                 None => self.append(entry),
             }
         }
-        self.reached.insert(sid, committed);
+        self.server_commits.insert(sid, committed);
         let service = state.service();
         self.compare(sid, service.applied(), service.tree())?;
         self.wrong.take().map_or(Ok(()), Err)
     }
 
-    /// Whether the members that were agreed on last decide alone.
-    pub fn is_in_force(&self) -> bool {
+    /// Returns whether the latest membership is active, so that no joint configuration remains.
+    pub fn is_membership_active(&self) -> bool {
         !self.changes_members
     }
 
-    fn place(&self, zxid: Zxid) -> Option<usize> {
-        self.places.get(&zxid).copied()
+    fn index(&self, zxid: Zxid) -> Option<usize> {
+        self.indices.get(&zxid).copied()
     }
 
     fn append(&mut self, entry: &Entry<Arc<Txn>>) {
@@ -196,20 +205,21 @@ impl Chronicle {
             Some(Change::Activate) => self.changes_members = false,
             None => {}
         }
-        self.places.insert(entry.zxid, self.moments.len());
+        self.indices.insert(entry.zxid, self.commits.len());
         let (entry, at) = (entry.clone(), self.now);
-        self.moments.push(Moment { entry, tree, at });
+        self.commits.push(Commit { entry, tree, at });
     }
 
-    /// What the leader deletes by itself nobody has used for as long as it may go unused.
+    /// Checks that the leader deletes only expired TTL znodes and containers that have had
+    /// children.
     fn check_unused(&self, txn: &Txn, tree: &Tree) -> Result<(), String> {
         let TxnBody::Delete { path } = &txn.body else {
             return Ok(());
         };
         let Some(node) = tree.node(path).filter(|_| txn.session == SessionId(0)) else {
-            return Ok(()); // A client has asked for it.
+            return Ok(()); // A client requested the deletion.
         };
-        let set = self.place(node.mzxid).map(|place| self.moments[place].at);
+        let set = self.index(node.mzxid).map(|index| self.commits[index].at);
         let idle = self.now - set.unwrap_or_default();
         let is_unused = match node.lifetime() {
             // Servers count whole milliseconds.
@@ -217,63 +227,64 @@ impl Chronicle {
             Lifetime::Container => node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };
-        story::tell(&format!("nobody uses {path} any more"));
-        match is_unused {
-            true => Ok(()),
-            false => Err(format!(
-                "the leader deletes {path} ({:?}), which was set {idle:?} ago",
-                node.lifetime()
-            )),
+        run_log::append(&format!("deleted unused znode {path}"));
+        if is_unused {
+            return Ok(());
         }
+        Err(format!(
+            "the leader deletes {path} ({:?}), which was set {idle:?} ago",
+            node.lifetime()
+        ))
     }
 
-    /// The tree after a transaction.
+    /// Returns the tree after a committed transaction.
     pub fn tree(&self, zxid: Zxid) -> Option<&Tree> {
-        Some(&self.moments[self.place(zxid)?].tree)
+        Some(&self.commits[self.index(zxid)?].tree)
     }
 
     fn compare(&self, sid: u8, zxid: Zxid, tree: &Tree) -> Result<(), String> {
         match self.tree(zxid) {
             Some(expected) if expected.digest() != tree.digest() => Err(format!(
-                "server {sid} has another tree at {zxid} than the others"
+                "the tree of server {sid} at {zxid} differs from the committed tree"
             )),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Whether what a watch waits for has happened after one moment and up to another one.
-    pub fn has_changed(&self, path: &str, awaits: Awaits, after: Zxid, until: Zxid) -> bool {
+    /// Returns whether a transaction with `after < zxid <= until` triggers a watch on `path`.
+    pub fn has_changed(&self, path: &str, awaits: WatchKind, after: Zxid, until: Zxid) -> bool {
         let changes = match awaits {
-            Awaits::Change | Awaits::Creation => &self.changes,
-            Awaits::Children => &self.changes_of_children,
+            WatchKind::Change | WatchKind::Creation => &self.changes,
+            WatchKind::Children => &self.changes_of_children,
         };
         let changes = changes.get(path).map_or(&[][..], Vec::as_slice);
         let next = changes.partition_point(|zxid| *zxid <= after);
         changes.get(next).is_some_and(|zxid| *zxid <= until)
     }
 
-    /// Whether a session was closed, or has never been opened.
+    /// Returns whether a session was closed or never created.
     pub fn is_over(&self, session: SessionId) -> bool {
         let mut own = self
-            .moments
+            .commits
             .iter()
-            .filter(|moment| moment.entry.txn.session == session);
-        let ends = |moment: &Moment| matches!(moment.entry.txn.body, TxnBody::CloseSession { .. });
+            .filter(|commit| commit.entry.txn.session == session);
+        let ends = |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CloseSession { .. });
         let begins =
-            |moment: &Moment| matches!(moment.entry.txn.body, TxnBody::CreateSession { .. });
+            |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CreateSession { .. });
         let mut all = own.clone();
         all.any(ends) || !own.any(begins)
     }
 
-    /// The zxids of the requests of a session, by its numbers.
+    /// Returns the xid and zxid of each committed request of a session.
     pub fn requests(&self, session: SessionId) -> impl Iterator<Item = (i32, Zxid)> {
-        let own = self.moments.iter().map(|moment| &moment.entry);
+        let own = self.commits.iter().map(|commit| &commit.entry);
         own.filter(move |entry| entry.txn.session == session && entry.txn.cxid > 0)
             .map(|entry| (entry.txn.cxid, entry.zxid))
     }
 
-    /// Whether an answer is right. `floor` is what had been seen when the request was sent.
-    pub fn judge(
+    /// Checks a reply against the committed history. `floor` is the latest zxid that any client had
+    /// seen when the request was sent.
+    pub fn check_reply(
         &mut self,
         session: SessionId,
         request: &Request,
@@ -282,15 +293,15 @@ impl Chronicle {
     ) -> Result<(), String> {
         let zxid = reply.zxid;
         self.seen = self.seen.max(zxid);
-        let wrong = |why: &str| Err(format!("{request:?} is answered {reply:?}: {why}"));
-        let Some(place) = self.place(zxid) else {
-            return wrong("nobody has committed that");
+        let wrong = |why: &str| Err(format!("{request:?} got the wrong reply {reply:?}: {why}"));
+        let Some(index) = self.index(zxid) else {
+            return wrong("its zxid is not committed");
         };
-        let Moment { entry, tree, .. } = &self.moments[place];
+        let Commit { entry, tree, .. } = &self.commits[index];
         if !is_write(request) {
             return match read(tree, request) {
                 Some(expected) if expected != reply.result => {
-                    wrong(&format!("the state there has {expected:?}"))
+                    wrong(&format!("the state at its zxid gives {expected:?}"))
                 }
                 Some(_) | None => Ok(()),
             };
@@ -299,16 +310,14 @@ impl Chronicle {
             return wrong(&format!("that transaction is {entry:?}"));
         }
         if zxid <= floor {
-            return wrong(&format!(
-                "it was sent after somebody had seen the state at {floor}"
-            ));
+            return wrong(&format!("it was sent after a client had seen zxid {floor}"));
         }
         let failed = match &entry.txn.body {
             TxnBody::Error(error) => error.is_some(),
             TxnBody::FailedMulti(_) => true,
             _ => false,
         };
-        let told = match &reply.result {
+        let reported_failure = match &reply.result {
             Err(_) => true,
             Ok(Response::Multi(results)) => results
                 .iter()
@@ -322,14 +331,14 @@ impl Chronicle {
                 return wrong(&format!("the members are {list:?}"));
             }
         }
-        match failed == told {
-            true => Ok(()),
-            false => wrong(&format!("what was committed is {entry:?}")),
+        if failed != reported_failure {
+            return wrong(&format!("the committed transaction is {entry:?}"));
         }
+        Ok(())
     }
 }
 
-/// Whether a request has a transaction of its own.
+/// Returns whether a request creates a transaction.
 pub fn is_write(request: &Request) -> bool {
     matches!(
         request,
@@ -344,7 +353,7 @@ pub fn is_write(request: &Request) -> bool {
     )
 }
 
-/// What a read shows of a tree; `None` of what is no read of the tree.
+/// Returns the expected result of a read, or `None` for other requests.
 fn read(tree: &Tree, request: &Request) -> Option<Result<Response, ErrorCode>> {
     let found = match request {
         Request::GetData { path, .. } => tree

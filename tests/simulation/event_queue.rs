@@ -1,40 +1,43 @@
-//! What will happen in a run, by its moments.
+//! The queue of future events in simulated time.
 //!
-//! Spec: `spec/11-simulation.md`. What it must never do: let two things of one moment happen in another order than they were brought about.
+//! Events at the same instant occur in the order in which they were scheduled, which keeps runs
+//! deterministic.
+//!
+//! Spec: `spec/11-simulation.md`.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::time::Instant;
 
-/// Things with their moments.
-pub struct Agenda<T>(BinaryHeap<Due<T>>);
+/// A priority queue of events, earliest first.
+pub struct EventQueue<T>(BinaryHeap<Due<T>>);
 
-/// The greatest comes first: that is what happens soonest.
+/// A scheduled event. The ordering is reversed, so that the max-heap returns the earliest one.
 struct Due<T> {
     at: Instant,
-    /// Of two things of one moment the lower one comes first.
+    /// Breaks ties between events at the same instant: the lower number goes first.
     number: u64,
     what: T,
 }
 
-impl<T> Default for Agenda<T> {
+impl<T> Default for EventQueue<T> {
     fn default() -> Self {
         Self(BinaryHeap::new())
     }
 }
 
-impl<T> Agenda<T> {
-    /// Adds something. No two have the same number.
+impl<T> EventQueue<T> {
+    /// Schedules an event. `number` must be unique.
     pub fn add(&mut self, at: Instant, number: u64, what: T) {
         self.0.push(Due { at, number, what });
     }
 
-    /// The moment of what is next.
+    /// Returns the time of the next event.
     pub fn next(&self) -> Option<Instant> {
         self.0.peek().map(|due| due.at)
     }
 
-    /// Takes what is next.
+    /// Removes and returns the next event.
     pub fn take(&mut self) -> Option<T> {
         self.0.pop().map(|due| due.what)
     }
@@ -66,14 +69,14 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn things_happen_by_their_moments_and_then_in_the_order_in_which_they_were_added() {
-        let (mut agenda, now) = (Agenda::default(), Instant::now());
+    fn events_are_ordered_by_time_and_then_by_insertion() {
+        let (mut events, now) = (EventQueue::default(), Instant::now());
         for (number, after) in [30, 10, 20, 10, 10].into_iter().enumerate() {
-            agenda.add(now + Duration::from_millis(after), number as u64, number);
+            events.add(now + Duration::from_millis(after), number as u64, number);
         }
-        assert_eq!(agenda.next(), Some(now + Duration::from_millis(10)));
-        let order: Vec<usize> = std::iter::from_fn(|| agenda.take()).collect();
+        assert_eq!(events.next(), Some(now + Duration::from_millis(10)));
+        let order: Vec<usize> = std::iter::from_fn(|| events.take()).collect();
         assert_eq!(order, [1, 3, 4, 2, 0]);
-        assert_eq!(agenda.next(), None);
+        assert_eq!(events.next(), None);
     }
 }

@@ -1,0 +1,255 @@
+//! Regression scenarios: scripted sequences of faults that once exposed a bug.
+//!
+//! A random run rarely produces these sequences, and some scenarios have time limits that hold only
+//! without other faults. A scenario checks the observable outcome and not the mechanism that
+//! achieves it.
+//!
+//! Spec: `spec/11-simulation.md`.
+
+mod catching_up;
+mod clients;
+mod clocks;
+mod directories;
+mod histories;
+mod leaders;
+
+use super::client::{Client, Workload};
+use super::experiments::{ADMINISTERED, of};
+use super::machine::{Machine, line};
+use super::{CLIENTS, Failure, Settings, World, simulate};
+use jute::{Reconfiguration, Request};
+use std::time::Duration;
+use zab::Mutant;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The time limit for an operation that no fault delays.
+const SOON: Duration = Duration::from_secs(5);
+
+/// Short ticks, so that sessions expire quickly.
+const SHORT_TICKS: Settings = Settings::PLAIN;
+/// ZooKeeper's usual tick, with which `syncLimit` is ten seconds.
+const USUAL_TICKS: Settings = Settings {
+    tick_ms: 2000,
+    ..Settings::PLAIN
+};
+/// The usual tick, with reconfiguration enabled.
+const RECONFIGURABLE: Settings = Settings {
+    tick_ms: 2000,
+    ..ADMINISTERED
+};
+const LOGS_APART: Settings = Settings {
+    logs_apart: true,
+    ..SHORT_TICKS
+};
+const SNAPSHOTS: Settings = Settings {
+    snap_count: 1000,
+    ..SHORT_TICKS
+};
+const ENCRYPTED: Settings = Settings {
+    encrypts: true,
+    ..SHORT_TICKS
+};
+
+/// A scripted sequence of faults in an ensemble under load.
+pub struct Scenario {
+    /// The name for `--scenario`.
+    pub name: &'static str,
+    settings: Settings,
+    act: fn(&mut World),
+}
+
+const fn scenario(name: &'static str, settings: Settings, act: fn(&mut World)) -> Scenario {
+    Scenario {
+        name,
+        settings,
+        act,
+    }
+}
+
+/// All regression scenarios.
+#[rustfmt::skip] // Keep one line per scenario.
+pub const SCENARIOS: &[Scenario] = &[
+    scenario("ran-standalone", SHORT_TICKS, histories::ran_standalone),
+    scenario("ran-standalone-during-election", SHORT_TICKS, histories::ran_standalone_during_election),
+    scenario("grown-to-three", SHORT_TICKS, histories::grown_to_three),
+    scenario("foreign-joiner", RECONFIGURABLE, histories::foreign_joiner),
+    scenario("foreign-joiner-at-restart", RECONFIGURABLE, histories::foreign_joiner_at_restart),
+    scenario("wiped-voter", SHORT_TICKS, histories::wiped_voter),
+    scenario("stale-and-wiped", RECONFIGURABLE, histories::stale_and_wiped),
+    scenario("log-missing", SHORT_TICKS, directories::log_missing),
+    scenario("snapshots-missing", SHORT_TICKS, directories::snapshots_missing),
+    scenario("other-log-directory", LOGS_APART, directories::other_log_directory),
+    scenario("follower-restarted", USUAL_TICKS, catching_up::follower_restarted),
+    scenario("follower-far-behind", USUAL_TICKS, catching_up::follower_far_behind),
+    scenario("snapshots-during-sync", SNAPSHOTS, catching_up::snapshots_during_sync),
+    scenario("link-full", SHORT_TICKS, catching_up::link_full),
+    scenario("proposals-lost", USUAL_TICKS, catching_up::proposals_lost),
+    scenario("follower-behind", SHORT_TICKS, catching_up::follower_behind),
+    scenario("follower-dead", USUAL_TICKS, catching_up::follower_dead),
+    scenario("slow-clock", USUAL_TICKS, clocks::slow_clock),
+    scenario("fast-clock", USUAL_TICKS, clocks::fast_clock),
+    scenario("earlier-clock", USUAL_TICKS, clocks::earlier_clock),
+    scenario("same-start-time", USUAL_TICKS, clocks::same_start_time),
+    scenario("container-flags", SHORT_TICKS, clients::container_flags),
+    scenario("container-at-restart", SHORT_TICKS, clients::container_at_restart),
+    scenario("longer-session", SHORT_TICKS, clients::longer_session),
+    scenario("negative-zxid", USUAL_TICKS, clients::negative_zxid),
+    scenario("unread-responses", USUAL_TICKS, clients::unread_responses),
+    scenario("leader-killed", USUAL_TICKS, leaders::killed),
+    scenario("leader-killed-and-back", USUAL_TICKS, leaders::killed_and_back),
+    scenario("leader-stopped-and-back", USUAL_TICKS, leaders::stopped_and_back),
+    scenario("leader-hangs", USUAL_TICKS, leaders::hangs),
+    scenario("leader-cannot-receive", USUAL_TICKS, leaders::cannot_receive),
+    scenario("leader-cannot-send", USUAL_TICKS, leaders::cannot_send),
+    scenario("follower-cannot-send", USUAL_TICKS, leaders::follower_cannot_send),
+    scenario("rolling-restart", USUAL_TICKS, leaders::rolling_restart),
+    scenario("leader-removed", RECONFIGURABLE, leaders::removed),
+    scenario("leader-demoted", RECONFIGURABLE, leaders::demoted),
+    scenario("leader-unknown", RECONFIGURABLE, leaders::unknown),
+    scenario("forged-datagram", ENCRYPTED, leaders::forged_datagram),
+];
+
+impl Scenario {
+    /// Runs the scenario while clients write, and then applies the final checks of every run.
+    ///
+    /// # Errors
+    /// Fails if a check of the scenario or of the simulation fails.
+    pub fn run(&self, seed: u64, variant: Mutant) -> Result<(), Failure> {
+        let act = |world: &mut World| {
+            for client in &mut world.clients {
+                client.workload = Workload::Writes;
+            }
+            world.advance(2 * SECOND);
+            (self.act)(world);
+            if world.failure.is_some() {
+                return;
+            }
+            world.heal();
+            for client in &mut world.clients {
+                (client.server, client.workload) = (None, Workload::Pings);
+            }
+            world.start_all();
+            world.recover();
+            world.finish();
+        };
+        let settings = Settings {
+            variant,
+            ..self.settings.clone()
+        };
+        simulate(seed, &of(settings), act).map(|_| ())
+    }
+}
+
+impl World {
+    /// Advances time in steps of one millisecond until `condition` holds. Fails the run after
+    /// `limit`.
+    pub(super) fn within(
+        &mut self,
+        limit: Duration,
+        what: &str,
+        mut condition: impl FnMut(&mut Self) -> bool,
+    ) {
+        let since = self.now;
+        while self.failure.is_none() && !condition(self) {
+            if self.now - since >= limit {
+                return self.fail(format!("timed out after {limit:?} waiting until {what}"));
+            }
+            self.advance(Duration::from_millis(1));
+        }
+    }
+
+    /// Waits for a serving leader and returns its id.
+    fn leader(&mut self) -> u8 {
+        let leads = |machine: &Machine| machine.leads() && machine.serves();
+        self.within(SOON, "a server leads", |world| {
+            world.machines.values().any(leads)
+        });
+        let leader = self.machines.values().find(|machine| leads(machine));
+        leader.map_or(1, |machine| machine.sid)
+    }
+
+    /// Returns the two servers among 1 to 3 that are not the leader.
+    pub(super) fn followers(&mut self) -> [u8; 2] {
+        match self.leader() {
+            1 => [2, 3],
+            2 => [1, 3],
+            _ => [1, 2],
+        }
+    }
+
+    /// Returns whether a znode exists in the committed tree.
+    pub(super) fn has(&self, path: &str) -> bool {
+        let tree = self.oracle.tree(self.oracle.last());
+        tree.is_some_and(|tree| tree.contains(path))
+    }
+
+    /// Adds a request to a client's plan.
+    pub(super) fn ask(&mut self, client: usize, request: Request) {
+        self.clients[client].plan.push_back(request);
+    }
+
+    /// Gives all clients a workload, and reconnects them to `server` or to random servers.
+    fn direct_clients(&mut self, workload: Workload, server: Option<u8>) {
+        for client in &mut self.clients {
+            (client.workload, client.server) = (workload, server);
+        }
+        self.reconnect();
+        self.advance(SECOND);
+    }
+
+    /// Closes all client connections.
+    pub(super) fn reconnect(&mut self) {
+        for sid in self.sids() {
+            self.break_connections(sid);
+        }
+        self.clients.iter_mut().for_each(Client::lose_connection);
+    }
+
+    /// Waits until every client has completed ten more requests.
+    fn await_responses(&mut self, what: &str) {
+        let before: Vec<u64> = self.clients.iter().map(|client| client.completed).collect();
+        self.within(6 * SOON, what, |world| {
+            let mut clients = world.clients.iter().zip(&before);
+            clients.all(|(client, before)| client.completed >= before + 10)
+        });
+    }
+
+    fn stop_all(&mut self) {
+        for sid in self.sids() {
+            self.stop(sid);
+        }
+    }
+
+    fn start_all(&mut self) {
+        for sid in self.sids() {
+            self.start(sid);
+        }
+    }
+
+    /// Requests a reconfiguration through the administrator client, and waits until it is active.
+    fn reconfigure(&mut self, joining: String, leaving: String) {
+        let before = self.members();
+        let (members, version) = (String::new(), -1);
+        self.ask(
+            CLIENTS,
+            Request::Reconfig(Reconfiguration {
+                joining,
+                leaving,
+                members,
+                version,
+            }),
+        );
+        self.within(SOON, "the members are replaced", |world| {
+            world.members().servers() != before.servers() && world.oracle.is_membership_active()
+        });
+    }
+
+    /// Starts a new server, adds it as a voter, and returns its id.
+    fn add_member(&mut self) -> u8 {
+        let sid = self.machines.len() as u8 + 1;
+        self.install(sid, &self.members(), &line(sid, false));
+        self.advance(2 * SECOND);
+        self.reconfigure(line(sid, false), String::new());
+        sid
+    }
+}
