@@ -20,7 +20,7 @@ parts=(
     "models: check"
     "bugs: check bugs"
     "mutants: check mutants"
-    "convergence: check converge && check converge service && check live"
+    "convergence: check live"
     "induction: check induct"
     "walks: check simulate"
     "power-cuts: simulate --seed 3 --power-loss"

@@ -74,8 +74,8 @@ pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds
                 .to_owned(),
         );
     }
-    given.sensible()?;
-    bounds.sensible().map(Some)
+    given.validate()?;
+    Ok(Some(bounds.validate()?))
 }
 
 /// An error if an option of the model without budgets was given.

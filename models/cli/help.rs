@@ -9,7 +9,7 @@ Examples:
   check bugs                         bugs of the past, found again
   check bugs zk962 --svg it.svg      one of them, as a diagram
   check mutants                      broken variants: each must be noticed
-  check converge                     does every state converge?
+  check live                         check recovery after the faults end
   check simulate                     random walks, with more faults and writes
   check explore zab                  walk through the states in a browser
   check compare                      two-phase commit, Paxos, Raft, Zab ...
@@ -93,22 +93,18 @@ Examples:
   check merge one.json two.json            as if one machine had made all runs
 Exit code: as of check simulate.";
 
-pub const CONVERGE: &str = "\
-Examples:
-  check converge                           every model, default bounds
-  check converge ensemble --worst          the state that takes longest
-  check converge zab --writes 1 --crashes 1
-  check converge service                   is every client served?
-  check converge service --scenario moves --reconnects 1";
-
 pub const LIVE: &str = "\
 Examples:
-  check live                               every state, every fair run
-  check live --mutant no_new_epoch         a run that never gets to work
+  check live                               all liveness checks with their default bounds
+  check live ensemble --worst              one model, and its slowest recovery
+  check live zab --writes 1 --crashes 1    one model with other bounds
+  check live service                       requests complete and sessions are cleaned up
+  check live service --scenario moves --reconnects 1
+  check live unbounded                     every fair run of the unbounded model
+  check live --election                    the same with the real election
   check live --mutant no_new_epoch --svg it.svg
-  check live --election                    with the election that the servers hold
-  check live --election --mutant zk1419    votes that go round for ever
-It asks this of the model unbounded. What is fair, and what is asked: spec/13-liveness.md";
+  check live --election --mutant zk1419    an election that never ends
+The properties and assumptions are in spec/7-convergence.md and spec/13-liveness.md.";
 
 pub const INDUCT: &str = "\
 Examples:

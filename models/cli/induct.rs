@@ -23,7 +23,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=3))]
     epochs: u8,
     /// Maximum number of transactions in a history
-    #[arg(long = "max-history", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=4))]
     max_history: u8,
     /// Make saves durable in a later step, so that a crash can lose them
     #[arg(long)]

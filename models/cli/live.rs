@@ -1,57 +1,176 @@
-//! `check live`: does the ensemble get to work, on every fair run?
+//! `check live`: checks that the ensemble serves clients again after the faults end.
 //!
-//! Spec: `spec/13-liveness.md`. What it must never do: call a search complete that a limit has ended.
+//! The model selects the method. The bounded Zab models and the service model follow deterministic
+//! fair schedules from every state. The unbounded model covers every fair run.
+//!
+//! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
 
+use super::bounds;
+use super::run::{self, Engine};
+use super::select::{self, Plan};
+use crate::liveness::converge;
 use crate::liveness::fair_runs::{self, Report};
 use crate::mutants::cases;
-use crate::unbounded::Unbounded;
-use crate::unbounded::bounds;
-use crate::zab::bounds as budgets;
+use crate::service;
+use crate::unbounded::{self, Unbounded};
+use crate::zab::bounds::Bounds;
+use crate::zab::catalogue::Spec;
+use crate::zab::coverage;
 use clap::Args;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::style::Palette;
 use display::table::{grouped, seconds};
 use display::unknown::unknown;
+use explore::coverage::Coverage;
+use explore::output::OutputOptions;
 use explore::trace_file;
 use search::engine::Limits;
 use std::path::PathBuf;
 use zab::Mutant;
 
-/// What is asked, and of which protocol.
+/// The options of `check live`.
 #[derive(Args)]
 pub struct Options {
-    /// A mutant or a bug instead of the unmodified protocol: a run that shows it is looked for
+    /// The model: election, zab, ensemble, replaced, alone, links, service or unbounded [default:
+    /// all, or unbounded if one of its options is given]
+    model: Option<String>,
+    /// Check a mutant or a historical bug in the model unbounded, and search for a counterexample
     #[arg(long, value_name = "NAME")]
     mutant: Option<String>,
-    #[command(flatten)]
-    alive: Option<bounds::Options>,
-    /// Saves take time to become durable, and a crash may lose them
-    #[arg(long, help_heading = "Of the model unbounded")]
-    pending_saves: bool,
-    /// Draw the run that was found as a sequence diagram, in SVG
+    /// Print the path to the state that takes longest to recover, and the recovery (bounded Zab
+    /// models only)
+    #[arg(long, help_heading = "Output")]
+    worst: bool,
+    /// Write the counterexample as an SVG sequence diagram (model unbounded only)
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     svg: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Bounds")]
+    bounds: Option<Bounds>,
+    #[command(flatten)]
+    service: Option<service::bounds::Options>,
+    #[command(flatten)]
+    unbounded: Option<unbounded::bounds::Options>,
 }
 
-/// A broken variant may have states without an end: it is explored this far, and further if nothing was found.
-const SO_FAR: [usize; 4] = [300, 3_000, 30_000, 300_000];
+/// One part of a liveness check.
+pub enum Check {
+    /// Convergence of bounded Zab models under the fair schedules.
+    Convergence(Vec<(&'static Spec, Bounds)>),
+    /// Completion of requests and cleanup of sessions in the service model.
+    Service(Plan),
+    /// Every fair run of the unbounded model.
+    FairRuns(unbounded::bounds::Bounds),
+}
 
-/// `Ok(true)` if everything holds; of a mutant if a run was found that shows it.
-pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
-    let ensemble = budgets::Bounds {
-        pending_saves: options.pending_saves,
-        ..budgets::Bounds::new(3, 0, 0, 0)
-    };
-    let mut bounds = options.alive.unwrap_or_default().of(ensemble);
-    if bounds.election {
-        bounds.epochs.get_or_insert(1); // With two it takes far longer.
+/// A mutant can have infinitely many states, so its search restarts with these growing limits.
+const MUTANT_STATE_LIMITS: [usize; 4] = [300, 3_000, 30_000, 300_000];
+
+impl Options {
+    /// Returns the selected checks. Fails if an option does not apply to the selected model.
+    pub fn checks(&self) -> Result<Vec<Check>, String> {
+        let needs_unbounded =
+            self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
+        let implied = needs_unbounded.then_some(unbounded::NAME);
+        let Some(model) = self.model.as_deref().or(implied) else {
+            if self.bounds.is_some() || self.service.is_some() {
+                return Err("bounds need a model: check live MODEL ...".to_owned());
+            }
+            let convergence = Check::Convergence(converge::runs(None));
+            return Ok(vec![
+                convergence,
+                self.service_check()?,
+                self.fair_runs_check()?,
+            ]);
+        };
+        if needs_unbounded && model != unbounded::NAME {
+            bounds::not_of_unbounded(self.unbounded)?;
+            return Err("--mutant and --svg apply only to the model unbounded".to_owned());
+        }
+        let check = match model {
+            unbounded::NAME | service::NAME if self.worst => {
+                return Err("--worst applies only to the bounded Zab models".to_owned());
+            }
+            unbounded::NAME => self.fair_runs_check()?,
+            service::NAME => self.service_check()?,
+            _ => self.convergence_check(select::find(model)?)?,
+        };
+        Ok(vec![check])
     }
+
+    fn convergence_check(&self, spec: &'static Spec) -> Result<Check, String> {
+        let name = spec.setting.name;
+        let runs = match bounds::not_of_service(self.bounds, self.service.clone())? {
+            Some(bounds) if bounds.por => {
+                return Err(
+                    "--por skips states, but check live must start from every state".to_owned(),
+                );
+            }
+            Some(bounds) => vec![(spec, spec.validate(bounds)?)],
+            None => converge::runs(Some(name)),
+        };
+        if runs.is_empty() {
+            return Err(format!(
+                "the model {name} has no default bounds for check live; give bounds"
+            ));
+        }
+        Ok(Check::Convergence(runs))
+    }
+
+    fn service_check(&self) -> Result<Check, String> {
+        let bounds = bounds::of_service(self.bounds, self.service.clone())?;
+        Ok(Check::Service(select::service_liveness(bounds)))
+    }
+
+    fn fair_runs_check(&self) -> Result<Check, String> {
+        let default = Bounds::new(3, 2, 1, 0);
+        let given = bounds::not_of_service(self.bounds, self.service.clone())?.unwrap_or(default);
+        if given != default && given != default.with_pending_saves() {
+            return Err("check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves".to_owned());
+        }
+        let mut bounds = self.unbounded.unwrap_or_default().of(given);
+        if bounds.election {
+            bounds.epochs.get_or_insert(1); // Two epochs take far longer.
+        }
+        Ok(Check::FairRuns(bounds))
+    }
+}
+
+/// Runs the selected checks until one does not pass. Returns `Ok(true)` if all properties hold, or
+/// if the selected mutant is caught.
+pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
+    for check in options.checks()? {
+        let conclusion = match check {
+            Check::Convergence(runs) => converge::run_all(
+                &runs,
+                options.worst,
+                limits,
+                &Coverage::new(&coverage::AXES),
+            ),
+            Check::Service(plan) => {
+                run::run_all(plan, Engine::Check, limits, &OutputOptions::default())?.conclusion
+            }
+            Check::FairRuns(bounds) => check_fair_runs(options, bounds, limits)?,
+        };
+        conclusion.print();
+        if !conclusion.is_passed() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Checks every fair run of the unbounded model, and prints the counts and any counterexample.
+fn check_fair_runs(
+    options: &Options,
+    bounds: unbounded::bounds::Bounds,
+    limits: Limits,
+) -> Result<Conclusion, String> {
     let (report, conclusion) = match &options.mutant {
         None => {
             let report =
                 fair_runs::check(&Unbounded::for_liveness(bounds, Mutant::Unmodified), limits);
-            let conclusion = of_faithful(&report);
+            let conclusion = unmodified_conclusion(&report, bounds);
             (report, conclusion)
         }
         Some(name) => {
@@ -62,12 +181,12 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
             let mut model = Unbounded::for_liveness(bounds, case.variant);
             model.environment.mutant = Some(name);
             let report = search_for(&model, limits);
-            let conclusion = of_mutant(&report);
+            let conclusion = mutant_conclusion(&report);
             (report, conclusion)
         }
     };
     outln!(
-        "{bounds}: the faults may end in {} states. {} states follow, with {} steps, in {}.",
+        "{bounds}: the faults can end in {} states; the fault-free suffix has {} states and {} steps ({}).",
         grouped(report.faults),
         grouped(report.states),
         grouped(report.steps),
@@ -87,14 +206,15 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
     } else if options.svg.is_some() {
         errln!("check: there is no counterexample, so no file was written");
     }
-    conclusion.print();
-    Ok(conclusion.is_passed())
+    Ok(conclusion)
 }
 
-/// Looks further and further for a run on which a broken variant never gets to work.
+/// Searches for a counterexample with growing state limits.
 fn search_for(model: &Unbounded, limits: Limits) -> Report {
     let most = limits.max_states.unwrap_or(usize::MAX);
-    let mut steps = SO_FAR.into_iter().filter(|states| *states < most);
+    let mut steps = MUTANT_STATE_LIMITS
+        .into_iter()
+        .filter(|states| *states < most);
     loop {
         let next = steps.next();
         let limits = Limits {
@@ -109,30 +229,44 @@ fn search_for(model: &Unbounded, limits: Limits) -> Report {
     }
 }
 
-fn of_faithful(report: &Report) -> Conclusion {
-    match &report.against {
-        Some((property, _)) => {
-            Conclusion::new(Verdict::Failed, format!("{property} does not hold"))
-        }
-        None if !report.is_complete => {
-            let reason =
-                "no run was found on which it never gets to work, but not everything was explored";
-            Conclusion::new(Verdict::Incomplete, reason)
-        }
-        None => {
-            let reason = "from every state, on every fair run, the ensemble gets to work and delivers what is written";
-            Conclusion::new(Verdict::Passed, reason)
-        }
+fn unmodified_conclusion(report: &Report, bounds: unbounded::bounds::Bounds) -> Conclusion {
+    if let Some((property, _)) = &report.against {
+        return Conclusion::new(Verdict::Failed, format!("{property} is violated"));
+    }
+    if !report.is_complete {
+        return incomplete();
+    }
+    // Without writes, the claim about delivery would be vacuous.
+    let delivers = if bounds.max_in_flight > 0 {
+        " and delivers its writes"
+    } else {
+        ""
+    };
+    let election = if bounds.election {
+        "the real election"
+    } else {
+        "an election oracle"
+    };
+    let reason = format!(
+        "on every fair run, the ensemble serves clients{delivers} after the faults end, with \
+         {election} and the assumptions in spec/13-liveness.md"
+    );
+    Conclusion::new(Verdict::Passed, reason)
+}
+
+fn mutant_conclusion(report: &Report) -> Conclusion {
+    if report.against.is_some() {
+        Conclusion::new(Verdict::Passed, "the mutant was caught")
+    } else if report.is_complete {
+        Conclusion::new(Verdict::Failed, "the mutant violates no liveness property")
+    } else {
+        incomplete()
     }
 }
 
-fn of_mutant(report: &Report) -> Conclusion {
-    match (&report.against, report.is_complete) {
-        (Some(_), _) => Conclusion::new(Verdict::Passed, "it was caught, as it should be"),
-        (None, true) => Conclusion::new(Verdict::Failed, "it gets to work all the same"),
-        (None, false) => {
-            let reason = "no run was found so far on which it never gets to work";
-            Conclusion::new(Verdict::Incomplete, reason)
-        }
-    }
+fn incomplete() -> Conclusion {
+    Conclusion::new(
+        Verdict::Incomplete,
+        "no counterexample was found before the search was stopped",
+    )
 }

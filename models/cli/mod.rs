@@ -28,18 +28,16 @@ use crate::service::bounds::Options;
 use crate::simulate;
 use crate::unbounded;
 use crate::zab::bounds::Bounds;
-use crate::zab::coverage;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use console::outln;
-use explore::coverage::Coverage;
 use explore::output::{OutputFiles, OutputOptions};
 use how::{How, Pace};
 use run::Engine;
 use search::engine::Limits;
 use search::intern;
 use search::workers::WorkerGroup;
-use select::{Convergence, Plan};
+use select::Plan;
 use std::path::PathBuf;
 use together::Together;
 
@@ -145,24 +143,8 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         how: How,
     },
-    /// Does the ensemble converge from every state once faults end, and in how many rounds?
-    #[command(after_help = help::CONVERGE)]
-    Converge {
-        /// The model: election, zab, ensemble, replaced, links, or service: is every client served? [default: all but
-        /// service, which check run asks that]
-        model: Option<String>,
-        /// Print the path to the state that takes longest, and what happens from there
-        #[arg(long)]
-        worst: bool,
-        #[command(flatten, next_help_heading = "Bounds")]
-        bounds: Option<Bounds>,
-        #[command(flatten)]
-        service: Option<Options>,
-        #[command(flatten, next_help_heading = "Limits")]
-        how: How,
-    },
-    /// Does the ensemble get to work once faults end, on every fair run, whatever has happened before?
-    #[command(after_help = help::LIVE)]
+    /// Check that the ensemble serves clients again after the faults end
+    #[command(alias = "converge", after_help = help::LIVE)]
     Live {
         #[command(flatten)]
         options: live::Options,
@@ -306,7 +288,6 @@ impl Cli {
                 Command::Run { how, .. }
                 | Command::Mutants { how, .. }
                 | Command::Bugs { how, .. }
-                | Command::Converge { how, .. }
                 | Command::Live { how, .. }
                 | Command::Compare { how, .. }
                 | Command::Exact { how, .. }
@@ -351,27 +332,6 @@ impl Cli {
                     false => console::write_stdout(format_args!("{}", list::text())),
                 }
                 Ok(true)
-            }
-            Some(Command::Converge {
-                model,
-                worst,
-                bounds,
-                service,
-                how,
-            }) => {
-                let limits = how.limits();
-                let conclusion =
-                    match select::to_converge(model.as_deref(), worst, bounds, service)? {
-                        Convergence::OfZab(runs) => {
-                            converge::run_all(&runs, worst, limits, &Coverage::new(&coverage::AXES))
-                        }
-                        Convergence::OfService(plan) => {
-                            let output = OutputOptions::default();
-                            run::run_all(plan, Engine::Check, limits, &output)?.conclusion
-                        }
-                    };
-                conclusion.print();
-                Ok(conclusion.is_passed())
             }
             Some(Command::Live { options, how }) => live::run(&options, how.limits()),
             Some(Command::Induct { options, pace }) => induct::run(&options, pace.limits()),

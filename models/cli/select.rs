@@ -3,10 +3,8 @@
 //! What it must never do: let an option pass that has no effect on the model that it stands beside.
 
 use super::{AllBounds, bounds};
-use crate::liveness::converge;
 use crate::mutants::cases;
 use crate::service;
-use crate::service::bounds::Options;
 use crate::unbounded;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
@@ -110,7 +108,7 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
             let (spec, bounds) = (find(name)?, bounds::not_of_service(bounds, options)?);
             Ok(runs_of(
                 spec,
-                bounds.map(|bounds| spec.sensible(bounds)).transpose()?,
+                bounds.map(|bounds| spec.validate(bounds)).transpose()?,
             ))
         }
     };
@@ -130,58 +128,13 @@ fn demanded(default: bool) -> Witnesses {
     }
 }
 
-/// What `check converge` is asked to explore.
-pub enum Convergence {
-    /// Does the ensemble converge from every state?
-    OfZab(Vec<(&'static Spec, Bounds)>),
-    /// Is every client served once the faults end?
-    OfService(Plan),
-}
-
-/// The models and bounds for `check converge`; `worst` if the longest way is to be printed.
-pub fn to_converge(
-    model: Option<&str>,
-    worst: bool,
-    bounds: Option<Bounds>,
-    options: Option<Options>,
-) -> Result<Convergence, String> {
-    if model != Some(service::NAME) {
-        let bounds = bounds::not_of_service(bounds, options)?;
-        return runs_to_converge(model, bounds).map(Convergence::OfZab);
-    }
-    if worst {
-        return Err("--worst is for the models of Zab: nobody counts rounds in service".to_owned());
-    }
-    let bounds = bounds::of_service(bounds, options)?;
-    Ok(Convergence::OfService(Plan {
+/// Returns the plan for `check live service`, with the given or the default bounds.
+pub fn service_liveness(bounds: Option<service::bounds::Bounds>) -> Plan {
+    Plan {
         runs: service_runs(bounds, service::converging),
         claims: Vec::new(),
         told: false,
         witnesses: demanded(bounds.is_none()),
-    }))
-}
-
-fn runs_to_converge(
-    model: Option<&str>,
-    bounds: Option<Bounds>,
-) -> Result<Vec<(&'static Spec, Bounds)>, String> {
-    match (model, bounds) {
-        (None, Some(_)) => Err(format!(
-            "bounds need a model: check converge MODEL ...; {}",
-            known_models()
-        )),
-        (Some(name), Some(bounds)) => {
-            let (spec, uses_por) = (find(name)?, bounds.por);
-            let bounds = spec.sensible(bounds)?;
-            match uses_por {
-                true => Err("--por leaves states out, and check converge asks from every state how long it takes".to_owned()),
-                false => Ok(vec![(spec, bounds)]),
-            }
-        }
-        (model, None) => {
-            model.map(find).transpose()?;
-            Ok(converge::runs(model))
-        }
     }
 }
 
@@ -268,7 +221,7 @@ pub fn to_explore(
 ) -> Result<Environment, String> {
     let spec = find(model)?;
     let Some(name) = mutant else {
-        let bounds = spec.sensible(bounds.unwrap_or(spec.bounds[0]))?;
+        let bounds = spec.validate(bounds.unwrap_or(spec.bounds[0]))?;
         return Ok(spec.unmodified(bounds));
     };
     let of_model: Vec<_> = cases::all().filter(|(_, t)| t.model == model).collect();
@@ -283,7 +236,7 @@ pub fn to_explore(
     // A mutant may need what makes no sense otherwise.
     let bounds = match of_model.iter().any(|(_, case)| case.bounds == bounds) {
         true => bounds,
-        false => spec.sensible(bounds)?,
+        false => spec.validate(bounds)?,
     };
     Ok(cases::environment(
         spec.setting,
@@ -299,11 +252,6 @@ pub fn find(name: &str) -> Result<&'static Spec, String> {
     if protocols::find(name).is_some() {
         return Err(format!(
             "{name} is not a model of Zab: check run, explore, exact, compare and spawn take it"
-        ));
-    }
-    if name == unbounded::NAME {
-        return Err(format!(
-            "{name} is no model of check converge: check run, explore and exact take it, and check live asks the same of it"
         ));
     }
     catalogue::find(name).ok_or_else(|| unknown("model", name, models()))

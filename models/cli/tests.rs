@@ -119,13 +119,7 @@ fn every_example_of_the_help_is_a_command_line() {
             Some(Command::Run { scope, .. } | Command::Exact { scope, .. }) => {
                 scope.plan().map(|_| ())
             }
-            Some(Command::Converge {
-                model,
-                worst,
-                bounds,
-                service,
-                ..
-            }) => select::to_converge(model.as_deref(), worst, bounds, service).map(|_| ()),
+            Some(Command::Live { options, .. }) => options.checks().map(|_| ()),
             Some(Command::Explore {
                 model,
                 mutant,
@@ -182,12 +176,12 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check explore paxos --claim nothing",
             "expected one of: paxos_duel",
         ),
-        ("check converge paxos", "not a model of Zab"),
-        ("check converge service --worst", "the models of Zab"),
-        ("check converge zab --por", "asks from every state"),
+        ("check live paxos", "not a model of Zab"),
+        ("check live service --worst", "the bounded Zab models"),
+        ("check live zab --por", "from every state"),
         ("check run ensemble --por", "for the model zab"),
         ("check run zab --por --link-failures 1", "--por goes with"),
-        ("check converge zab --scenario locks", "the model service"),
+        ("check live zab --scenario locks", "the model service"),
         ("check run ensembel", "did you mean ensemble?"),
         ("check mutants no_trunk", "did you mean no_trunc?"),
         ("check mutants zk962", "check bugs zk962"),
@@ -196,7 +190,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check bugs no_trunc", "check mutants no_trunc"),
         ("check muatnts", "'mutants'"),
         ("check bugs --svg x", "check bugs NAME"),
-        ("check converge zab --json", "unexpected argument"),
+        ("check live zab --json", "unexpected argument"),
         ("check run --writes 1", "bounds need a model"),
         ("check run zab --wipes 1", "--observers"),
         ("check run zab --disk-errors 1", "--pending-saves"),
@@ -208,7 +202,9 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check run unbounded --election --max-in-flight 1",
             "nothing else",
         ),
-        ("check converge unbounded", "check run, explore and exact"),
+        ("check live unbounded --crashes 1", "only --pending-saves"),
+        ("check live zab --mutant no_trunc", "the model unbounded"),
+        ("check live alone", "no default bounds"),
         (
             "check live --mutant nothing",
             "unknown mutant nothing; expected one of",
@@ -229,7 +225,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check run service --scenario nothing",
             "unknown scenario nothing; expected one of",
         ),
-        ("check converge nothing", "expected one of"),
+        ("check live nothing", "expected one of"),
         (
             "check mutants nothing",
             "unknown mutant nothing; expected one of",

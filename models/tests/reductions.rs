@@ -298,7 +298,7 @@ fn por_hides_no_mutant_or_bug() {
         ids.push(case.invariant);
         ids.sort_unstable();
         ids.dedup();
-        let Ok(bounds) = spec.sensible(case.bounds.with_por()) else {
+        let Ok(bounds) = spec.validate(case.bounds.with_por()) else {
             continue; // The reduction does not support these kinds of events.
         };
         let model = environment(spec.setting, bounds, case.variant, &ids, false);

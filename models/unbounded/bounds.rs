@@ -1,6 +1,6 @@
 //! Bounds of the unbounded model. They limit the contents of one state, not the length of a run.
 
-use crate::zab::bounds::{self as budgets, Reconfiguration, Weights};
+use crate::zab::bounds::{self as budgets, BoundsError, Reconfiguration, Weights};
 use crate::zab::state::Budget;
 use clap::Args;
 use std::fmt;
@@ -15,7 +15,7 @@ pub struct Options {
     pub epochs: Option<u8>,
     /// Maximum number of transactions in a history that some server does not have yet [default: 1,
     /// or 0 with --election]
-    #[arg(long = "max-in-flight", value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=40))]
     pub max_in_flight: Option<u8>,
     /// Interleave the steps of different epochs in every order, which needs far more states. Always
     /// enabled with observers or a reconfiguration
@@ -134,25 +134,18 @@ impl Bounds {
         self.observers == 0 && self.members.is_none() && !self.weights.has_zero()
     }
 
-    /// These bounds, if a search within them can end. An error that says what to change otherwise.
-    pub fn sensible(self) -> Result<Self, String> {
+    /// Returns these bounds if a search within them terminates.
+    pub fn validate(self) -> Result<Self, BoundsError> {
         let alone = Self {
             servers: self.servers,
             ..Self::ELECTION
         };
         if self.election && (self != alone || self.servers == 1) {
-            Err(
-                "--election explores the election alone: it goes with two or more --servers and nothing else"
-                    .to_owned(),
-            )
-        } else if self.epochs.is_none() && (!self.all_vote() || self.unreduced) {
-            let why = match self.unreduced {
-                true => "with --unreduced no datagram is ever dropped",
-                false => "a server without a vote may come back to any epoch",
-            };
-            Err(format!(
-                "{why}, so there is no end to the epochs that are alive: add --epochs 2"
-            ))
+            Err(BoundsError::ElectionBounds)
+        } else if self.epochs.is_none() && self.unreduced {
+            Err(BoundsError::UnreducedWithoutEpochLimit)
+        } else if self.epochs.is_none() && !self.all_vote() {
+            Err(BoundsError::NonVoterWithoutEpochLimit)
         } else {
             Ok(self)
         }

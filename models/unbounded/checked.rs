@@ -110,24 +110,38 @@ impl Checked for Unbounded {
         })
     }
 
+    /// States the result with its assumptions. Returns `None` if the result would be vacuous (one
+    /// server or no writes), or if the bounds limit the total number of epochs or writes.
     fn unbounded_claim(&self) -> Option<String> {
+        let bounds = self.bounds;
         let Bounds {
             servers,
             max_in_flight,
-            election,
             ..
-        } = self.bounds;
-        if election {
+        } = bounds;
+        if bounds.election {
             return Some(format!(
-                "elections are safe for any number of crashes, timeouts and rounds ({servers} servers)"
+                "the election is safe for any number of crashes, timeouts and rounds, assuming \
+                 {servers} voters, fixed membership and unchanging histories"
             ));
         }
-        (servers > 1 && self.pruned_steps.load(Relaxed) == 0).then(|| {
-            format!(
-                "replication is safe for any number of crashes, timeouts, elections, epochs and writes ({servers} servers, at most {max_in_flight} {} under way)",
-                if max_in_flight == 1 { "transaction" } else { "transactions" }
-            )
-        })
+        let is_vacuous = servers == 1 || max_in_flight == 0;
+        if is_vacuous || bounds.wipes || self.pruned_steps.load(Relaxed) > 0 {
+            return None;
+        }
+        let assumptions = [
+            (!bounds.pending_saves, "instant saves, "),
+            (bounds.members.is_none(), "fixed membership, "),
+            (!bounds.snapshots, "no snapshots, "),
+        ];
+        let applicable = assumptions.into_iter().filter(|(applies, _)| *applies);
+        let applicable: String = applicable.map(|(_, text)| text).collect();
+        let plural = if max_in_flight == 1 { "" } else { "s" };
+        Some(format!(
+            "Zab is safe for any number of crashes, timeouts, epochs and writes, assuming \
+             {servers} servers, at most {max_in_flight} transaction{plural} in flight, \
+             {applicable}no disk loss, no counter overflow, no epoch ids and an election oracle"
+        ))
     }
 
     fn coverage(&self) -> Option<&Coverage> {

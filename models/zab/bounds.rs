@@ -2,6 +2,7 @@
 
 use clap::Args;
 use std::fmt;
+use std::num::ParseIntError;
 use std::str::FromStr;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet, Weight};
@@ -36,7 +37,7 @@ pub struct Bounds {
     pub wipes: u8,
     /// Number of times that a leader loses contact with one learner. In the model `links`: number
     /// of times that a server detects a change in its set of reachable peers
-    #[arg(long = "link-failures", value_name = "N", default_value_t = 0, value_parser = budget())]
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub link_failures: u8,
     /// Number of snapshots. Each snapshot lets its server discard older transactions
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
@@ -47,7 +48,7 @@ pub struct Bounds {
     pub pending_saves: bool,
     /// Number of malformed votes that are in the network at the start, each addressed to a
     /// different server (at most half of --servers)
-    #[arg(long = "malformed-votes", value_name = "N", default_value_t = 0, value_parser = budget())]
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub malformed_votes: u8,
     /// Highest zxid counter in an epoch. A small value forces the leader to start new epochs
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
@@ -60,12 +61,66 @@ pub struct Bounds {
     #[arg(long, default_value_t = false)]
     pub unreduced: bool,
     /// Use partial-order reduction. Verdicts are unchanged; counterexamples may be longer
-    #[arg(long = "por", default_value_t = false)]
+    #[arg(long, default_value_t = false)]
     pub por: bool,
     /// Make one write a reconfiguration. With `1=2,3`, the first write makes servers 2 and 3 the
     /// voters. Servers that are not yet in the ensemble are added
     #[arg(long)]
     pub reconfigure: Option<Reconfiguration>,
+}
+
+/// The reason why bounds are invalid. Each message names the flag to change.
+#[derive(Debug, thiserror::Error)]
+pub enum BoundsError {
+    #[error("expected WRITE=IDS, for example `1=2,3`")]
+    ReconfigurationSyntax,
+    #[error("`{0}`: {1}")]
+    InvalidNumber(String, ParseIntError),
+    #[error("server id {0} is not in the range 1 to 6")]
+    InvalidServerId(u8),
+    #[error("expected at most six weights")]
+    TooManyWeights,
+    #[error("--weights must give at least one of the --servers a weight above 0")]
+    NoVoter,
+    #[error("--por is only for the model zab")]
+    PorModel,
+    #[error(
+        "--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, \
+         --pending-saves and --weights, and with no other bound"
+    )]
+    PorBounds,
+    #[error("--reconfigure must name a write from 1 to the value of --writes; raise --writes")]
+    ReconfigurationWrite,
+    #[error("--wipes applies only to servers that never vote; remove --reconfigure")]
+    WipesWithReconfiguration,
+    #[error("--wipes applies only to observers; add --observers 1")]
+    WipesWithoutObservers,
+    #[error("--disk-errors applies only to pending saves; add --pending-saves")]
+    DiskErrorsWithoutPendingSaves,
+    #[error("--malformed-votes can be at most {} with --servers {servers}", servers / 2)]
+    TooManyMalformedVotes { servers: u8 },
+    #[error(
+        "--election explores only the election; use it with two or more --servers and nothing else"
+    )]
+    ElectionBounds,
+    #[error(
+        "--unreduced keeps the messages of all past epochs, so the search cannot end; add --epochs 2"
+    )]
+    UnreducedWithoutEpochLimit,
+    #[error("a non-voter can return to any past epoch, so the search cannot end; add --epochs 2")]
+    NonVoterWithoutEpochLimit,
+}
+
+/// Lets commands, which report every error as a message, use `?`.
+impl From<BoundsError> for String {
+    fn from(error: BoundsError) -> Self {
+        error.to_string()
+    }
+}
+
+fn parse_number(text: &str) -> Result<u8, BoundsError> {
+    text.parse()
+        .map_err(|error| BoundsError::InvalidNumber(text.to_owned(), error))
 }
 
 /// A write that replaces the membership.
@@ -109,20 +164,21 @@ impl Reconfiguration {
 }
 
 impl FromStr for Reconfiguration {
-    type Err = String;
+    type Err = BoundsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (write, ids) = text.split_once('=').ok_or("write it as `1=2,3`")?;
-        let number = |text: &str| text.parse::<u8>().map_err(|e| format!("`{text}`: {e}"));
+    fn from_str(text: &str) -> Result<Self, BoundsError> {
+        let (write, ids) = text
+            .split_once('=')
+            .ok_or(BoundsError::ReconfigurationSyntax)?;
         let mut voters = 0;
         for id in ids.split(',') {
-            match number(id)? {
+            match parse_number(id)? {
                 id @ 1..=6 => voters |= 1 << id,
-                id => return Err(format!("{id} is not the id of a server, 1 to 6")),
+                id => return Err(BoundsError::InvalidServerId(id)),
             }
         }
         Ok(Self {
-            write: number(write)?,
+            write: parse_number(write)?,
             voters,
         })
     }
@@ -154,16 +210,15 @@ impl Weights {
 }
 
 impl FromStr for Weights {
-    type Err = String;
+    type Err = BoundsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, BoundsError> {
         let mut weights = Self::EQUAL;
         for (i, number) in text.split(',').enumerate() {
-            let index = weights.0.get_mut(i).ok_or("more than six numbers")?;
-            *index = number.parse().map_err(|e| format!("`{number}`: {e}"))?;
+            *weights.0.get_mut(i).ok_or(BoundsError::TooManyWeights)? = parse_number(number)?;
         }
         match weights.0 {
-            [0, 0, 0, 0, 0, 0] => Err("nobody has a weight".to_owned()),
+            [0, 0, 0, 0, 0, 0] => Err(BoundsError::NoVoter),
             _ => Ok(weights),
         }
     }
@@ -205,11 +260,9 @@ impl Bounds {
         membership.with_observers(observers)
     }
 
-    /// These bounds, if each of them can have an effect. An error that says what is missing
-    /// otherwise.
-    pub fn sensible(self) -> Result<Self, String> {
-        let malformed_votes = self.servers / 2;
-        // What these bounds have beside what eager steps are argued for.
+    /// Returns these bounds if they are consistent and each of them can have an effect.
+    pub fn validate(self) -> Result<Self, BoundsError> {
+        // The soundness argument for partial-order reduction covers only these bounds.
         let plain = Self {
             outages: self.outages,
             disk_errors: self.disk_errors,
@@ -219,25 +272,24 @@ impl Bounds {
             ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
         };
         if self.por && self != plain {
-            Err("--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, --pending-saves and --weights alone".to_owned())
+            Err(BoundsError::PorBounds)
         } else if self.membership().voters.is_empty() {
-            Err("--weights gives none of the --servers a vote".to_owned())
+            Err(BoundsError::NoVoter)
         } else if self
             .reconfigure
             .is_some_and(|r| !(1..=self.writes).contains(&r.write))
         {
-            Err("--reconfigure is about one of the writes: raise --writes".to_owned())
+            Err(BoundsError::ReconfigurationWrite)
         } else if self.reconfigure.is_some() && self.wipes > 0 {
-            Err("--wipes is about servers that never vote: leave out --reconfigure".to_owned())
+            Err(BoundsError::WipesWithReconfiguration)
         } else if self.wipes > 0 && self.observers == 0 {
-            Err("--wipes is about observers: add --observers 1".to_owned())
+            Err(BoundsError::WipesWithoutObservers)
         } else if self.disk_errors > 0 && !self.pending_saves {
-            Err("--disk-errors is about saves that are pending: add --pending-saves".to_owned())
-        } else if self.malformed_votes > malformed_votes {
-            let servers = self.servers;
-            Err(format!(
-                "--malformed-votes can be at most {malformed_votes} with --servers {servers}: one for each other server"
-            ))
+            Err(BoundsError::DiskErrorsWithoutPendingSaves)
+        } else if self.malformed_votes > self.servers / 2 {
+            Err(BoundsError::TooManyMalformedVotes {
+                servers: self.servers,
+            })
         } else {
             Ok(self)
         }

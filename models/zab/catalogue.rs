@@ -1,6 +1,6 @@
 //! The catalogue of Zab models, with the settings, invariants and recorded bounds of each.
 
-use super::bounds::{Bounds, Reconfiguration, Weights};
+use super::bounds::{Bounds, BoundsError, Reconfiguration, Weights};
 use super::features::{
     COUNTER, DISK_ERROR, LINK_FAILURE, OBSERVER, OUTAGE, PENDING, RECONFIG, SNAPSHOT,
 };
@@ -446,17 +446,17 @@ impl Spec {
         self.invariants.concat()
     }
 
-    /// These bounds, if each of them can have an effect in this model.
-    pub fn sensible(&self, bounds: Bounds) -> Result<Bounds, String> {
+    /// Returns `bounds` if each of them can have an effect in this model.
+    pub fn validate(&self, bounds: Bounds) -> Result<Bounds, BoundsError> {
         let wipes = match self.setting.disks {
             Disks::Intact => bounds.wipes,
             Disks::Replaced | Disks::UsedAlone => 0, // These models wipe voters, so they need no observer.
         };
         let is_zab = self.setting.name == ZAB.name;
         if bounds.por && !is_zab {
-            return Err("--por is for the model zab".to_owned());
+            return Err(BoundsError::PorModel);
         }
-        Bounds { wipes, ..bounds }.sensible()?;
+        Bounds { wipes, ..bounds }.validate()?;
         Ok(bounds)
     }
 

@@ -9,6 +9,7 @@ use super::{Unbounded, unmodified};
 use crate::zab::bounds as budgets;
 use crate::zab::model::{self as steps, Environment};
 use crate::zab::state::{Budget, Envelope, World, Writes};
+use explore::checked::Checked as _;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use search::intern::Interned;
@@ -382,4 +383,26 @@ fn unbounded_model_simulates_random_bounded_runs() {
         delivered += last.record.delivered.len();
     }
     assert!(epochs > 300 && delivered > 300, "{epochs}, {delivered}");
+}
+
+#[test]
+fn claim_names_its_assumptions_and_is_never_vacuous() {
+    let claim = |bounds| unmodified(bounds).unbounded_claim();
+    assert_eq!(claim(Bounds::new(3, 0)), None);
+    assert_eq!(claim(Bounds::new(1, 2)), None);
+    let plain = claim(Bounds::new(3, 2)).expect("a claim");
+    for assumption in [
+        "instant saves",
+        "fixed membership",
+        "no snapshots",
+        "no epoch ids",
+        "election oracle",
+    ] {
+        assert!(plain.contains(assumption), "{plain}");
+    }
+    let snapshots = Bounds {
+        snapshots: true,
+        ..Bounds::new(3, 2)
+    };
+    assert!(!claim(snapshots).expect("a claim").contains("no snapshots"));
 }

@@ -30,14 +30,18 @@ const STATES: &str = "150000";
 const UNBOUNDED_STATES: &str = "30000";
 
 /// What is explored, the largest first. One thread each: two of them would lose counts.
-const RUNS: [&[&str]; 7] = [
+const RUNS: [&[&str]; 11] = [
     &["run", "zab"],
     &["run", "unbounded"],
     &["run", "ensemble"],
     &["run", "election"],
     &["run", "replaced"],
     &["run", "alone"],
-    &["converge"],
+    &["live", "zab"],
+    &["live", "ensemble"],
+    &["live", "election"],
+    &["live", "replaced"],
+    &["live", "links"],
 ];
 
 /// Builds, explores and reads.
