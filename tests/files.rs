@@ -118,10 +118,10 @@ fn fsck_accepts_a_valid_directory_and_changes_nothing() {
     let before = list();
     let (code, out, _) = on("fsck", dir.path());
     assert_eq!(code, 0, "{out}");
-    assert!(out.contains("snapshot.100000003.gz: sound, 4 znodes, 1 sessions"));
-    assert!(out.contains("log.100000004: sound, 2 transactions, 0x100000004 to 0x100000005"));
-    assert!(out.contains("acceptedEpoch: sound, epoch 1"));
-    assert!(out.contains("a server starts here: history up to zxid 0x100000005"));
+    assert!(out.contains("snapshot.100000003.gz: valid, 4 znodes, 1 sessions"));
+    assert!(out.contains("log.100000004: valid, 2 transactions, 0x100000004 to 0x100000005"));
+    assert!(out.contains("acceptedEpoch: valid, epoch 1"));
+    assert!(out.contains("a server can start from this directory: history up to zxid 0x100000005"));
     assert_eq!(list(), before);
     // The path of the version-2 subdirectory is accepted too.
     assert_eq!(on("fsck", &dir.path().join("version-2")).1, out);
@@ -138,14 +138,14 @@ fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
     assert_eq!(code, 1, "{out}");
     let log = log.display();
     assert!(out.contains(&format!(
-        "{log}: DAMAGED at offset 16: the record is invalid"
+        "{log}: CORRUPT at offset 16: the record is invalid"
     )));
     assert!(out.contains(&format!("`truncate -s 16 {log}`")));
-    assert!(out.contains(&format!("{}: DAMAGED: ", snapshot.display())));
-    assert!(out.contains("currentEpoch: DAMAGED: "));
+    assert!(out.contains(&format!("{}: CORRUPT: ", snapshot.display())));
+    assert!(out.contains("currentEpoch: CORRUPT: "));
     assert!(out.contains("log.9.tmp: was left by an interrupted write"));
-    assert!(out.contains("A SERVER REFUSES TO START HERE: "));
-    assert_eq!(out.matches("to mend it: ").count(), 3);
+    assert!(out.contains("A SERVER CANNOT START FROM THIS DIRECTORY: "));
+    assert_eq!(out.matches("to repair: ").count(), 3);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     assert_eq!(code, 0, "{out}");
     assert!(out.contains("left by an interrupted write; the next startup drops it"));
     assert!(out.contains("history up to zxid 0x100000004"));
-    assert!(out.contains("a server runs on this directory"));
+    assert!(out.contains("a server is using this directory"));
 }
 
 #[test]

@@ -252,7 +252,7 @@ fn responses_come_in_request_order() {
         .flat_map(|i| {
             [
                 create(&format!("/{i}"), b"x"),
-                get(&format!("/{i}")),
+                get(format!("/{i}")),
                 get("/none"),
                 Request::Ping,
             ]

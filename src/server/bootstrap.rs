@@ -1,7 +1,10 @@
-//! What a server that starts with an empty directory takes itself for.
+//! Decides whether a server with an empty data directory is new or has lost its data.
 //!
-//! Spec: `spec/10-lineage.md`, "A disk that forgets"; ZooKeeper's `db.autocreate` and its file `initialize`. What it must never do: let a server
-//! whose disk may have forgotten something count as one that remembers, unless somebody says so.
+//! A server that has lost its data may have forgotten its promises, so it must not count toward a
+//! quorum until a leader has synchronized it. The operator controls the decision with ZooKeeper's
+//! `db.autocreate` key and `initialize` file.
+//!
+//! Spec: `spec/10-lineage.md`.
 
 use config::Config;
 use service::ZooKeeper;
@@ -9,53 +12,49 @@ use storage::{DataDir, StorageError, ZooKeeperCodec};
 use types::Epoch;
 use zab::DiskState;
 
-/// The file beside `version-2` by which an operator says that a server is new.
+/// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
 
-/// Decides whether the directory remembers all that this server has ever promised.
+/// Determines the disk state at startup, stores it, and removes the `initialize` file.
 ///
 /// # Errors
-/// If the disk fails.
+///
+/// Returns an error if the disk state cannot be written.
 pub fn resolve_disk_state(
     config: &Config,
     dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
 ) -> Result<(), StorageError> {
     let file = config.data_dir.join(INITIALIZE);
-    let told = file.exists();
+    let declared_new = file.exists();
     let disk_state = match dir.storage().disk_state {
         DiskState::Intact => DiskState::Intact,
-        // Whoever decides alone has nobody who could know better.
+        // A standalone server has no peers that could hold more data.
         DiskState::New | DiskState::Wiped if config.members.is_none() => DiskState::Intact,
-        DiskState::New | DiskState::Wiped if told => {
-            tracing::info!("{}: this server is new, and counts at once", file.display());
+        DiskState::New | DiskState::Wiped if declared_new => {
+            tracing::info!(file = %file.display(), "found initialize file; server counts toward quorum immediately");
             DiskState::Intact
         }
-        // It has been in an epoch, and is not empty any more.
+        // The server has already joined an epoch, so its directory is not empty.
         DiskState::New if dir.storage().current_epoch > Epoch(0) => DiskState::New,
         DiskState::New if !config.db_autocreate => {
             tracing::warn!(
-                "the directory {} is empty, and db.autocreate=false: this server counts in no quorum until a leader has brought it \
-                 up to date. If it is new, say so by an empty file {}",
-                config.data_dir.display(),
-                file.display()
+            data_dir = %config.data_dir.display(),
+            hint = format!("if this server is new, create the empty file {}", file.display()),
+            "data directory is empty and db.autocreate=false; server does not count toward quorum until it is synchronized"
             );
             DiskState::Wiped
         }
         DiskState::New => DiskState::New,
         DiskState::Wiped => {
             tracing::warn!(
-                "the directory of this server was empty when others had data: it counts in no quorum until a leader has brought it \
-                 up to date"
+                "data directory was wiped; server does not count toward quorum until it is synchronized"
             );
             DiskState::Wiped
         }
     };
     dir.set_disk_state(disk_state)?;
-    if told && let Err(error) = std::fs::remove_file(&file) {
-        tracing::warn!(
-            "{} cannot be removed: {error}; remove it, for it is not meant to last",
-            file.display()
-        );
+    if declared_new && let Err(error) = std::fs::remove_file(&file) {
+        tracing::warn!(file = %file.display(), %error, "cannot remove initialize file; remove it manually");
     }
     Ok(())
 }

@@ -1,45 +1,49 @@
-//! The clocks of a machine, as the actor is told of them.
+//! Converts the machine's clocks into the time that the actor sees.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". What it must never do: tell a time of day that is before one that it has
-//! told, or stand still.
+//! The actor's wall-clock time always advances, even if the machine's clock is set back.
+//!
+//! Spec: `spec/6-server.md`.
 
 use service::clock::Time;
 use std::time::{Duration, Instant};
 
-/// The time of day, and the time since the start.
+/// A source of wall-clock time and of the time since the server started.
 pub struct Clock {
     started: Instant,
-    looked: Instant,
-    /// The time of day that was told last, since the Unix epoch.
-    told: Duration,
+    last_read: Instant,
+    /// The last wall-clock time that was reported, since the Unix epoch.
+    reported: Duration,
 }
 
 impl Clock {
-    /// A clock of a server that starts now.
+    /// Creates the clock of a server that starts at `now`.
     pub fn start(now: Instant) -> Self {
         Self {
             started: now,
-            looked: now,
-            told: Duration::ZERO,
+            last_read: now,
+            reported: Duration::ZERO,
         }
     }
 
-    /// What to tell when the machine's clock says that so much time has passed since the Unix epoch.
+    /// Returns the time to report when the machine's wall clock shows `machine` since the Unix
+    /// epoch.
     pub fn read(&mut self, now: Instant, machine: Duration) -> Time {
-        self.told = time_of_day(self.told, now - self.looked, machine);
-        self.looked = now;
+        self.reported = time_of_day(self.reported, now - self.last_read, machine);
+        self.last_read = now;
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         Time {
-            stamp_ms: ms(self.told),
+            stamp_ms: ms(self.reported),
             elapsed_ms: ms(now - self.started),
         }
     }
 }
 
-/// The time of day to tell when `passed` has gone by since `told`. If the machine's clock was put back it is approached at half
-/// the speed of time, so that what happens later bears a later time.
-fn time_of_day(told: Duration, passed: Duration, machine: Duration) -> Duration {
-    machine.max(told + passed / 2)
+/// Returns the next wall-clock time to report, `elapsed` after the previous report.
+///
+/// If the machine's clock was set back, the reported time advances at half speed until that clock
+/// catches up. Later events therefore still get later timestamps.
+fn time_of_day(reported: Duration, elapsed: Duration, machine: Duration) -> Duration {
+    machine.max(reported + elapsed / 2)
 }
 
 #[cfg(test)]
@@ -49,19 +53,19 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn a_clock_that_is_put_back_is_approached_and_never_followed_back() {
+    fn reported_time_keeps_advancing_when_the_clock_is_set_back() {
         let noon = 12 * HOUR;
         assert_eq!(time_of_day(Duration::ZERO, Duration::ZERO, noon), noon);
-        // A jump forward, which is corrected at once.
+        // The clock jumps forward and is corrected immediately.
         let ahead = time_of_day(noon, Duration::ZERO, noon + HOUR);
         assert_eq!(ahead, noon + HOUR);
-        let (mut told, mut machine) = (ahead, noon);
+        let (mut reported, mut machine) = (ahead, noon);
         for minute in 1..=120 {
             machine += HOUR / 60;
-            let next = time_of_day(told, HOUR / 60, machine);
-            assert!(next > told, "it stands still in minute {minute}");
-            told = next;
+            let next = time_of_day(reported, HOUR / 60, machine);
+            assert!(next > reported, "time stood still in minute {minute}");
+            reported = next;
         }
-        assert_eq!(told, machine, "it is right again after twice the error");
+        assert_eq!(reported, machine, "the error is gone after twice its size");
     }
 }

@@ -37,8 +37,8 @@ pub fn errors(config: &Config) -> Vec<String> {
 pub fn warnings(config: &Config) -> Vec<String> {
     let servers = config.members.iter().flat_map(|members| members.servers());
     let one_port = servers.filter(|(_, address)| {
-        let mut places = address.addresses.iter();
-        places.any(|place| place.peer.port == place.election_port)
+        let mut addresses = address.addresses.iter();
+        addresses.any(|place| place.peer.port == place.election_port)
     });
     one_port
         .map(|(id, address)| {

@@ -1,11 +1,14 @@
-//! The event loop without the machine around it: what a server does with each event, and at the end of each turn.
+//! The event loop: how a server handles each event, and what it does at the end of each iteration.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". Sockets, disks, clocks and clients are [`Io`]: those of a real machine are in
-//! `runtime.rs`, those of a simulated one in `simulation/`. What this must never do: wait, look at a clock of its own, or let anything leave
-//! before the journal has what brought it about.
+//! The loop reaches sockets, disks, clocks and clients through the [`Io`] trait. [`crate::runtime`]
+//! implements the trait for a real machine, and `tests/simulation` for a simulated one. The loop
+//! never blocks and never reads a clock directly. It writes each input to the journal before any
+//! effect of that input leaves the process.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::journal::Journal;
-use crate::state_log::Announcer;
+use crate::state_log::StateLogger;
 use crate::timers::Timers;
 use members::PeerAddress;
 use peer::edge::{Arrival, Edge};
@@ -31,44 +34,46 @@ use types::{ServerId, Zxid};
 use zab::{Snapshot, StepOutcome, Storage};
 use znode::Tree;
 
-/// What a server has around it.
+/// The interface between the event loop and the machine that it runs on.
 pub trait Io {
-    /// The present moment, by which timers fire and datagrams are paced.
+    /// Returns the monotonic time that drives timers and paces datagrams.
     fn now(&self) -> Instant;
-    /// What the clocks say to the actor.
+    /// Returns the clock readings to pass to the actor.
     fn read_clocks(&mut self) -> Time;
-    /// The time since the Unix epoch, for the journal.
+    /// Returns the time since the Unix epoch, for journal records.
     fn time_of_day(&self) -> Duration;
-    /// Sends a datagram to another server.
+    /// Sends a datagram to another server, or buffers it until [`Self::flush`].
     fn send(&mut self, to: SocketAddr, datagram: &[u8]);
-    /// Sends those that were held back to leave together.
+    /// Sends the buffered datagrams.
     fn flush(&mut self) {}
-    /// From now on says this to the others with each beat, also while a turn takes long.
+    /// Sets the link heartbeat that is repeated to the peers while a long iteration blocks the
+    /// loop.
     fn set_keepalive(&mut self, hello: Greeting);
-    /// These servers hear this one, and it hears them.
+    /// Reports the peers whose links work in both directions.
     fn set_reachable_peers(&mut self, peers: ServerSet);
-    /// Tells a client something.
+    /// Sends a response or a notification to a client.
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput);
-    /// Has the saves of a turn written after those before them. When they are durable, the actor is to be told by [`Input::Saved`].
+    /// Queues the saves of one iteration behind all earlier saves. When saves become durable, the
+    /// implementation must call [`EventLoop::on_saved`].
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
-    /// From now on these are the servers to speak with.
+    /// Sets the servers to communicate with, after a change of membership.
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
-    /// The actor says how it has reacted to an input. The log is told of that anyway.
-    fn on_reaction(&mut self, _: StepOutcome) {}
-    /// The actor says something to another server. Nothing has to be done for that.
+    /// Observes the outcome of a protocol step, for metrics.
+    fn on_step_outcome(&mut self, _: StepOutcome) {}
+    /// Observes a message that the actor sends to a peer, for metrics.
     fn on_peer_message_sent(&mut self, _: ServerId, _: &PeerMsg) {}
-    /// A turn ends in this state.
+    /// Observes the actor's state at the end of an iteration.
     fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 }
 
-/// The timer by which the actor repeats itself.
+/// The timer on which the actor repeats its latest messages.
 const HEARTBEAT: Timer = Timer::Zab(zab::Timer::Heartbeat);
 
-/// After so long without a new word a server repeats its last ones.
-const SILENCE: Duration = Duration::from_millis(10);
+/// How soon the heartbeat follows the last broadcast message of a burst.
+const EARLY_HEARTBEAT_DELAY: Duration = Duration::from_millis(10);
 
-/// Whether a message is about transactions, and no answer to a repetition.
-fn is_work(message: &PeerMsg) -> bool {
+/// Returns whether a message belongs to the broadcast phase.
+fn is_broadcast(message: &PeerMsg) -> bool {
     use zab::Message::{Ack, Commit, Inform, Propose};
     matches!(
         message,
@@ -78,34 +83,39 @@ fn is_work(message: &PeerMsg) -> bool {
 
 /// The event loop of one server.
 pub struct EventLoop<S> {
+    /// The machine that the server runs on.
     pub io: S,
+    /// The peer link layer, which carries messages between the actor and the other servers.
     pub edge: Edge,
     me: ServerId,
     replica: Replica,
-    /// `None` only within a step.
+    /// The actor's state. It is `None` only before and during a step.
     state: Option<State>,
     journal: Option<Journal>,
-    /// The saves of this turn: the log writer gets them together, when the journal has what brought them about.
-    held: Vec<Save<ZooKeeper>>,
+    /// The saves of this iteration. They go to the log writer together, after the journal has
+    /// recorded the inputs that caused them.
+    pending_saves: Vec<Save<ZooKeeper>>,
     saves: Saves,
     timers: Timers<Timer>,
     resend: Resend,
-    /// When the actor wants to repeat itself, and whether it has said something since the last turn.
+    /// The latest time at which the actor wants its heartbeat timer to fire.
     heartbeat: Instant,
-    has_spoken: bool,
-    /// What the actor was told of the clocks last.
+    /// Whether the actor has sent a new broadcast message in this iteration.
+    sent_broadcast: bool,
+    /// The clock readings that the actor received last.
     time: Time,
-    /// When the next hello is due.
+    /// The time at which the next link heartbeat is due.
     beat: Option<Instant>,
-    announcer: Announcer,
+    state_logger: StateLogger,
     silence: Silence,
-    /// The members of the ensemble, and the part of the history that they were found in.
+    /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
-    found_in: Option<(Zxid, Zxid)>,
+    /// The zxids of the snapshot and of the last reconfiguration from which `servers` was computed.
+    members_version: Option<(Zxid, Zxid)>,
 }
 
 impl<S: Io> EventLoop<S> {
-    /// Starts a server with what was recovered. The moments of its timers follow from `seed`.
+    /// Starts a server from its recovered storage. `seed` determines the jitter of its timers.
     pub fn start(
         replica: Replica,
         journal: Option<Journal>,
@@ -117,74 +127,73 @@ impl<S: Io> EventLoop<S> {
         let me = replica.config().sid;
         let mut server = Self {
             heartbeat: io.now(),
-            has_spoken: false,
+            sent_broadcast: false,
             io,
             edge: Edge::new(transport),
             me,
             replica,
             state: None,
             journal,
-            held: Vec::new(),
+            pending_saves: Vec::new(),
             saves: Saves::default(),
             timers: Timers::new(seed),
             resend: Resend::default(),
             time: Time::default(),
             beat: None,
-            announcer: Announcer::new(me),
+            state_logger: StateLogger::new(me),
             silence: Silence::default(),
             servers: BTreeMap::new(),
-            found_in: None,
+            members_version: None,
         };
         server.step(Input::Start(Box::new(storage)));
         server.update_clock();
         server
     }
 
-    /// The storage has found out what the history comes to with which the server has started: that need not be done again.
+    /// Passes on the state at the end of the history, if recovery has already computed it. The
+    /// actor then does not replay the history again.
     pub fn set_recovered_state(&mut self, end: Option<Snapshot<Tree>>) {
         if let (Some(state), Some(end)) = (&mut self.state, end) {
             state.set_recovered_state(end);
         }
     }
 
-    /// The state of the actor.
+    /// Returns the state of the actor.
     pub fn state(&self) -> &State {
-        self.state
-            .as_ref()
-            .expect("the state is back after each step")
+        self.state.as_ref().expect("every step restores the state")
     }
 
-    /// The actor.
+    /// Returns the actor.
     pub fn replica(&self) -> &Replica {
         &self.replica
     }
 
-    /// The members of the ensemble, with their addresses.
+    /// Returns the members of the ensemble and their addresses.
     pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
         &self.servers
     }
 
-    /// Gives the actor an input, and carries out what it wants.
+    /// Passes one input to the actor and carries out the resulting commands.
     pub fn step(&mut self, input: Input) {
         let (journal, io) = (self.journal.as_mut(), &self.io);
         let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
         let mut out = Out::new();
-        let repeats = matches!(
+        let is_repeat = matches!(
             input,
             Input::Timeout(Timer::Zab(zab::Timer::Heartbeat) | Timer::Retransmit)
         );
-        let sentence = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
+        let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
         input.run(&self.replica, &mut self.state, &mut out);
         if let (Some(journal), Some(record)) = (&mut self.journal, record) {
             journal.end(record, &out);
         }
-        self.carry_out(out, repeats, &sentence.unwrap_or_default());
-        if let Some(state) = self.state.as_ref().filter(|_| repeats) {
+        self.execute(out, is_repeat, &description.unwrap_or_default());
+        if let Some(state) = self.state.as_ref().filter(|_| is_repeat) {
             self.edge.on_repeated(state.zab());
         }
     }
 
-    /// Tells the actor what the clocks say, if they say something new.
+    /// Passes the clock readings to the actor if they have changed.
     pub fn update_clock(&mut self) {
         let time = self.io.read_clocks();
         if self.time != time {
@@ -193,40 +202,43 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    /// So many saves are durable. What that commits is committed now, not when this server was last told the time.
+    /// Reports that the oldest `count` saves are durable.
+    ///
+    /// Updates the clock first, so that the resulting commits see the current time.
     pub fn on_saved(&mut self, count: usize) {
         self.update_clock();
         self.step(Input::Saved(count));
     }
 
-    /// Nothing here waits for a save: the actor itself withholds what must.
-    fn carry_out(&mut self, out: Out<Replica>, repeats: bool, input: &str) {
-        // A read needs no look at the clock.
-        let mut looked = None;
-        let mut now = |io: &S| *looked.get_or_insert_with(|| io.now());
+    /// Carries out the actor's commands. No command waits for a save, because the actor itself
+    /// holds back the messages that depend on one.
+    fn execute(&mut self, out: Out<Replica>, is_repeat: bool, input: &str) {
+        // Read the clock lazily. A client's read request does not need it.
+        let mut cached_now = None;
+        let mut now = |io: &S| *cached_now.get_or_insert_with(|| io.now());
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
-                    self.send_to_peer(now(&self.io), to, &message, repeats);
+                    self.send_to_peer(now(&self.io), to, &message, is_repeat);
                 }
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         self.io.send_to_client(connection, output);
                     }
                 }
-                Command::Send(_, Msg::Warning(words)) => tracing::warn!("{words}"),
-                Command::Send(_, Msg::Reaction(reaction)) => {
-                    self.io.on_reaction(reaction);
-                    self.announcer.on_reaction(reaction, input);
+                Command::Send(_, Msg::Warning(warning)) => tracing::warn!("{warning}"),
+                Command::Send(_, Msg::Reaction(outcome)) => {
+                    self.io.on_step_outcome(outcome);
+                    self.state_logger.on_step_outcome(outcome, input);
                 }
                 Command::Send(
                     _,
                     Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_),
-                ) => {} // Inputs: the actor says none.
+                ) => {} // These are inputs. The actor never sends them.
                 Command::SetTimer(timer, range) => self.set_timer(now(&self.io), timer, range),
                 Command::CancelTimer(timer) => self.timers.cancel(&timer),
-                Command::Save(storage) => self.held.push(self.saves.next(storage)),
-                Command::ChooseRandom(..) => {} // The actor makes no choices.
+                Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
+                Command::ChooseRandom(..) => {} // The actor makes no random choices.
             }
         }
     }
@@ -246,25 +258,30 @@ impl<S: Io> EventLoop<S> {
         self.timers.set(now, timer, range);
     }
 
-    /// A datagram that is lost is missed when the next one comes. If the last one is lost, that is the heartbeat: so it comes early when the
-    /// server has fallen silent.
-    fn hasten_heartbeat(&mut self) {
-        if std::mem::take(&mut self.has_spoken) {
+    /// Moves the heartbeat forward after a burst of broadcast messages.
+    ///
+    /// A receiver detects a lost datagram when the next one arrives. If the last datagram of a
+    /// burst is lost, only the heartbeat reveals the loss.
+    fn advance_heartbeat(&mut self) {
+        if std::mem::take(&mut self.sent_broadcast) {
             let now = self.io.now();
-            let wait = self.heartbeat.saturating_duration_since(now).min(SILENCE);
+            let wait = self
+                .heartbeat
+                .saturating_duration_since(now)
+                .min(EARLY_HEARTBEAT_DELAY);
             self.timers.set(now, HEARTBEAT, wait..wait);
         }
     }
 
-    fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg, repeats: bool) {
+    fn send_to_peer(&mut self, now: Instant, to: Id, message: &PeerMsg, is_repeat: bool) {
         if let (Some(peer), Some(state)) = (ServerId::from_actor(to), &self.state) {
-            self.has_spoken |= !repeats && is_work(message);
+            self.sent_broadcast |= !is_repeat && is_broadcast(message);
             self.io.on_peer_message_sent(peer, message);
-            self.edge.send(now, state.zab(), peer, message, repeats);
+            self.edge.send(now, state.zab(), peer, message, is_repeat);
         }
     }
 
-    /// Another thread has encoded a message.
+    /// Sends a large message that another thread has finished encoding.
     pub fn on_encoded(&mut self, encoded: Encoded) {
         if let Some(state) = &self.state {
             let now = self.io.now();
@@ -272,28 +289,29 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    /// Takes what has come of the other servers: call it when datagrams were given to the edge.
+    /// Passes the received peer messages to the actor. Call this after giving datagrams to the peer
+    /// link layer.
     pub fn process_peer_messages(&mut self) {
         let now = self.io.now();
-        let mut told = false;
+        let mut clock_updated = false;
         while let Some(state) = &self.state
             && let Some(arrival) = self.edge.next_arrival(now, self.replica.zab(), state.zab())
         {
-            if !std::mem::replace(&mut told, true) {
+            if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
             }
             match arrival {
                 Arrival::Message(peer, message) => {
-                    let is_answer = matches!(message, PeerMsg::Accepted { .. });
+                    let is_accepted = matches!(message, PeerMsg::Accepted { .. });
                     self.step(Input::Peer(peer, message));
-                    if is_answer && self.resend.on_answer(now, self.unaccepted()) {
+                    if is_accepted && self.resend.on_answer(now, self.unaccepted()) {
                         self.timers.cancel(&Timer::Retransmit);
                         self.step(Input::Timeout(Timer::Retransmit));
                     }
                 }
-                Arrival::Left(peer) => self.on_gone(peer, "it does not lead any more"),
+                Arrival::Left(peer) => self.on_gone(peer, "the leader stepped down"),
                 Arrival::Alone => {
-                    tracing::info!("too few servers follow this one: it looks for a leader again");
+                    tracing::info!("leader lost its quorum; starting an election");
                     self.expire(zab::Timer::Establish);
                 }
                 Arrival::Links(links) => self.step(Input::Links(links)),
@@ -301,29 +319,30 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    /// What the leader is not known to have of this server's clients.
+    /// Returns the range of forwarded client requests that the leader has not acknowledged yet.
     fn unaccepted(&self) -> Option<Unaccepted> {
-        let under_way = self.state().service().forwarded_in_flight();
-        under_way.map(|(stream, first, end)| Unaccepted { stream, first, end })
+        let in_flight = self.state().service().forwarded_in_flight();
+        in_flight.map(|(stream, first, end)| Unaccepted { stream, first, end })
     }
 
-    /// There is no reason to wait any longer for a word of a peer. A timer may fire at any time, so this is only a faster way to
-    /// what would come anyway.
-    pub fn on_gone(&mut self, peer: ServerId, why: &str) {
+    /// Fires the timeout of a peer early, because the peer is known to be gone.
+    ///
+    /// This is safe because the protocol allows a timer to fire at any time.
+    pub fn on_gone(&mut self, peer: ServerId, reason: &str) {
         let timer = zab::Timer::Peer(peer);
         if self.timers.is_set(&Timer::Zab(timer)) {
-            tracing::info!("server {peer} is gone: {why}");
+            tracing::info!(peer = peer.0, reason, "lost peer");
             self.expire(timer);
         }
     }
 
-    /// Makes a timer fire before its time.
+    /// Fires a timer before its deadline.
     fn expire(&mut self, timer: zab::Timer) {
         self.timers.cancel(&Timer::Zab(timer));
         self.step(Input::Timeout(Timer::Zab(timer)));
     }
 
-    /// The moment has come that [`Self::deadline`] has told.
+    /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
     pub fn on_timers(&mut self) {
         let now = self.io.now();
         while let Some(timer) = self.timers.take_due(now) {
@@ -331,7 +350,7 @@ impl<S: Io> EventLoop<S> {
                 self.update_clock();
             }
             if timer == Timer::Zab(zab::Timer::Establish)
-                && let Some(until) = self.is_waited_for(now)
+                && let Some(until) = self.init_limit_extension(now)
             {
                 self.timers.set(now, timer, until - now..until - now);
                 continue;
@@ -346,23 +365,22 @@ impl<S: Io> EventLoop<S> {
         self.process_peer_messages();
     }
 
-    /// Until when initLimit is put off, because somebody gets on.
-    fn is_waited_for(&self, now: Instant) -> Option<Instant> {
+    /// Returns a later deadline for `initLimit` if a state transfer is making progress, or if a
+    /// sole voter is waiting for its disk.
+    fn init_limit_extension(&self, now: Instant) -> Option<Instant> {
         let (zab, state) = (self.replica.zab(), self.state().zab());
         let until = self.edge.waits_until(now, zab, state)?;
-        tracing::info!(
-            "initLimit has passed, but the network or the disk is still busy with what is needed first: this server waits for that"
-        );
+        tracing::info!("extending initLimit: a state transfer or disk write is still in progress");
         Some(until)
     }
 
-    /// Ends a turn: what it has brought about is written and sent.
+    /// Ends an iteration: writes the journal, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
-        self.hasten_heartbeat();
+        self.advance_heartbeat();
         if let Some(journal) = &mut self.journal {
             journal.flush();
         }
-        self.follow_members();
+        self.update_peers();
         if let Some(state) = &self.state {
             let (io, zab) = (&mut self.io, self.replica.zab());
             let now = io.now();
@@ -371,18 +389,19 @@ impl<S: Io> EventLoop<S> {
             });
         }
         self.io.flush();
-        // After the datagrams: the log writer may take this processor, and the others have the longer way.
-        if !self.held.is_empty() {
-            self.io.save(self.held.split_off(0));
+        // Queue the saves after sending. The log writer may take over this CPU, and the peers need
+        // longer because they must both receive and save.
+        if !self.pending_saves.is_empty() {
+            self.io.save(self.pending_saves.split_off(0));
         }
         self.on_beat();
         if let Some(state) = &self.state {
-            self.announcer.announce(state);
+            self.state_logger.log_changes(state);
             self.io.on_iteration_end(&self.replica, state);
         }
     }
 
-    /// When [`Self::on_timers`] is to be called, if nothing happens before.
+    /// Returns the time at which to call [`Self::on_timers`], unless another event occurs first.
     pub fn deadline(&self) -> Instant {
         let now = self.io.now();
         let edge = self.edge.deadline(now, self.state().zab());
@@ -391,7 +410,7 @@ impl<S: Io> EventLoop<S> {
         deadlines.into_iter().flatten().min().unwrap_or(idle)
     }
 
-    /// What the loop does with each beat, beside saying hello.
+    /// Does the periodic work that accompanies each link heartbeat.
     fn on_beat(&mut self) {
         let transport = &self.edge.transport;
         if std::mem::replace(&mut self.beat, transport.next_beat()) == transport.next_beat() {
@@ -407,44 +426,43 @@ impl<S: Io> EventLoop<S> {
         self.io.set_keepalive(hello);
     }
 
-    /// Says that this server stops: the others need not wait until they miss it.
+    /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     pub fn send_shutdown_notice(&mut self) {
         self.io.set_keepalive(Greeting::default());
-        let goodbye = Hello {
+        let notice = Hello {
             hears: ServerSet::EMPTY,
             stops: true,
             ..self.edge.transport.links.hello()
         };
-        let goodbye = self.edge.transport.greeting(goodbye);
-        goodbye.say(|to, datagram| self.io.send(to, datagram));
+        let notice = self.edge.transport.greeting(notice);
+        notice.say(|to, datagram| self.io.send(to, datagram));
         self.io.flush();
     }
 
-    /// Speaks with those who are members by now, or are proposed to be.
-    fn follow_members(&mut self) {
+    /// Updates the set of peers to the current and the proposed members.
+    fn update_peers(&mut self) {
         let history = &self.state().zab().storage().history;
         let last_change = history
             .changes()
             .last()
             .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let found_in = Some((history.snapshot().zxid, last_change));
-        if self.found_in == found_in {
+        let members_version = Some((history.snapshot().zxid, last_change));
+        if self.members_version == members_version {
             return;
         }
-        let is_first = self.found_in.is_none();
-        self.found_in = found_in;
+        let is_first = self.members_version.is_none();
+        self.members_version = members_version;
         let servers = self.replica.servers(self.state());
         if servers == self.servers {
             return;
         }
         let configured = self.replica.config().members.as_ref();
         if !is_first || configured.is_some_and(|members| *members.servers() != servers) {
-            let listed: Vec<String> = servers
+            let members: Vec<String> = servers
                 .iter()
                 .map(|(id, server)| format!("server.{id}={server}"))
                 .collect();
-            let listed = listed.join(", ");
-            tracing::info!("speaking with these servers from now on: {listed}");
+            tracing::info!(members = members.join(", "), "peer addresses changed");
         }
         self.io.set_peers(self.me, &servers);
         let transport = &mut self.edge.transport;

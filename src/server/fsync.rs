@@ -1,35 +1,34 @@
-//! How long the disk takes to make saves durable.
+//! Measures how long the disk takes to make saves durable, and decides when to warn about it.
 //!
-//! Spec: `spec/6-server.md`, "What the log says". What it must never do: blame the disk for the time in which it had nothing to do, or fill
-//! the log of a server whose disk is slow.
+//! Spec: `spec/6-server.md`.
 
 use metrics::Distribution;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// How long one warning stands for its like.
-const PERIOD: Duration = Duration::from_secs(10);
+/// The minimum time between two warnings, so that a slow disk does not flood the log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The saves that are on their way to the disk.
+/// Tracks the saves that are not durable yet, and the latency of the completed ones.
 #[derive(Debug)]
-pub struct Flushes {
-    /// When each was handed over.
+pub struct FsyncMonitor {
+    /// The time at which each pending save was queued.
     pending: VecDeque<Instant>,
-    /// When the last ones were durable: before that the disk had no time for those after them.
-    free_since: Option<Instant>,
-    /// What takes longer is worth a warning (`fsync.warningthresholdms`).
+    /// The time at which the previous flush completed. The next flush cannot have started earlier.
+    last_completed: Option<Instant>,
+    /// The duration above which a flush is slow (`fsync.warningthresholdms`).
     threshold: Duration,
     warned: Option<Instant>,
     times: Distribution,
-    /// How many took longer than that.
+    /// The number of slow flushes.
     slow: u64,
 }
 
-impl Flushes {
+impl FsyncMonitor {
     pub fn new(threshold: Duration) -> Self {
         Self {
             pending: VecDeque::new(),
-            free_since: None,
+            last_completed: None,
             threshold,
             warned: None,
             times: Distribution::default(),
@@ -37,40 +36,41 @@ impl Flushes {
         }
     }
 
-    /// A save is handed to the thread that writes it.
+    /// Records that a save was queued for the log writer.
     pub fn on_save(&mut self, now: Instant) {
         self.pending.push_back(now);
     }
 
-    /// That many of the oldest saves became durable at `now`. Returns how long that took, if a warning is due.
+    /// Records that the oldest `count` saves became durable at `now`. Returns the duration of the
+    /// flush if a warning is due.
     pub fn on_saved(&mut self, now: Instant, count: usize) -> Option<Duration> {
         let first = self.pending.drain(..count.min(self.pending.len())).next()?;
-        let begun = self.free_since.map_or(first, |free| free.max(first));
-        self.free_since = Some(now);
-        let took = now.saturating_duration_since(begun);
-        self.times.add(took.as_millis() as u64);
-        self.slow += u64::from(took > self.threshold);
-        let is_told = self
+        let started = self.last_completed.map_or(first, |free| free.max(first));
+        self.last_completed = Some(now);
+        let elapsed = now.saturating_duration_since(started);
+        self.times.add(elapsed.as_millis() as u64);
+        self.slow += u64::from(elapsed > self.threshold);
+        let warned_recently = self
             .warned
-            .is_some_and(|at| now.duration_since(at) < PERIOD);
-        if took <= self.threshold || is_told {
+            .is_some_and(|at| now.duration_since(at) < WARNING_INTERVAL);
+        if elapsed <= self.threshold || warned_recently {
             return None;
         }
         self.warned = Some(now);
-        Some(took)
+        Some(elapsed)
     }
 
-    /// What there was so far.
+    /// Returns the durations of all flushes, in milliseconds.
     pub fn times(&self) -> &Distribution {
         &self.times
     }
 
-    /// How many flushes were slower than is worth a warning.
+    /// Returns the number of flushes that exceeded the threshold.
     pub fn slow(&self) -> u64 {
         self.slow
     }
 
-    /// How many saves are not durable yet.
+    /// Returns the number of saves that are not durable yet.
     pub fn pending(&self) -> usize {
         self.pending.len()
     }
@@ -82,14 +82,14 @@ mod tests {
     use metrics::Aggregate;
 
     #[test]
-    fn a_slow_flush_is_told_once_in_a_while_and_waiting_for_another_one_is_not_blamed_on_it() {
+    fn warnings_are_rate_limited_and_queueing_time_is_not_counted() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let mut flushes = Flushes::new(Duration::from_secs(1));
+        let mut flushes = FsyncMonitor::new(Duration::from_secs(1));
         flushes.on_save(at(0));
         flushes.on_save(at(10));
         assert_eq!(flushes.on_saved(at(900), 1), None);
-        // The second one was begun when the first was done.
+        // The second flush started when the first one completed.
         assert_eq!(flushes.on_saved(at(1800), 1), None);
         flushes.on_save(at(5000));
         assert_eq!(flushes.on_saved(at(8000), 1), Some(Duration::from_secs(3)));

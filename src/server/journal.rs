@@ -1,12 +1,13 @@
-//! Writing the journal of the actor's inputs.
+//! Writes the journal of the actor's inputs, which `check replay` reads.
 //!
-//! Spec: `spec/6-server.md`, "Journal". What it must never do: stop the server. A journal that cannot be
-//! written ends with a word in the log, and the server goes on without.
+//! Records are buffered in memory and written with one system call at the end of each iteration of
+//! the event loop. That write precedes every save, datagram and response that the iteration caused.
+//! The journal therefore contains every step whose effects were visible, even after SIGKILL. The
+//! journal is not synced to disk, so a power loss may remove its end.
 //!
-//! Records gather in memory and are handed to the operating system at the end of each turn of the event
-//! loop, in one write, before anything leaves that the turn has brought about: a save for the log writer, a
-//! datagram, an answer. So whatever the world knows of a step, the journal holds that step, even after
-//! SIGKILL. Nothing is flushed to the disk: when the machine itself fails, the end may be missing.
+//! A write error ends the journal with a log message. It does not stop the server.
+//!
+//! Spec: `spec/6-server.md`.
 
 use journal::{ChainDigests, Header, OpenRecord, begin_record, end_record, push_start};
 use service::Input;
@@ -18,22 +19,26 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Room that is given back to the system when a turn has needed more, in bytes.
-const ROOM: usize = 1 << 20;
+/// The capacity that the buffer keeps between iterations.
+const RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
-/// The journal of one life of a server: one file.
+/// The journal file of one run of a server process.
 pub struct Journal {
     path: PathBuf,
-    /// `None` after it could not be written.
+    /// The open file, or `None` after a write error.
     file: Option<File>,
-    /// Records that are not written yet.
-    gathered: Vec<u8>,
+    /// The records that have not been written yet.
+    buffer: Vec<u8>,
     digests: ChainDigests,
     scratch: Vec<u8>,
 }
 
 impl Journal {
-    /// Begins a new file in `dir`, after those that are there.
+    /// Creates a journal file in `dir`, numbered after the existing ones.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the directory or the file cannot be created.
     pub fn create(dir: &Path, replica: &Replica) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         let mut last = 0;
@@ -46,47 +51,47 @@ impl Journal {
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
-            // It holds what clients write, the passwords of their sessions, the secret of the ensemble, and the hashes of users'
-            // passwords, as ACLs have them; not these passwords themselves.
+            // The journal contains client data, session passwords, the ensemble's secret, and the
+            // password hashes in ACLs. It does not contain the users' passwords.
             .mode(0o600)
             .open(&path)?;
-        let mut gathered = Vec::new();
-        push_start(&mut gathered, &Header::of(replica));
+        let mut buffer = Vec::new();
+        push_start(&mut buffer, &Header::of(replica));
         Ok(Self {
             path,
             file: Some(file),
-            gathered,
+            buffer,
             digests: ChainDigests::default(),
             scratch: Vec::new(),
         })
     }
 
-    /// Where it is written.
+    /// Returns the path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Begins the record of an input that the actor is about to be given, so long after the Unix epoch.
+    /// Starts the record of an input that the actor receives at `since_epoch` after the Unix epoch.
     pub fn begin(&mut self, since_epoch: Duration, input: &Input) -> OpenRecord {
-        begin_record(&mut self.gathered, since_epoch.as_nanos() as u64, input)
+        begin_record(&mut self.buffer, since_epoch.as_nanos() as u64, input)
     }
 
-    /// Ends the record with what the actor did.
+    /// Completes a record with the actor's output.
     pub fn end(&mut self, record: OpenRecord, out: &Out<Replica>) {
         let (before, scratch) = (self.digests, &mut self.scratch);
-        self.digests = end_record(&mut self.gathered, record, before, out, scratch);
+        self.digests = end_record(&mut self.buffer, record, before, out, scratch);
     }
 
-    /// Hands what was gathered to the operating system.
+    /// Writes the buffered records to the file, without syncing it.
     pub fn flush(&mut self) {
         if let Some(file) = &mut self.file
-            && let Err(error) = file.write_all(&self.gathered)
+            && let Err(error) = file.write_all(&self.buffer)
         {
             let path = self.path.display();
-            tracing::error!("{path} cannot be written and ends here: {error}; the server goes on");
+            tracing::error!(%path, %error, "cannot write journal; continuing without it");
             self.file = None;
         }
-        self.gathered.clear();
-        self.gathered.shrink_to(ROOM);
+        self.buffer.clear();
+        self.buffer.shrink_to(RETAINED_BUFFER_BYTES);
     }
 }

@@ -1,4 +1,12 @@
-//! The event loop and the runtime of a server.
+//! The event loop and the runtime of a keepright server.
+//!
+//! This crate connects the replica actor to sockets, files and clocks. It has two layers:
+//!
+//! * [`event_loop`] passes inputs to the actor and carries out the actor's commands. It reaches the
+//!   outside world through the [`event_loop::Io`] trait, so the simulator runs the same code.
+//! * [`runtime`] implements that trait for a real machine. Its entry point is [`run`].
+//!
+//! The main duty of both layers is to report a save to the actor only after it is durable.
 //!
 //! Spec: `spec/6-server.md`.
 

@@ -1,15 +1,17 @@
-//! A server on a real machine: one thread takes what comes from sockets, disks, clocks and clients, and hands it to the event
-//! loop.
+//! Runs a server on a real machine.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". What it must never do: wait for a disk, say Saved before
-//! the log writer has, or go on after the disk has failed.
+//! One thread receives the events from sockets, the log writer, timers and clients, and passes them
+//! to the event loop. That thread never waits for the transaction log. It reports a save only after
+//! the log writer has made it durable, and it stops the server at the first disk error.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::bootstrap;
 use crate::clock::Clock;
 use crate::event_loop::{EventLoop, Io};
-use crate::fsync::Flushes;
+use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
-use crate::signals::{Asked, Signals};
+use crate::signals::{SignalAction, Signals};
 use crate::systemd;
 use config::Config;
 use members::PeerAddress;
@@ -29,6 +31,7 @@ use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -44,39 +47,44 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
 use znode::acl::Schemes;
 
-/// How often a server repeats its status, at most; half a tick if that is shorter.
-const HEARTBEAT: Duration = Duration::from_millis(100);
-/// Datagrams that are taken before the others have their turn.
-const BATCH: usize = 512;
-/// How long requests of clients are taken before the others have their turn.
-const SLICE: Duration = Duration::from_millis(2);
+/// The interval of the protocol's heartbeat. Half a tick is used instead if that is shorter.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of datagrams that one iteration receives.
+const MAX_DATAGRAMS_PER_ITERATION: usize = 512;
+/// The time after which an iteration stops taking client requests.
+const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 
-/// Why a server stopped, or did not start.
+/// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// The data directory is unusable, or the disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A socket cannot be had; says which, and what to do.
-    #[error("{0}")]
-    Socket(String),
-    /// A key or a certificate cannot be used; says which, and what to do.
-    #[error("{0}")]
-    Tls(String),
-    #[error("{0}: the journal cannot be begun: {1}; give a directory that can be written")]
+    /// A socket could not be opened.
+    #[error(transparent)]
+    Socket(Box<dyn Error + Send + Sync>),
+    /// A key or a certificate is unusable.
+    #[error(transparent)]
+    Credentials(Box<dyn Error + Send + Sync>),
+    /// The journal could not be created in this directory.
+    #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),
-    #[error("the operating system refuses: {0}")]
+    /// The operating system could not provide a thread, a signal handler or random bytes.
+    #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
-    #[error(
-        "the thread that writes the log has ended; this is a bug: please report it with the log"
-    )]
+    /// The log writer thread ended without reporting an error.
+    #[error("the log writer stopped unexpectedly; please report this bug and include the log")]
     LogWriterGone,
 }
 
-/// Runs a server until SIGTERM or SIGINT, which stop it cleanly; with a journal of the actor's inputs in
-/// the directory `journal`, if there is one. SIGHUP calls `on_hangup`.
+/// Runs a server until SIGTERM or SIGINT stops it cleanly.
+///
+/// If `journal` names a directory, the server records the actor's inputs there. SIGHUP calls
+/// `on_hangup`.
 ///
 /// # Errors
-/// If the data directory or a socket cannot be used, or as soon as the disk fails.
+///
+/// Returns an error if the data directory, a socket or a key is unusable, or if the disk fails.
 pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Result<(), RunError> {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -99,9 +107,9 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
     let traces = Traces::from_environment(config.my_id);
     let serving = serve(config, dir, opened, journal, on_hangup, traces.clone());
     let result = LocalSet::new().block_on(&runtime, serving);
-    // A name that is just being looked up must not hold up the end.
+    // A pending DNS lookup must not delay the shutdown.
     runtime.shutdown_background();
-    // No client waits for that: their connections are closed.
+    // Export the remaining traces. No client waits for this, because all connections are closed.
     if let Some(traces) = traces {
         traces.end();
     }
@@ -116,18 +124,19 @@ async fn serve(
     on_hangup: impl Fn(),
     traces: Option<Arc<Traces>>,
 ) -> Result<(), RunError> {
-    // Before anything else, so that a signal is never lost.
+    // Install the handlers first, so that no signal is lost.
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
-    let (word_sender, words) = mpsc::unbounded_channel();
+    let (status_sender, status_requests) = mpsc::unbounded_channel();
     let (log_sender, log_events) = mpsc::unbounded_channel();
     let (peer_sender, peer_events) = mpsc::unbounded_channel();
-    pass_on(words, sender.clone(), Event::Word);
-    pass_on(peer_events, sender.clone(), Event::Peer);
+    forward(status_requests, sender.clone(), Event::Status);
+    forward(peer_events, sender.clone(), Event::Peer);
     let sockets = PeerSockets::open(&config, peer_sender)
         .await
-        .map_err(RunError::Socket)?;
-    // A journal has every request, and has it before the answer leaves.
+        .map_err(|error| RunError::Socket(error.into()))?;
+    // A journal must record every request before its response is sent, so no read may bypass the
+    // actor.
     let has_views = journal.is_none();
     let threads = if has_views {
         config.throttling.threads
@@ -135,13 +144,13 @@ async fn serve(
         0
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
-    let port = ClientPort::new(config.clone(), word_sender, traces.clone(), dispatcher);
-    let port = port.map_err(RunError::Tls)?;
-    let doors = port
+    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher);
+    let port = port.map_err(|error| RunError::Credentials(error.into()))?;
+    let listeners = port
         .bind()
         .await
-        .map_err(|error| RunError::Socket(error.to_string()))?;
-    log_start(&config, &dir, &doors);
+        .map_err(|error| RunError::Socket(error.into()))?;
+    log_start(&config, &dir, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let replica = Replica::new(Zab::new(zab), service);
     let journal = match journal {
@@ -152,14 +161,12 @@ async fn serve(
         }
     };
     if let Some(journal) = &journal {
-        tracing::info!("what happens is written to {}", journal.path().display());
+        tracing::info!(path = %journal.path().display(), "recording journal");
     }
 
-    let mut incarnation = [0; 8];
-    getrandom::fill(&mut incarnation).map_err(std::io::Error::from)?;
     let storage = zab::Storage {
-        // 0 would be no name.
-        incarnation: u64::from_le_bytes(incarnation).max(1),
+        // Zero would disable epoch ids.
+        incarnation: u64::from_ne_bytes(random()?).max(1),
         ..dir.storage().clone()
     };
     let start = StartupTimes {
@@ -168,23 +175,25 @@ async fn serve(
     };
     let end = dir.take_final_state();
     let log = LogWriter::spawn(dir, move |event| {
-        // The loop is gone only when the server stops.
+        // The receiver is dropped only during shutdown.
         let _ = log_sender.send((Instant::now(), event));
     })?;
-    // Not by the clock: a message that bears the number of an earlier one is taken for it.
+    // Message numbers start at a random value, because the clock may repeat a value. A peer would
+    // take a reused number for a duplicate.
     let first_message = u64::from_ne_bytes(random()?);
-    let transport = transport(&config, first_message, system_random()).map_err(RunError::Tls)?;
+    let transport = transport(&config, first_message, system_random())
+        .map_err(|error| RunError::Credentials(error.into()))?;
     if let Some(proof) = &config.peers.credentials {
         sockets.watch_credentials(proof.clone());
     }
     let machine = Machine {
         sockets,
         port: Arc::clone(&port),
-        held: OutputBuffer::default(),
+        output: OutputBuffer::default(),
         has_views,
         log,
         clock: Clock::start(Instant::now()),
-        flushes: Flushes::new(config.slow_fsync_threshold),
+        flushes: FsyncMonitor::new(config.slow_fsync_threshold),
         progress: ProtocolTracker::new(Instant::now()),
         writes: traces.map(WriteTracer::new),
         start,
@@ -194,36 +203,38 @@ async fn serve(
     let seed = u64::from_ne_bytes(random()?);
     let mut server = Server::start(replica, journal, storage, transport, seed, machine);
     server.set_recovered_state(end);
-    for door in doors {
-        port.open(door);
+    for listener in listeners {
+        port.open(listener);
     }
-    // Beside the loop: a name may take long to be found.
+    // This runs in its own task, because resolving the host name may be slow.
     spawn_local(admin::open(Arc::clone(&port), config.monitoring.clone()));
-    spawn_local(systemd::tell(Arc::clone(&port)));
-    // As a task like the connections: else the runtime would ask the system for news whenever one of them hands over to it.
-    let mut working = spawn_local(work(config, server, log_events, events));
+    spawn_local(systemd::notify_periodically(Arc::clone(&port)));
+    // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
+    // system at every switch from a connection to the loop.
+    let mut loop_task = spawn_local(run_loop(config, server, log_events, events));
     loop {
         tokio::select! {
-            ended = &mut working => return ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
-            asked = signals.next() => match asked {
-                Asked::Stop => drop(sender.send(Event::Stop)),
-                Asked::Report => drop(sender.send(Event::Report)),
-                Asked::Reload => on_hangup(),
+            ended = &mut loop_task => return ended.unwrap_or_else(|error| resume_unwind(error.into_panic())),
+            action = signals.next() => match action {
+                SignalAction::Stop => drop(sender.send(Event::Stop)),
+                SignalAction::Report => drop(sender.send(Event::Report)),
+                SignalAction::Reload => on_hangup(),
             },
         }
     }
 }
 
-/// What happens seldom. It has one queue, because each turn looks at each queue.
+/// The infrequent events. They share one queue, because every iteration polls every queue.
 enum Event {
-    Word(StatusRequest),
+    Status(StatusRequest),
     Peer(PeerEvent),
     Encoded(Encoded),
     Report,
     Stop,
 }
 
-fn pass_on<T: 'static>(
+/// Spawns a task that moves the items of `from` to the shared event queue.
+fn forward<T: 'static>(
     mut from: mpsc::UnboundedReceiver<T>,
     to: mpsc::UnboundedSender<Event>,
     event: fn(T) -> Event,
@@ -235,8 +246,8 @@ fn pass_on<T: 'static>(
     });
 }
 
-/// Takes turn after turn, until the server is to stop.
-async fn work(
+/// Runs the event loop until the server stops.
+async fn run_loop(
     config: Config,
     mut server: Server,
     mut log_events: mpsc::UnboundedReceiver<(Instant, LogEvent)>,
@@ -246,55 +257,57 @@ async fn work(
         audit::on_server("serverStart");
     }
     let port = Arc::clone(&server.io.port);
-    let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
-    // A request may take long. So between two turns of clients everybody else may have as much time, and what was answered goes out.
-    let mut others_until = Instant::now();
+    let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+    // Client requests can be slow. After each batch of them, all other work gets up to the same
+    // amount of time, which also lets the connections send their responses.
+    let mut pause_until = Instant::now();
     loop {
         end_iteration(&mut server);
-        let rests = port.has_requests() && Instant::now() < others_until;
-        if rests {
+        let requests_paused = port.has_requests() && Instant::now() < pause_until;
+        if requests_paused {
             yield_now().await;
         }
         let deadline = server.deadline().into();
-        // To set it costs a call to the system, and most deadlines are put off before they come: it may ring for nothing.
-        if deadline < alarm.deadline() {
-            alarm.as_mut().reset(deadline);
+        // Resetting the timer costs a system call, and most deadlines move later before they
+        // expire. So the timer is only moved earlier, and it may fire when nothing is due.
+        if deadline < timer.deadline() {
+            timer.as_mut().reset(deadline);
         }
         tokio::select! {
             () = server.io.sockets.readable() => on_datagrams(&mut server),
-            () = port.requests(), if !rests => {
+            () = port.requests(), if !requests_paused => {
                 let start = Instant::now();
                 on_requests(&mut server);
-                others_until = Instant::now() + start.elapsed();
+                pause_until = Instant::now() + start.elapsed();
             }
-            // It is ready when nobody else is.
-            () = yield_now(), if rests => others_until = Instant::now(),
+            // This branch becomes ready when there is no other work.
+            () = yield_now(), if requests_paused => pause_until = Instant::now(),
             event = log_events.recv() => match event {
                 Some((at, LogEvent::Saved(count))) => {
-                    if let Some(took) = server.io.flushes.on_saved(at, count) {
-                        tell_slow_flush(&config, took);
+                    if let Some(elapsed) = server.io.flushes.on_saved(at, count) {
+                        warn_slow_fsync(&config, elapsed);
                     }
                     server.on_saved(count);
                 }
                 Some((_, LogEvent::Failed(error))) => return Err(error.into()),
                 None => return Err(RunError::LogWriterGone),
             },
-            () = &mut alarm => {
+            () = &mut timer => {
                 server.on_timers();
-                alarm.as_mut().reset(server.deadline().into());
+                timer.as_mut().reset(server.deadline().into());
             }
             Some(event) = events.recv() => match event {
-                // Who asked may be gone.
-                Event::Word(answer) => drop(answer.send(status(&server))),
+                // The requester may have disconnected.
+                Event::Status(reply) => drop(reply.send(status(&server))),
                 Event::Peer(event) => on_peer_event(&mut server, event),
                 Event::Encoded(encoded) => server.on_encoded(encoded),
-                Event::Report => tracing::info!("asked by SIGQUIT:\n{}", port.report(&status(&server))),
+                Event::Report => tracing::info!("status report for SIGQUIT:\n{}", port.report(&status(&server))),
                 Event::Stop => break,
             },
         }
     }
-    tracing::info!("stopping: what is queued is made durable");
-    systemd::tell_end();
+    tracing::info!("shutting down; flushing queued writes");
+    systemd::notify_stopping();
     if config.audit {
         audit::on_server("serverStop");
     }
@@ -313,52 +326,52 @@ fn end_iteration(server: &mut Server) {
     }
     for encoding in server.edge.take_encodings() {
         let sender = server.io.events.clone();
-        // The loop is gone only when the server stops.
+        // The receiver is dropped only during shutdown.
         spawn_blocking(move || drop(sender.send(Event::Encoded(encoding.run()))));
     }
 }
 
-/// The commonest cause of slow ensembles.
-fn tell_slow_flush(config: &Config, took: Duration) {
+/// Warns about a slow disk, which is the most common cause of a slow ensemble.
+fn warn_slow_fsync(config: &Config, elapsed: Duration) {
     tracing::warn!(
-        "the disk took {:.1} s to flush the log in {}: so long every write waits; what else uses this disk? (fsync.warningthresholdms is {})",
-        took.as_secs_f64(),
-        config.data_log_dir.display(),
-        config.slow_fsync_threshold.as_millis()
+    duration_ms = elapsed.as_millis() as u64,
+    threshold_ms = config.slow_fsync_threshold.as_millis() as u64,
+    dir = %config.data_log_dir.display(),
+    "slow fsync of transaction log"
     );
 }
 
-fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, doors: &[Listener]) {
+fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, listeners: &[Listener]) {
     let storage = dir.storage();
-    let (last, epoch) = (storage.history.last_zxid(), storage.current_epoch);
-    let ensemble = match &config.members {
-        None => "standalone".to_owned(),
-        Some(members) => format!("one of {} servers", members.servers().len()),
-    };
-    let ports: Vec<String> = doors.iter().map(Listener::to_string).collect();
+    let ports: Vec<String> = listeners.iter().map(Listener::to_string).collect();
     tracing::info!(
-        "server {} starts, {ensemble}: clients on {}, data in {}, history up to {last} of epoch {epoch}",
-        config.my_id,
-        ports.join(" and "),
-        config.data_dir.display(),
+    id = config.my_id.0,
+    ensemble_size = config.members.as_ref().map_or(1, |members| members.servers().len()),
+    client_ports = ports.join(", "),
+    data_dir = %config.data_dir.display(),
+    last_zxid = format_args!("{:#x}", storage.history.last_zxid().0),
+    epoch = storage.current_epoch.0,
+    "starting server"
     );
 }
 
-/// Bytes that nobody can foresee, and that are others at each start.
+/// Returns random bytes from the operating system.
 fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)?;
     Ok(bytes)
 }
 
-/// What the configuration tells the actor: the protocol, and the service.
+/// Derives the configurations of the protocol and of the service from the server's configuration.
+///
+/// `entropy` and `incarnation` must be fresh random values at each start.
 pub fn actor_configs(
     config: &Config,
     entropy: [u8; SECRET_BYTES],
     incarnation: u64,
 ) -> (zab::Config, service::Config) {
     let zab = zab::Config {
-        heartbeat: HEARTBEAT.min(config.tick_time / 2),
+        heartbeat: HEARTBEAT_INTERVAL.min(config.tick_time / 2),
         peer_timeout: config.tick_time * config.sync_limit,
         establish_timeout: config.tick_time * config.init_limit,
         ..zab::Config::new(config.membership())
@@ -382,10 +395,13 @@ pub fn actor_configs(
     (zab, config.service.apply_to(service))
 }
 
-/// What the configuration says about how to speak with the others.
+/// Creates the transport to the other servers. It is encrypted if peer credentials are configured.
+///
+/// `first_message` is the number of the first message that the transport sends.
 ///
 /// # Errors
-/// If a file cannot be used by which this server proves itself: which, and how to mend that.
+///
+/// Returns an error if a key or certificate file is unreadable or invalid.
 pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<Transport, String> {
     let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
     let Some(proof) = &config.peers.credentials else {
@@ -396,21 +412,21 @@ pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<
     Ok(transport.over(channels))
 }
 
-/// The machine that the server runs on.
+/// The real implementation of [`Io`].
 struct Machine {
     sockets: PeerSockets,
     port: Arc<ClientPort>,
-    held: OutputBuffer,
-    /// Whether reads may be answered without the actor.
+    output: OutputBuffer,
+    /// Whether connections may serve reads from a published view, without the actor.
     has_views: bool,
     log: LogWriter<ZooKeeper>,
     clock: Clock,
-    flushes: Flushes,
+    flushes: FsyncMonitor,
     progress: ProtocolTracker,
-    /// Those that are traced.
+    /// Traces writes, if tracing is enabled.
     writes: Option<WriteTracer>,
     start: StartupTimes,
-    /// Up to where transactions are in the audit log, if there is one.
+    /// The zxid of the last transaction in the audit log, if that log is enabled.
     audited: Option<Zxid>,
     events: mpsc::UnboundedSender<Event>,
 }
@@ -448,7 +464,7 @@ impl Io for Machine {
     }
 
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
-        self.port.hold(&mut self.held, client, output);
+        self.port.hold(&mut self.output, client, output);
     }
 
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
@@ -457,8 +473,8 @@ impl Io for Machine {
         self.log.save_all(saves);
     }
 
-    fn on_reaction(&mut self, reaction: StepOutcome) {
-        self.progress.on_step_outcome(reaction);
+    fn on_step_outcome(&mut self, outcome: StepOutcome) {
+        self.progress.on_step_outcome(outcome);
     }
 
     fn on_peer_message_sent(&mut self, to: ServerId, message: &PeerMsg) {
@@ -468,7 +484,7 @@ impl Io for Machine {
     fn on_iteration_end(&mut self, replica: &Replica, state: &State) {
         let has_views = self.has_views;
         let view = || has_views.then(|| state.service().view(replica.config()))?;
-        self.port.end_iteration(&mut self.held, view);
+        self.port.end_iteration(&mut self.output, view);
         let time = self.time_of_day();
         let advance = self
             .progress
@@ -481,41 +497,45 @@ impl Io for Machine {
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         self.sockets.watch(servers);
         let own = servers.get(&me);
-        if let Some(place) = own.and_then(|own| own.client.clone()) {
-            self.port.move_to(place);
+        if let Some(address) = own.and_then(|own| own.client.clone()) {
+            self.port.move_to(address);
         }
     }
 }
 
 fn on_datagrams(server: &mut Server) {
     let (edge, now) = (&mut server.edge, Instant::now());
-    server.io.sockets.receive(BATCH, |from, datagram| {
-        edge.on_datagram(now, from, datagram);
-    });
-    let garbled = edge.take_garbled();
-    if garbled > 0 {
+    server
+        .io
+        .sockets
+        .receive(MAX_DATAGRAMS_PER_ITERATION, |from, datagram| {
+            edge.on_datagram(now, from, datagram);
+        });
+    let undecodable = edge.take_garbled();
+    if undecodable > 0 {
         tracing::warn!(
-            "{garbled} messages of peers cannot be read: do all servers run one version?"
+            count = undecodable,
+            "cannot decode peer messages; check that all servers run the same version"
         );
     }
     server.process_peer_messages();
 }
 
-/// Takes requests of clients for a while.
+/// Passes client requests to the actor until none is left or the time slice ends.
 fn on_requests(server: &mut Server) {
     server.update_clock();
     let port = Arc::clone(&server.io.port);
     let start = Instant::now();
     let (mut before, mut last) = (start, None);
-    while before - start < SLICE
+    while before - start < REQUEST_TIME_SLICE
         && let Some((connection, input)) =
             port.next_request(last.take(), |input| response_size(server, input))
     {
         if let ClientInput::Connect { request, .. } = &input
             && server.state().service().is_behind(request)
         {
-            let here = server.state().service().applied();
-            port.on_client_ahead(connection, request.last_zxid_seen, here);
+            let applied = server.state().service().applied();
+            port.on_client_ahead(connection, request.last_zxid_seen, applied);
         }
         let id = usize::from(Id::from(connection)) as u64;
         server.step(Input::Client(id, input));
@@ -523,8 +543,8 @@ fn on_requests(server: &mut Server) {
         last = Some((connection, now - before));
         before = now;
     }
-    if let Some((connection, took)) = last {
-        port.on_served(connection, took);
+    if let Some((connection, elapsed)) = last {
+        port.on_served(connection, elapsed);
     }
 }
 
@@ -535,7 +555,7 @@ fn response_size(server: &Server, input: &ClientInput) -> usize {
     }
 }
 
-/// What the event loop knows of the server.
+/// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
     let (replica, state) = (server.replica(), server.state());
     let transport = &server.edge.transport;
@@ -564,19 +584,19 @@ fn on_peer_event(server: &mut Server, event: PeerEvent) {
         PeerEvent::Address(peer, addresses) => {
             server.edge.transport.set_addresses(peer, addresses);
         }
-        PeerEvent::Listens(places, sockets) => {
+        PeerEvent::Listens(addresses, sockets) => {
             let servers = server.servers().clone();
-            server.io.sockets.listen(places, sockets);
+            server.io.sockets.listen(addresses, sockets);
             server.io.sockets.watch(&servers);
         }
         PeerEvent::Credentials(identity) => {
-            tracing::info!("this server proves itself to the others by its new files");
+            tracing::info!("reloaded peer credentials");
             let transport = &mut server.edge.transport;
             transport.set_identity(Instant::now(), *identity);
         }
         PeerEvent::Gone(peer) => {
             server.edge.transport.links.on_gone(peer);
-            server.on_gone(peer, "nobody listens at its address");
+            server.on_gone(peer, "its port is unreachable");
         }
     }
 }
@@ -586,7 +606,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_protocol_and_the_storage_are_told_what_is_configured() {
+    fn configuration_reaches_protocol_service_and_storage() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
         let text = "clientPort=2181\ntickTime=1000\ninitLimit=7\nsyncLimit=3\nsnapCount=1000\nautopurge.snapRetainCount=4\n";

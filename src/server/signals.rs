@@ -1,28 +1,30 @@
-//! The signals that a server gets.
+//! Handles the signals of a server process. A signal that ZooKeeper survives does not stop
+//! keepright either.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". What it must never do: let a signal end the process that would not end ZooKeeper.
+//! Spec: `spec/6-server.md`.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a signal asks for.
-pub enum Asked {
-    /// SIGTERM, SIGINT.
+/// The action that a signal requests.
+pub enum SignalAction {
+    /// SIGTERM or SIGINT: stop cleanly.
     Stop,
-    /// SIGQUIT: to say in the log what the server is doing.
+    /// SIGQUIT: log a status report.
     Report,
-    /// SIGHUP.
+    /// SIGHUP: reload the log level.
     Reload,
 }
 
-/// From when this is made, no signal is lost.
+/// The installed signal handlers. No signal is lost after this value is created.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     quit: Signal,
     hangup: Signal,
-    /// Whoever sends these to a Java server does not want it to end. That somebody listens is enough.
-    _unheeded: [Signal; 3],
+    /// Operators send these signals to Java servers without intending to stop them. Installing a
+    /// handler disables their default action.
+    _ignored: [Signal; 3],
 }
 
 impl Signals {
@@ -32,7 +34,7 @@ impl Signals {
             interrupt: signal(SignalKind::interrupt())?,
             quit: signal(SignalKind::quit())?,
             hangup: signal(SignalKind::hangup())?,
-            _unheeded: [
+            _ignored: [
                 signal(SignalKind::user_defined1())?,
                 signal(SignalKind::user_defined2())?,
                 signal(SignalKind::alarm())?,
@@ -40,13 +42,13 @@ impl Signals {
         })
     }
 
-    /// Waits for the next one that asks for something.
-    pub async fn next(&mut self) -> Asked {
+    /// Waits for the next signal that requests an action.
+    pub async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.terminate.recv() => Asked::Stop,
-            _ = self.interrupt.recv() => Asked::Stop,
-            _ = self.quit.recv() => Asked::Report,
-            _ = self.hangup.recv() => Asked::Reload,
+            _ = self.terminate.recv() => SignalAction::Stop,
+            _ = self.interrupt.recv() => SignalAction::Stop,
+            _ = self.quit.recv() => SignalAction::Report,
+            _ = self.hangup.recv() => SignalAction::Reload,
         }
     }
 }

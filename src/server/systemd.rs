@@ -1,7 +1,10 @@
-//! Word to whoever supervises this process, in the way of systemd: that it serves, that it is alive, that it stops.
+//! Implements systemd's notification protocol (`sd_notify`): readiness, watchdog and shutdown.
 //!
-//! Spec: `spec/6-server.md`, "Supervisors". What it must never do: say that a server is ready which serves nobody, or that it is alive if
-//! the event loop is not; or wait for a supervisor that does not listen.
+//! The server reports readiness only when it serves clients, and it feeds the watchdog only while
+//! the event loop responds. This module does not use the `sd-notify` crate. Version 0.5 of that
+//! crate cannot send to an abstract socket, and it blocks if the service manager does not read.
+//!
+//! Spec: `spec/6-server.md`.
 
 use port::ClientPort;
 use std::env;
@@ -12,69 +15,74 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often it is looked whether this server serves: until it does, and after that.
-const STARTING: Duration = Duration::from_millis(100);
-const SERVING: Duration = Duration::from_secs(2);
-/// However impatient the supervisor is.
-const SHORTEST: Duration = Duration::from_millis(1);
+/// The interval between status checks until the server is ready.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between status checks after the server is ready.
+const STEADY_INTERVAL: Duration = Duration::from_secs(2);
+/// The lower limit of the interval, however short the watchdog timeout is.
+const MIN_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Where the supervisor listens, and how long it may hear nothing, in microseconds.
-const SOCKET: &str = "NOTIFY_SOCKET";
-const PATIENCE: &str = "WATCHDOG_USEC";
+/// The environment variable with the address of the service manager's socket.
+const SOCKET_VAR: &str = "NOTIFY_SOCKET";
+/// The environment variable with the watchdog timeout in microseconds.
+const WATCHDOG_VAR: &str = "WATCHDOG_USEC";
 
-/// Tells the supervisor how this server is, as long as it runs. Returns at once if nobody wants to know. Runs on a `LocalSet`.
-pub async fn tell(port: Arc<ClientPort>) {
-    if env::var_os(SOCKET).is_none() {
+/// Sends notifications until the server stops. Returns immediately if `NOTIFY_SOCKET` is not set.
+pub async fn notify_periodically(port: Arc<ClientPort>) {
+    if env::var_os(SOCKET_VAR).is_none() {
         return;
     }
-    let patience = env::var(PATIENCE).ok();
-    let patience = patience.and_then(|micros| micros.parse().ok());
-    // Two signs of life may be late before the supervisor takes the server for dead.
-    let most = patience.map_or(SERVING, |micros| Duration::from_micros(micros) / 3);
-    let most = most.max(SHORTEST);
-    let (mut was_ready, mut told, mut is_deaf) = (false, "", false);
-    // That the event loop answers is the sign of life.
-    while let Some((is_ready, part)) = port.readiness().await {
-        let mut words = "WATCHDOG=1\n".to_owned();
+    let watchdog = env::var(WATCHDOG_VAR).ok();
+    let watchdog = watchdog.and_then(|micros| micros.parse().ok());
+    // Notify three times per watchdog period, so that two late notifications are harmless.
+    let max_interval = watchdog.map_or(STEADY_INTERVAL, |micros| Duration::from_micros(micros) / 3);
+    let max_interval = max_interval.max(MIN_INTERVAL);
+    let (mut was_ready, mut reported_role, mut was_failing) = (false, "", false);
+    // Each response from the event loop shows that it is alive.
+    while let Some((is_ready, role)) = port.readiness().await {
+        let mut message = "WATCHDOG=1\n".to_owned();
         if is_ready && !was_ready {
-            words += "READY=1\n";
+            message += "READY=1\n";
         }
-        if part != told {
-            words += &format!("STATUS={part}\n");
+        if role != reported_role {
+            message += &format!("STATUS={role}\n");
         }
-        let said = say(&words);
-        match &said {
-            Ok(()) => (was_ready, told) = (was_ready || is_ready, part),
-            // What was not told is told the next time.
-            Err(error) if !is_deaf => {
-                tracing::warn!(
-                    "the supervisor at {SOCKET} cannot be told how this server is: {error}"
-                );
+        let result = send(&message);
+        match &result {
+            Ok(()) => (was_ready, reported_role) = (was_ready || is_ready, role),
+            // The next notification repeats what this one failed to report.
+            Err(error) if !was_failing => {
+                tracing::warn!(%error, "cannot notify service manager");
             }
             Err(_) => {}
         }
-        is_deaf = said.is_err();
-        sleep(most.min(if was_ready { SERVING } else { STARTING })).await;
+        was_failing = result.is_err();
+        sleep(max_interval.min(if was_ready {
+            STEADY_INTERVAL
+        } else {
+            STARTUP_INTERVAL
+        }))
+        .await;
     }
 }
 
-/// Tells it that this server stops, and does not hang.
-pub fn tell_end() {
-    // It will see the end.
-    let _ = say("STOPPING=1\n");
+/// Reports that the server is shutting down on purpose.
+pub fn notify_stopping() {
+    // If this fails, the service manager still sees the process exit.
+    let _ = send("STOPPING=1\n");
 }
 
-fn say(words: &str) -> io::Result<()> {
-    let Some(socket) = env::var_os(SOCKET) else {
+fn send(message: &str) -> io::Result<()> {
+    let Some(socket) = env::var_os(SOCKET_VAR) else {
         return Ok(());
     };
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
-    let sent = sender.send_to_addr(words.as_bytes(), &address(&socket)?);
+    let sent = sender.send_to_addr(message.as_bytes(), &address(&socket)?);
     sent.map(drop)
 }
 
-/// A file, or a name in Linux's abstract namespace after an @.
+/// Parses a socket address: a path, or `@` followed by a name in Linux's abstract namespace.
 fn address(socket: &OsStr) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     {

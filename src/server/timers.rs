@@ -1,20 +1,20 @@
 //! The timers that the actor has set.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". What it must never do: fire a timer that was cancelled.
+//! Spec: `spec/6-server.md`.
 
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Deadlines by timer. There are only a few: the least is found by looking at each.
+/// The deadline of each timer. There are few timers, so a linear search finds the earliest one.
 pub struct Timers<T> {
     deadlines: BTreeMap<T, Instant>,
     rng: Rng,
 }
 
 impl<T: Ord + Clone> Timers<T> {
-    /// Timers whose moments are drawn by `seed`.
+    /// Creates an empty set of timers. `seed` determines the random choice of their deadlines.
     pub fn new(seed: u64) -> Self {
         Self {
             deadlines: BTreeMap::new(),
@@ -22,7 +22,7 @@ impl<T: Ord + Clone> Timers<T> {
         }
     }
 
-    /// Sets or resets a timer to a moment drawn from the range.
+    /// Sets or resets a timer to fire after a random delay within `range`.
     pub fn set(&mut self, now: Instant, timer: T, range: Range<Duration>) {
         let width = range.end.saturating_sub(range.start).as_nanos() as u64;
         let extra = self.rng.below(width.max(1));
@@ -38,12 +38,12 @@ impl<T: Ord + Clone> Timers<T> {
         self.deadlines.contains_key(timer)
     }
 
-    /// When the next timer fires.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Instant> {
         self.deadlines.values().min().copied()
     }
 
-    /// Takes a timer whose moment has come.
+    /// Removes and returns the timer with the earliest deadline, if that deadline has passed.
     pub fn take_due(&mut self, now: Instant) -> Option<T> {
         let (timer, deadline) = self
             .deadlines
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_fire_in_the_order_of_their_moments_and_only_once() {
+    fn timers_fire_once_in_deadline_order() {
         let (now, mut timers) = (Instant::now(), Timers::new(1));
         let at = |millis| Duration::from_millis(millis)..Duration::from_millis(millis);
         timers.set(now, "b", at(20));
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_is_drawn_from_its_range() {
+    fn deadline_is_within_the_range() {
         let (now, mut timers) = (Instant::now(), Timers::new(1));
         for _ in 0..100 {
             timers.set(now, 1, Duration::from_secs(1)..Duration::from_secs(2));

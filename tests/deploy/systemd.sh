@@ -20,7 +20,7 @@ if [ -z "${INSIDE:-}" ]; then
     expect 'Status: "standalone"'
     expect 'Created /a'
     expect 'after a restart: text'
-    expect 'SIGHUP: the level of the log is info'
+    expect 'require a restart log_level=info'
     expect 'after it has hung: text'
     expect 'Watchdog timeout'
     echo "the unit of systemd works"

@@ -39,7 +39,7 @@ wait_for '"health": "healthy"'
 wait_for '"read_rate": 0'
 look well
 expect '<span id="live" class="">, live</span>' "that its script runs and is answered"
-expect 'leads, and all 3 servers are there</h1>' "the state in a sentence"
+expect 'is the leader, and all 3 servers are healthy</h1>' "the state in a sentence"
 expect 'data-is="leader">leader</td>' "who leads"
 expect 'keepright 0' "the versions"
 expect 'points="1' "the rates as lines"
@@ -48,7 +48,7 @@ kill -9 "$(sed -n 's/.*server 3: process \([0-9]*\),.*/\1/p' "$work/cluster.txt"
 wait_for '"health": "degraded"'
 look degraded
 expect 'data-is="no answer">no answer</td>' "who has gone"
-expect 'nobody listens there, and server 1 has no contact with it</td>' "what is known of it"
+expect 'connection refused, and server 1 has no contact with it</td>' "what is known of it"
 
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

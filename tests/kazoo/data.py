@@ -103,8 +103,8 @@ def who_was_used_alone_is_kept_out_until_somebody_decides(binary):
         servers.wait_serving()
         servers.write(2, "together", 9)
         servers.start(1)
-        wait_for("server 1 says why", lambda: "found to have another history" in servers.log(1))
-        told = lambda: any("another history" in servers.log(sid) for sid in (2, 3))
+        wait_for("server 1 says why", lambda: "have diverged" in servers.log(1))
+        told = lambda: any("have diverged" in servers.log(sid) for sid in (2, 3))
         wait_for("the other side says so, too", told)
         assert "Diverged from server" in servers.word(1, "quor"), servers.word(1, "quor")
         wait_for("the others serve", lambda: None not in (servers.mode(2), servers.mode(3)))
@@ -241,7 +241,7 @@ def a_log_from_which_another_goes_on_is_missed(binary):
         assert servers.processes.pop(1).wait(15) == 1, f"it starts without log {missing}"
         assert "transactions are missing" in servers.log(1) or "is missing" in servers.log(1), servers.log(1)[-500:]
         fsck = subprocess.run([servers.binary, "fsck", servers.home(1)], capture_output=True, text=True)
-        assert fsck.returncode == 1 and "REFUSES" in fsck.stdout, fsck.stdout
+        assert fsck.returncode == 1 and "CANNOT START" in fsck.stdout, fsck.stdout
 
 
 def main():

@@ -35,17 +35,17 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
     };
     let old = leader(&host);
     let (_, error, code) = ask(&[], "digest super:wrong");
-    assert!(code == 1 && error.contains("say who you are"), "{error}");
+    assert!(code == 1 && error.contains("permission denied"), "{error}");
     let (_, error, code) = ask(&["7"], PROOF);
     assert_eq!(
         (error.as_str(), code),
-        ("server 7 is no other server that votes", 1)
+        ("server 7 is not one of the other voters", 1)
     );
     assert_eq!(leader(&host), old, "the requests were rejected");
     let (out, error, code) = ask(&[&old.to_string()], PROOF);
     assert_eq!(
         (out, code),
-        (format!("server {old} leads already"), 0),
+        (format!("server {old} is already the leader"), 0),
         "{error}"
     );
 
@@ -54,7 +54,7 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
     let (out, error, code) = ask(&[&lowest.to_string()], PROOF);
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
     let expected =
-        format!("server {lowest} leads, in place of server {old}. Nothing could be written for ");
+        format!("leadership moved from server {old} to server {lowest}; writes paused for ");
     assert!(out.starts_with(&expected), "{out}");
     assert_eq!(leader(&host), lowest);
     let (out, error, code) = ask(&[], PROOF);

@@ -65,7 +65,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
         assert!(table.contains(&format!("127.0.0.1:{port}")), "{table}");
     }
     assert!(
-        table.ends_with("leads, and all 3 servers are there"),
+        table.ends_with("is the leader, and all 3 servers are healthy"),
         "{table}"
     );
 
@@ -145,7 +145,7 @@ fn shell_scripts_support_json_output_and_reject_unclosed_quotes() {
     let (_, error, code) = run(&["shell", &host], "get '/my app\n");
     assert_eq!(
         (error.as_str(), code),
-        ("there is no second ' after '/my app", 64)
+        ("missing closing ' after '/my app", 64)
     );
     let (help, _, _) = run(&["shell", "help"], "");
     for command in ["addWatch", "removewatches", "quit"] {

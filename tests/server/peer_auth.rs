@@ -45,7 +45,7 @@ fn a_key_is_replaced_under_load_without_an_election() {
     assert_eq!(ensemble.epoch(), epoch, "there was no election");
     for server in &ensemble.servers {
         let log = server.log();
-        assert_eq!(log.matches("by its new files").count(), 3, "{log}");
+        assert_eq!(log.matches("reloaded peer credentials").count(), 3, "{log}");
     }
 }
 

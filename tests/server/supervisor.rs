@@ -64,7 +64,7 @@ fn a_supervisor_may_listen_without_a_file_and_need_not_read() {
     // A word each millisecond: what the system keeps for who does not read is soon full.
     program.env("WATCHDOG_USEC", "3000");
     let mut server = Server::start_by(program, tempfile::tempdir().unwrap(), "");
-    server.wait_until(|server| server.log().contains("cannot be told how this server is"));
+    server.wait_until(|server| server.log().contains("cannot notify service manager"));
     assert!(server.client().ask(&create("/a", b"")).result.is_ok());
     until(&supervisor, "READY=1");
 }
@@ -79,14 +79,14 @@ fn sighup_reloads_the_log_level_and_the_log_can_be_json() {
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text.replace("=warn", "=debug")).unwrap();
     server.signal(Signal::SIGHUP);
-    server.wait_until(|server| server.log().contains("level of the log is debug"));
+    server.wait_until(|server| server.log().contains(r#""log_level":"debug""#));
     // A client that connects and disconnects causes a debug line.
     drop(server.client());
     server.wait_until(|server| server.log().contains("\"DEBUG\""));
     // An invalid file changes nothing.
     fs::write(&file, "nonsense").unwrap();
     server.signal(Signal::SIGHUP);
-    server.wait_until(|server| server.log().contains("everything stays as it was"));
+    server.wait_until(|server| server.log().contains("nothing changed"));
     assert!(server.client().ask(&create("/a", b"")).result.is_ok());
     let log = server.log();
     for line in log.lines().take(log.matches('\n').count()) {

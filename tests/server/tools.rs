@@ -88,7 +88,10 @@ fn a_configuration_is_examined_without_a_start() {
         "clients: TCP, port 2181, all addresses\nthe AdminServer: HTTP, port 8080, all addresses";
     assert_eq!(
         (said, code),
-        (format!("{places}\nserver 1 would start, alone"), 0)
+        (
+            format!("{places}\nserver 1 would start in standalone mode"),
+            0
+        )
     );
 
     let lines =
@@ -106,7 +109,7 @@ fn a_configuration_is_examined_without_a_start() {
         "{said}"
     );
     assert!(
-        said.ends_with("server 2 would start, as one of 2"),
+        said.ends_with("server 2 would start as one of 2 servers"),
         "{said}"
     );
 

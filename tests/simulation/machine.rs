@@ -153,7 +153,7 @@ impl Io for Around {
 
     fn set_reachable_peers(&mut self, _: ServerSet) {}
 
-    fn on_reaction(&mut self, reaction: StepOutcome) {
+    fn on_step_outcome(&mut self, reaction: StepOutcome) {
         if let StepOutcome::Ignored(why) = reaction {
             run_log::on_ignored(why);
         }

@@ -111,7 +111,7 @@ fn frequent_zxid_rollover_survives_random_faults() {
     };
     for seed in 0..5 {
         let report = run(seed, &options).expect("the run passes");
-        assert!(report.marks["are used up"] >= 5, "{report:?}");
+        assert!(report.marks["ran out of zxids"] >= 5, "{report:?}");
     }
 }
 

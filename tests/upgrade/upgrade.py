@@ -81,7 +81,7 @@ def main(binary, other):
         codes = ensemble.stop_all()
     assert not missing, f"acknowledged and gone: {sorted(missing)[:10]}"
     assert len(writer.made) > 100 and figures["writes"]["count"] > 100, (len(writer.made), figures)
-    assert figures["refused"] == 0, figures
+    assert figures["rejected"] == 0, figures
     assert codes == [0, 0, 0], codes
     pause, lost = figures["longest_pause_ms"], figures["lost"]
     print(f"{len(writer.made)} znodes were acknowledged and are there; the longest pause of a client: {pause} ms; {lost} requests lost")

@@ -181,12 +181,14 @@ impl EnsembleStatus {
         } else {
             Health::Degraded
         };
+        let is_unreachable = |server: &ServerStatus| server.role == Role::NoResponse;
         let mut summary = match (leader(&servers), &servers[..]) {
             (Some(leader), _) => format!("{} is the leader", leader.name()),
             (None, [ServerStatus { role, .. }]) if *role == Role::Standalone => {
                 "the server runs in standalone mode".to_owned()
             }
             (None, _) if serves => "a leader exists but could not be reached".to_owned(),
+            (None, _) if servers.iter().all(is_unreachable) => "no server responded".to_owned(),
             (None, _) => "there is no leader, so writes are not possible".to_owned(),
         };
         let count = servers.len();
