@@ -1,14 +1,13 @@
 #!/bin/sh
-# @actual-app/crdt 3.1.3 (Node.js): a Merkle tree that was built of a list of timestamps is empty, so any two of them are the same.
+# @actual-app/crdt 3.1.3 (Node.js): `merkle.build` always returns an empty tree.
 #
-# One would guess that `merkle.build(timestamps)` is what one gets when they are inserted one after the other. `insert` says of itself that
-# it changes the tree, and it did so once; now it returns a new one. `build` calls it for each timestamp, and returns the tree with which it
-# began. There is no error, and `diff` of two such trees says null: nothing is missing.
+# `merkle.build(timestamps)` should equal inserting each timestamp. However, `insert` returns a new
+# tree, and `build` discards that result. `diff` of any two built trees returns null, so replicas
+# that lack messages look equal and are never synchronized.
 #
-# What follows: two replicas of which one lacks messages are taken for equal, and are never synchronized. A test with two equal histories
-# passes. Insert them one by one, and keep what `insert` returns.
+# Workaround: Insert the timestamps one at a time, and keep the tree that `insert` returns.
 #
-# Needs Node.js 20 with npm. Fails if the behaviour changes.
+# Requires Node.js 20 with npm. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

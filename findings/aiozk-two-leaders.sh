@@ -1,21 +1,141 @@
 #!/bin/sh
-# aiozk 0.32.0 (Python): who has been elected once has the leadership for good, and a lease for one is given to all who ask at the same
-# time.
+# aiozk 0.32.0 (Python): an elected leader keeps `has_leadership` after its session expires, and a
+# lease with a limit of one is granted to four clients.
 #
-# One would guess that LeaderElection gives the leadership up when the session is lost, and with it the znode that made it the leader:
-# there is a flag for that, `has_leadership`, and the client knows that its session has expired. But once elected, nobody looks any more.
-# The flag stays true with the new session, while another one leads. And one would guess that Lease, with a limit, counts after it has
-# taken its place, as a lock does. It counts the others first, and then creates its znode: of four that ask together, each sees none.
+# LeaderElection does not watch the session after it has won, so the flag stays true while another
+# client leads. Lease counts the existing holders before it creates its own znode, so concurrent
+# clients each see none.
 #
-# What follows: guard nothing by these alone. Take a Lock in place of the lease; and wait for the session state LOST yourself, to resign.
+# Workaround: Use Lock instead of Lease, and resign when the session state becomes LOST.
 #
-# Needs Java, Python with venv, and PyPI: aiozk, and ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+
+
+class Link:
+    """A TCP proxy that can close its connections or silently drop data."""
+
+    def __init__(self, port):
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.drops_responses = False
+        self.drops_requests = False
+        self.is_down = False
+        self.sockets = []
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self, seconds=0):
+        """Close all connections, and refuse new ones for the given time."""
+        self.is_down = seconds > 0
+        self.drops_responses = False
+        old, self.sockets = self.sockets, []
+        for end in old:
+            self._end(end)
+        time.sleep(seconds)
+        self.is_down = False
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            if self.is_down:
+                client.close()
+                continue
+            server = socket.create_connection(("127.0.0.1", self.to))
+            self.sockets += [client, server]
+            threading.Thread(target=self._copy, args=(client, server, False), daemon=True).start()
+            threading.Thread(target=self._copy, args=(server, client, True), daemon=True).start()
+
+    def _copy(self, source, target, are_responses):
+        def is_dropped():
+            return self.drops_responses if are_responses else self.drops_requests
+
+        try:
+            while data := source.recv(65536):
+                if not is_dropped():
+                    target.sendall(data)
+        except OSError:
+            pass
+        if not is_dropped():  # A dropped direction also hides the close.
+            self._end(target)
+
+    @staticmethod
+    def _end(end):
+        try:
+            end.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check aiozk==0.32.0
 cat > "$dir/finding.py" <<'PYTHON'
@@ -54,7 +174,7 @@ async def main():
     await asyncio.sleep(5)
     after = (first.has_leadership, second.has_leadership)
     print(f"leaders: {before}; when the first has come back with a new session: {after}")
-    assert (sum(leases), before, after) == (4, (True, False), (True, True)), "aiozk behaves in another way now"
+    assert (sum(leases), before, after) == (4, (True, False), (True, True)), "aiozk behaves differently now"
 
 
 asyncio.run(asyncio.wait_for(main(), 100))

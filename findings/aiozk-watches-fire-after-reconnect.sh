@@ -1,14 +1,13 @@
 #!/bin/sh
-# aiozk 0.32.0 (Python): every watch fires when the connection has been lost, whether something has changed or not.
+# aiozk 0.32.0 (Python): every watch fires after a reconnect, even if nothing has changed.
 #
-# One would guess that a watch that is set again on another server fires only for a change that was missed: the request for it
-# (setWatches) names the last zxid that the client has seen, and the server compares. aiozk keeps that zxid, but forgets it while it takes
-# up its session again, just before it would need it: it sends 0. To any server, every znode that exists has then changed.
+# The setWatches request carries the last zxid that the client has seen, so that the server triggers
+# only missed changes. aiozk resets that zxid while it resumes the session and sends 0. The script
+# uses a minimal server that responds with zxid 1000, and prints the zxid that the client sends.
 #
-# What follows: whoever waits for an event has to read the znode and compare. A lock that counts an event as a release is wrong.
+# Workaround: Read the znode and compare it after each event.
 #
-# Needs Python with venv, and PyPI. A server of some lines, which answers with zxid 1000, prints what the client sends. Fails if the
-# behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -17,6 +16,7 @@ python3 -m venv "$dir/venv"
 cat > "$dir/watches.py" <<'PYTHON'
 import asyncio
 import logging
+import os
 import struct
 
 from aiozk import WatchEvent, ZKClient
@@ -63,9 +63,9 @@ async def main():
     await client.get("/a", watch=True)
     again = asyncio.create_task(client.get("/a"))
     zxid = await asyncio.wait_for(told, 30)
-    print(f"the server's last zxid: {ZXID}; in the new connection's request: {sessions[1]}; in setWatches: {zxid}")
-    assert (sessions[1], zxid) == (ZXID, 0), "aiozk behaves in another way now"
-    again.cancel()
+    print(f"the server's last zxid: {ZXID}; in the new connection's request: {sessions[1]}; in setWatches: {zxid}", flush=True)
+    assert (sessions[1], zxid) == (ZXID, 0), "aiozk behaves differently now"
+    os._exit(0)  # Skip the shutdown of the client, which this minimal server does not support.
 
 
 asyncio.run(main())

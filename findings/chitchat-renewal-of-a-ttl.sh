@@ -1,14 +1,13 @@
 #!/bin/sh
-# chitchat 0.13.0 (Rust): a value with a time to live is not renewed by setting it again, unless it is another value.
+# chitchat 0.13.0 (Rust): setting the same value again does not renew its time to live.
 #
-# One would guess that `set_with_ttl("role", "leader")`, called every second, keeps the entry for as long as the process lives, as with
-# SET and EX in Redis. But if the same value is there already, nothing is done, and the time runs on from the first call. When it is
-# over the entry is deleted, in all of the cluster, and the next call creates it again. So it blinks, once in each period.
+# `set_with_ttl` does nothing if the value is unchanged, so the entry expires a fixed time after the
+# first call. It is then deleted in the whole cluster and created again, and other nodes see a
+# healthy leader disappear once per period. The script simulates one hour.
 #
-# What follows: every quarter of an hour or so the others see a healthy leader or worker go, and take its work over. Write something into
-# the value that changes each time, such as a counter.
+# Workaround: Include a counter in the value, so that it changes with each call.
 #
-# Needs cargo and a registry of crates. An hour passes in simulated time. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -20,7 +19,7 @@ version = "0.0.0"
 edition = "2024"
 [dependencies]
 chitchat = "=0.13.0"
-tokio = { version = "1", features = ["macros", "rt", "test-util", "time"] }
+tokio = { version = "=1.54.1", features = ["macros", "rt", "test-util", "time"] }
 [profile.dev]
 debug = false
 [workspace]

@@ -1,14 +1,13 @@
 #!/bin/sh
-# commitlog 0.2.0 (Rust): `flush` brings the index to the disk, but not the log.
+# commitlog 0.2.0 (Rust): `flush` syncs the index to disk, but not the log.
 #
-# One would guess that what was appended before `flush`, "forces a flush of the log", is there after a power cut: there is nothing else to
-# call. It flushes the segment's file by `std::io::Write::flush`, which does nothing for a file; it is not `sync_data`. The index is mapped
-# memory, and that is synchronized, as far as its pages are full. So the disk may know where each entry is, and have none of them.
+# `flush` calls `std::io::Write::flush` on the segment, which does nothing for a file. Only full
+# pages of the memory-mapped index are synced. A power loss can therefore lose acknowledged entries,
+# and tests that only kill the process cannot detect that.
 #
-# What follows: a Raft or Paxos log on top of it acknowledges what one power cut of the rack takes away, and no test that kills processes
-# can show it. Call `sync_all` on the newest file `*.log` yourself, after each `flush`; or take another log.
+# Workaround: Call `sync_all` on the newest `*.log` file after each `flush`.
 #
-# Needs Linux with strace, cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo and strace. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

@@ -1,16 +1,14 @@
 #!/bin/sh
-# crdts 7.3.2 (Rust): which values a Map of registers holds depends on the order in which replicas are merged, and an old one may be back.
+# crdts 7.3.2 (Rust): the values in a Map of MVReg depend on the order in which replicas are merged.
 #
-# One would guess that replicas which have merged the same states are the same, in whatever order they did it: that is what such types are
-# for. A Map of MVReg, the crate's own example, breaks that with three replicas and three writes. A value knows what it has replaced by a
-# clock; but `merge` takes from that clock what concerns other keys, and then the new value no longer covers the old one everywhere. So one
-# replica has the new value, and the other one both, as if they had been written at the same time. Nothing was deleted, and no write was
-# concurrent. More rounds of merges mend it.
+# With three replicas and three sequential writes, one replica has only the new value, and another
+# has both the old and the new one. `merge` removes the parts of a value's clock that concern other
+# keys, so the new value no longer dominates the old one. Further merges repair the difference, but
+# an application that resolves the conflict early may restore the old value.
 #
-# What follows: who resolves the two values, by the larger one or by asking somebody, may write the old one back, this time for all. Resolve
-# a conflict only when it is still there after the next round.
+# Workaround: Resolve a conflict only if it remains after the next round of merges.
 #
-# Needs cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

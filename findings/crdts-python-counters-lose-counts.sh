@@ -1,15 +1,12 @@
 #!/bin/sh
-# crdts 0.0.4 (Python): two replicas of a PNCounter that both add one have counted one.
+# crdts 0.0.4 (Python): two PNCounter replicas that each add one converge to one.
 #
-# One would guess that a positive-negative counter adds up what each replica has counted: to need no coordination is what it is for, and the
-# ordinary one keeps a number for each replica. This one keeps one number for what was added, and one for what was taken away, and takes the
-# larger of two when it merges. So what was counted at the same time is counted once. The replicas agree, checksums included. Counter does
-# the same. What one would expect is CounterSet, in which each replica has to count under a name of its own.
+# PNCounter and Counter keep a single total instead of one per replica, and a merge takes the
+# maximum. Concurrent increments are lost, although the replicas and their checksums agree.
 #
-# What follows: the busier the replicas are, the more is missing; with one that writes, or with writers that take turns, as in a test,
-# nothing is. Use CounterSet.
+# Workaround: Use CounterSet, with a separate name for each replica.
 #
-# Needs Python with venv, and PyPI. Fails if the behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -31,6 +28,6 @@ def counted(counter, names):
 
 found = counted(PNCounter(), [(), ()]), counted(CounterSet(), [("first",), ("second",)])
 print("two replicas add ten each: PNCounter {}, CounterSet {}".format(*found))
-assert found == ([10, 10], [20, 20]), "crdts behaves in another way now"
+assert found == ([10, 10], [20, 20]), "crdts behaves differently now"
 PYTHON
 "$dir/venv/bin/python" "$dir/finding.py"

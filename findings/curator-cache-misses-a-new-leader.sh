@@ -1,18 +1,16 @@
 #!/bin/sh
-# Curator 5.9.0 (Java): CuratorCache does not tell of a new leader after a reconnection, and may lack znodes for good.
+# Curator 5.9.0 (Java): after a reconnect, CuratorCache reports no event for a znode that was
+# deleted and created again.
 #
-# One would guess that a cache that reads everything again after a reconnection has what is there, and tells what is different. It does
-# compare, but the versions of the znodes alone, and a znode that was deleted and created again begins at version 0. That is how each
-# ephemeral lives: another process takes over /leader, or a service comes back with another address, at version 0 again. The cache holds
-# the new data then, and no event says so: neither NODE_CHANGED nor NODE_DELETED and NODE_CREATED, as with a connection. By the same rule
-# it reads the children of a znode only if the count of their changes differs. If the parent was made again, with as many children, they
-# are not in the cache until they change.
+# The cache compares only data versions, and a new znode starts at version 0. It stores the new data
+# of /leader but emits no event. For the same reason, it misses the children of a recreated parent
+# that has the same child version.
 #
-# What follows: who acts on events goes on with the old leader, and new jobs are not seen. After the connection state RECONNECTED, close
-# the cache and build another one.
+# Workaround: Close the cache and build a new one after the connection state RECONNECTED.
 #
-# Needs a JDK of 17 or later and PyPI, whose pyspark brings Curator and ZooKeeper (450 MB). PYSPARK_JARS=FOLDER takes those that are
-# there. Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

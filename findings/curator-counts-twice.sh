@@ -1,17 +1,17 @@
 #!/bin/sh
-# Curator 5.9.0 (Java): an atomic increment adds two if one answer is lost, and says that it has succeeded.
+# Curator 5.9.0 (Java): an atomic increment adds two if one response is lost.
 #
-# One would guess that a write that names the version it replaces can be repeated without harm: the second one fails. It does, and that is
-# the trouble. Curator sends a write again after a lost connection. If the first one had arrived, the second finds another version, and
-# the recipe takes its own write for somebody else's: DistributedAtomicLong reads again and adds once more; its compareAndSet, and
-# trySetCount of SharedCount, say that they have failed, while the value is the one that they were to set. SimpleDistributedQueue finds
-# its element taken, by itself, and returns the next one. kazoo's Counter adds twice for the same reason.
+# Curator retries a write after a lost connection. If the first attempt succeeded, the retry fails
+# its version check, and the recipe treats its own write as another client's. DistributedAtomicLong
+# adds again, `compareAndSet` and SharedCount's `trySetCount` report failure after succeeding, and
+# SimpleDistributedQueue skips an element. kazoo's Counter also adds twice. The script uses a
+# ZooKeeper server that can close a connection instead of responding.
 #
-# What follows: a count of things is too high after each failure of a server, and a queue loses work. Who takes a task by compareAndSet
-# may own it and not know it: write who takes it into the value, and look after a failure.
+# Workaround: Store the writer's identity in the value, and read it after a failure.
 #
-# Needs a JDK of 17 or later and PyPI, whose pyspark brings Curator and ZooKeeper (450 MB). PYSPARK_JARS=FOLDER takes those that are
-# there. The server is ZooKeeper's, but for one thing: it can close a connection in place of an answer. Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

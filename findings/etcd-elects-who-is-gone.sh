@@ -1,20 +1,125 @@
 #!/bin/sh
-# etcd3 1.1.2 (Node.js), and etcd's own election service: a candidate whose lease ran out while it waited is elected, beside the real one.
+# etcd3 1.1.2 (Node.js) and the election service of etcd 3.4.16: a candidate whose lease expired
+# while it waited is elected together with the real leader.
 #
-# One would guess that who has lost the lease is out of the election: the key that was its place in the line is gone. But a campaign waits
-# for those before it, and for nothing else. When the last of them goes it is told that it leads, and the next in line is told the same.
-# etcd3's documentation says what to do at the event "error": stop, and begin another campaign. That is right, and not enough, because
-# nobody has stopped the old one. etcd's service, which clients in Rust and Java use, does the same (3.4.16), and so does Go's client.
+# A campaign waits only for the earlier keys to disappear. It does not check that its own key still
+# exists, so both it and the next candidate are reported as leaders. Starting a new campaign after
+# the "error" event does not stop the old one.
 #
-# What follows: two leaders, of which one was cut off once, maybe days ago. With etcd3, take the listener of "elected" off the old campaign
-# at "error"; its `resign` does not help. With the service, look whether the key that it has returned exists.
+# Workaround: With etcd3, remove the old campaign's "elected" listener on "error". With the service,
+# check that the returned key exists.
 #
-# Needs Node.js with npm, Python, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Node.js 20 with npm, Python with venv and pip and micromamba. The script fails if the
+# behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def etcd(program):
+    """Start etcd and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    flags = {"data-dir": folder, "listen-client-urls": clients, "advertise-client-urls": clients, "listen-peer-urls": peers}
+    flags |= {"initial-advertise-peer-urls": peers, "initial-cluster": f"default={peers}"}
+    run_beside([program, *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    return port
+
+
+class Link:
+    """A TCP proxy that can close its connections or silently drop data."""
+
+    def __init__(self, port):
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.drops_responses = False
+        self.drops_requests = False
+        self.is_down = False
+        self.sockets = []
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self, seconds=0):
+        """Close all connections, and refuse new ones for the given time."""
+        self.is_down = seconds > 0
+        self.drops_responses = False
+        old, self.sockets = self.sockets, []
+        for end in old:
+            self._end(end)
+        time.sleep(seconds)
+        self.is_down = False
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            if self.is_down:
+                client.close()
+                continue
+            server = socket.create_connection(("127.0.0.1", self.to))
+            self.sockets += [client, server]
+            threading.Thread(target=self._copy, args=(client, server, False), daemon=True).start()
+            threading.Thread(target=self._copy, args=(server, client, True), daemon=True).start()
+
+    def _copy(self, source, target, are_responses):
+        def is_dropped():
+            return self.drops_responses if are_responses else self.drops_requests
+
+        try:
+            while data := source.recv(65536):
+                if not is_dropped():
+                    target.sendall(data)
+        except OSError:
+            pass
+        if not is_dropped():  # A dropped direction also hides the close.
+            self._end(target)
+
+    @staticmethod
+    def _end(end):
+        try:
+            end.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/etcd" --channel conda-forge etcd=3.4.16 > "$dir/log"
 npm install --silent --no-fund --no-audit --prefix "$dir" etcd3@1.1.2
 cat > "$dir/election.js" <<'JS'
@@ -103,6 +208,6 @@ def elected_by_etcd():
 
 found = elected_by_node(), elected_by_etcd()
 print("etcd3, when the first one resigns: {}\netcd: two are elected, whose keys exist: {}".format(*found))
-assert found == (["second leads", "the leader: third", "third leads"], [False, True]), "they behave in another way now"
+assert found == (["second leads", "the leader: third", "third leads"], [False, True]), "they behave differently now"
 PYTHON
 timeout 200 python3 "$dir/finding.py" "$dir/etcd/bin/etcd" "$dir/election.js"

@@ -1,20 +1,67 @@
 #!/bin/sh
-# etcd 3.4.16: who takes a lock or the leadership from its services without naming a lease has it for a minute, and is not told.
+# etcd 3.4.16: a lock or leadership that is requested without a lease silently expires after 60
+# seconds.
 #
-# One would guess that a lock without a lease is one without an end: a key without a lease stays, and the service's description says that
-# the lock is held until `Unlock`, or until the owner's lease ends. But if the request names none, etcd makes one, of 60 seconds, which
-# nobody renews. The answer does not speak of it. Rust's etcd-client 0.21.1 sends such a request for `lock("name", None)`, as in its own
-# example.
+# If the request names no lease, etcd creates a 60-second lease that no client renews, and the
+# response does not mention it. Rust's etcd-client 0.21.1 sends such a request for `lock("name",
+# None)`. The script takes about 90 seconds.
 #
-# What follows: work that takes longer than a minute is done by two at the same time, and tests do not take so long. Grant a lease, name it
-# in the request, and keep it alive until the work is done.
+# Workaround: Grant a lease, pass it in the request, and keep it alive.
 #
-# Needs Python, and micromamba for the server, of conda-forge. Takes a minute and a half. Fails if the behaviour changes.
+# Requires Python with venv and pip and micromamba. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def etcd(program):
+    """Start etcd and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    flags = {"data-dir": folder, "listen-client-urls": clients, "advertise-client-urls": clients, "listen-peer-urls": peers}
+    flags |= {"initial-advertise-peer-urls": peers, "initial-cluster": f"default={peers}"}
+    run_beside([program, *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    return port
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/etcd" --channel conda-forge etcd=3.4.16 > "$dir/log"
 cat > "$dir/finding.py" <<'PYTHON'
 import base64
@@ -61,6 +108,6 @@ with ThreadPoolExecutor() as threads:
     after = [(is_there(key), is_there(next_one)) for key, next_one in zip(first, next_ones)]
 for what, early, late in zip(("lock", "leadership"), before, after):
     print(f"{what}: the first one has it, and another one has it as well: {early} after 35 s, and later {late}")
-assert (before, after) == ([(True, False)] * 2, [(False, True)] * 2), "etcd behaves in another way now"
+assert (before, after) == ([(True, False)] * 2, [(False, True)] * 2), "etcd behaves differently now"
 PYTHON
 timeout 200 python3 "$dir/finding.py" "$dir/etcd/bin/etcd"

@@ -1,21 +1,68 @@
 #!/bin/sh
-# etcd 3.4.16, etcd3 1.1.2 (Node.js) and etcd3gw 2.8.0 (Python): three programs have the lock "job" at the same time.
+# etcd 3.4.16, etcd3 1.1.2 (Node.js) and etcd3gw 2.8.0 (Python): three programs hold the lock "job"
+# at the same time.
 #
-# One would guess that a lock in etcd is one lock, whichever client asks for it: etcd has a service for locks, and a command, `etcdctl lock
-# job`. But these two clients do not use it. Each makes a lock of its own, of ordinary keys: the service writes below job/, the package for
-# Node.js writes job itself, and that for Python /locks/job. None of them looks where the others write. Those for Go, Java and Rust use the
-# service's keys, and do respect each other.
+# The two clients do not use etcd's lock service. The service writes keys below job/, etcd3 writes
+# the key job, and etcd3gw writes /locks/job. None of them checks the others' keys.
 #
-# What follows: a job is moved from one language to another, and while both versions run, or for good, two work on the same thing. Each of
-# them has passed its tests, with a second one of its kind. Where languages meet, call the service itself, by gRPC or over HTTP as
+# Workaround: Where several languages share a lock, call the service directly by gRPC or at
 # /v3/lock/lock.
 #
-# Needs Node.js with npm, Python with venv, PyPI, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Node.js 20 with npm, Python with venv and pip and micromamba. The script fails if the
+# behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def etcd(program):
+    """Start etcd and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    flags = {"data-dir": folder, "listen-client-urls": clients, "advertise-client-urls": clients, "listen-peer-urls": peers}
+    flags |= {"initial-advertise-peer-urls": peers, "initial-cluster": f"default={peers}"}
+    run_beside([program, *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    return port
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/etcd" --channel conda-forge etcd=3.4.16 > "$dir/log"
 npm install --silent --no-fund --no-audit --prefix "$dir" etcd3@1.1.2
 python3 -m venv "$dir/venv"
@@ -55,6 +102,6 @@ finally:
         program.kill()
         program.wait()
 print(f"etcdctl has the lock: {service}; two that ask with Node.js: {', '.join(node)}; two with Python: {python}")
-assert (service, node, python) == (True, ["gets it", "refused"], [True, False]), "the clients behave in another way now"
+assert (service, node, python) == (True, ["gets it", "refused"], [True, False]), "the clients behave differently now"
 PYTHON
 timeout 100 "$dir/venv/bin/python" "$dir/finding.py" "$dir"

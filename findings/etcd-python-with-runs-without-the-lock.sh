@@ -1,18 +1,66 @@
 #!/bin/sh
-# etcd3gw 2.8.0 and aetcd 1.0.0 (Python): `with client.lock("job"):` runs its body although somebody else has the lock.
+# etcd3gw 2.8.0 and aetcd 1.0.0 (Python): `with client.lock("job"):` runs its body while another
+# client holds the lock.
 #
-# One would guess that the body of a `with` waits for the lock, or that there is an exception: threading.Lock, kazoo and redis-py do it so.
-# Both clients of etcd call `acquire` there, which returns False if the lock cannot be had, and do not look at what it returns. etcd3gw does
-# not wait at all. aetcd waits for ten seconds, so that a test with short work passes, and then goes on without the lock.
+# Both context managers call `acquire` and ignore its result. etcd3gw does not wait at all, and
+# aetcd waits for ten seconds and then continues without the lock.
 #
-# What follows: everybody who asks does the work at the same time, and no log says so. Call `acquire` yourself, and look at the result.
+# Workaround: Call `acquire` directly and check its result.
 #
-# Needs Python with venv, PyPI, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Python with venv and pip and micromamba. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def etcd(program):
+    """Start etcd and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    flags = {"data-dir": folder, "listen-client-urls": clients, "advertise-client-urls": clients, "listen-peer-urls": peers}
+    flags |= {"initial-advertise-peer-urls": peers, "initial-cluster": f"default={peers}"}
+    run_beside([program, *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    return port
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/etcd" --channel conda-forge etcd=3.4.16 > "$dir/log"
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check etcd3gw==2.8.0 aetcd==1.0.0
@@ -43,6 +91,6 @@ async def with_aetcd():
 
 found = [with_etcd3gw(), asyncio.run(with_aetcd())]
 print("two are inside of `with`, who has the lock: etcd3gw {}, aetcd {}".format(*found))
-assert found == [(True, False), (True, False)], "they behave in another way now"
+assert found == [(True, False), (True, False)], "they behave differently now"
 PYTHON
 timeout 120 "$dir/venv/bin/python" "$dir/finding.py" "$dir/etcd/bin/etcd"

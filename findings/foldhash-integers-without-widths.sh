@@ -1,14 +1,14 @@
 #!/bin/sh
-# foldhash 0.2.0 (Rust): what a hash is made of does not say how many bytes were written.
+# foldhash 0.2.0 (Rust): the hash does not depend on the number of bytes in the integers that were
+# written.
 #
-# One would guess that values of different widths have different hashes, but for bad luck once in 2^64: SipHash, std's default,
-# mixes in how much was written. foldhash gathers the integers that it is given side by side, and pads with zeros. So (1u8,) and
-# (1u8, 0u8) have one hash, always, and so have 7u8, 7u16, 7u32 and 7u64; and the key of one thing, a short tuple, can be that of two
-# things, a longer one. Slices and strings are safe, because their lengths are written before them.
+# foldhash packs integers next to each other and pads them with zeros, whereas SipHash mixes in the
+# length. (1u8,) and (1u8, 0u8) always have the same hash, and so do 7u8, 7u16, 7u32 and 7u64.
+# Slices and strings are not affected, because their length is hashed first.
 #
-# What follows: keys of different shapes in one table that is compared by hash alone need a tag in front, as an enum writes it.
+# Workaround: If keys of different shapes are compared by hash alone, hash a tag first.
 #
-# Needs cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

@@ -1,16 +1,14 @@
 #!/bin/sh
-# getrandom 0.3.4 (Rust): in a program that is linked statically with glibc it opens /dev/urandom, and fails where that is not there.
+# getrandom 0.3.4 (Rust): a program that is statically linked with glibc opens /dev/urandom, and
+# fails if that file is missing.
 #
-# One would guess that random numbers come from the system call on every Linux of today, however the program is linked.
-# getrandom 0.2 did that. Since 0.3 it looks for the C library's function at run time (dlsym), and a static program has nobody who
-# could find it. So it takes the way for kernels without the call. With musl, the usual library for static programs, it does not
-# look, and all is well.
+# Version 0.2 always used the system call. Since 0.3, the crate looks up the C function with dlsym,
+# which fails in a static program, and then falls back to the device. musl is not affected. The
+# script prints the result of three builds without /dev.
 #
-# What follows: a static program that works on every machine where it is tried fails in an empty root without /dev. Build it with
-# `--cfg getrandom_backend="linux_getrandom"` in RUSTFLAGS.
+# Workaround: Build with `--cfg getrandom_backend="linux_getrandom"` in RUSTFLAGS.
 #
-# Needs Rust for a target with glibc, and the right to make namespaces (unshare). Prints what each program does without /dev. Fails if
-# the behaviour changes.
+# Requires cargo and the right to create namespaces. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -38,8 +36,9 @@ dynamic="$(without_dev dynamic '')"
 static="$(without_dev static '-C target-feature=+crt-static')"
 told="$(without_dev told '-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"')"
 printf 'dynamic: %s\nstatic: %s\nstatic, told to use the system call: %s\n' "$dynamic" "$static" "$told"
-test "$dynamic" = "Ok(())" && test "$told" = "Ok(())"
+test "$dynamic" = "Ok(())"
+test "$told" = "Ok(())"
 case "$static" in
     'Err("OS Error: 2")') ;;
-    *) echo "getrandom behaves in another way now"; exit 1 ;;
+    *) echo "getrandom behaves differently now"; exit 1 ;;
 esac

@@ -1,15 +1,13 @@
 #!/bin/sh
-# hlcpy 0.0.2 (Python): of two timestamps of a hybrid logical clock, sent as bytes, the later one may arrive as the earlier one.
+# hlcpy 0.0.2 (Python): `to_bytes` can reverse the order of two hybrid logical clock timestamps.
 #
-# One would guess that such timestamps keep their order wherever they go: that is all that they are for, and `to_bytes` is there to send
-# them. In memory they have nanoseconds, and a counter for what falls into the same one. On the way the time is rounded to milliseconds, and
-# the counter stays what it was. So all timestamps of a millisecond are equal on the other side, as long as the counter is 0. It is higher
-# after a message from somebody whose clock is ahead, and then the next timestamps, with 0 again, come before it.
+# A timestamp has nanoseconds and a counter. `to_bytes` rounds the time to milliseconds and keeps
+# the counter, so a later timestamp with counter 0 sorts before an earlier one with a higher
+# counter. The script replaces the package's clock.
 #
-# What follows: "the last write wins" lets an older one win, and replicas differ, in bursts only. Send `str(timestamp)`, which `from_str`
-# reads in full.
+# Workaround: Send `str(timestamp)` and parse it with `from_str`.
 #
-# Needs Python with venv, and PyPI. The clock that the package sees is set. Fails if the behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -44,6 +42,6 @@ for microseconds in (110, 300, 400):
 arrived = [HLC.from_bytes(stamp.to_bytes()) for stamp in stamps]
 found = [[compare(*pair) for pair in zip(order, order[1:])] for order in (stamps, arrived)]
 print(f"three timestamps, each against the next one: {', '.join(found[0])}; after a journey as bytes: {', '.join(found[1])}")
-assert found == [["earlier", "earlier"], ["later", "equal"]], "hlcpy behaves in another way now"
+assert found == [["earlier", "earlier"], ["later", "equal"]], "hlcpy behaves differently now"
 PYTHON
 "$dir/venv/bin/python" "$dir/finding.py"

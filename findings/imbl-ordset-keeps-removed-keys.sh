@@ -1,15 +1,13 @@
 #!/bin/sh
-# An ordered set or map of imbl may keep a key alive that was removed or replaced.
+# imbl 7.0.2 (Rust): OrdSet and OrdMap may keep a removed or replaced key alive.
 #
-# Its B+ tree copies the first key of a leaf into the branches above, to find the way. `remove` takes the key out of the leaf alone, so a
-# clone stays until that branch is rebuilt: `remove` has said that it is gone, `contains` says so too, and yet it is not dropped. What a key
-# holds (a buffer, a file, a lock) is not given back, and an Arc in it is never the last one. So what is large or must end belongs into the
-# values, and a key is a number or a name.
+# The B+ tree copies the first key of a leaf into its ancestors, and `remove` deletes it only from
+# the leaf. Of 1,000 keys that were removed and inserted again, OrdSet still held 123 after
+# `remove`, and the standard BTreeSet held none. Values are not affected.
 #
-# Of 1,000 keys, each taken out of the set and put back, 123 were still held by it after `remove` had said that they are gone; by
-# BTreeSet of the standard library, none. A map does the same with its keys, never with the values.
+# Workaround: Store buffers, files and locks in values, not in keys.
 #
-# Needs cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT

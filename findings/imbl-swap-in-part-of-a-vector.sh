@@ -1,14 +1,14 @@
 #!/bin/sh
-# imbl 7.0.2 (Rust): a swap in a part of a Vector exchanges elements outside of that part, once the vector has more than 64 of them.
+# imbl 7.0.2 (Rust): `swap` on a narrowed focus exchanges the wrong elements once the Vector has
+# more than 64 elements.
 #
-# One would guess that `focus_mut().narrow(10..20)` is what `&mut slice[10..20]` is, as its documentation says. For `index_mut` and `set`,
-# and for a vector that fits into one chunk, it is. `swap`, `pair` and `triplet` check their places against the part, and then count from
-# the start of the whole vector. The same in the second half that `split_at` returns: both halves change the first one.
+# `swap`, `pair` and `triplet` check their indices against the narrowed range, but apply them from
+# the start of the whole vector. The second half from `split_at` has the same problem. `index_mut`
+# and `set` are correct.
 #
-# What follows: sorting or shuffling a range in place passes its tests, which have short vectors, and mixes up others. Swap in the whole
-# vector, and add the start of the range.
+# Workaround: Swap in the whole vector, and add the start of the range to the indices.
 #
-# Needs cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

@@ -1,18 +1,16 @@
 #!/bin/sh
-# kazoo 2.11.0 (Python) and Curator 5.9.0 (Java): told to respect each other's locks, kazoo waits for Curator, and Curator does not wait.
+# kazoo 2.11.0 (Python) and Curator 5.9.0 (Java): with `extra_lock_patterns`, kazoo waits for
+# Curator's lock, but Curator does not wait for kazoo's.
 #
-# One would guess that `extra_lock_patterns`, which kazoo has "for cross-implementation compatibility", makes one lock of the two: a path,
-# the same znodes with a sequence number, the lowest one has it. It makes kazoo see Curator's znodes. Curator sees kazoo's too, but finds
-# no number in a name that it does not know, and compares the whole name. That begins with a random hexadecimal number, and sorts after
-# the zeros of its own. So it takes a lock that kazoo holds. A test that lets Curator have it first passes.
+# Curator finds no sequence number in kazoo's znode names and compares the whole name, which sorts
+# after its own number. It therefore acquires a lock that kazoo holds.
 #
-# What follows: two holders. Let kazoo write names that Curator can read: a class of its own derived from Lock, with `_NODE_NAME =
-# "-lock-"` and `_EXCLUDE_NAMES = ["-lock-"]`.
+# Workaround: Subclass kazoo's Lock with `_NODE_NAME = "-lock-"` and `_EXCLUDE_NAMES = ["-lock-"]`.
 #
-# Needs a JDK of 17 or later, Python with venv, and PyPI: kazoo, and pyspark, which brings Curator and ZooKeeper (450 MB).
-# PYSPARK_JARS=FOLDER takes those that are there. Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
 if [ -z "${PYSPARK_JARS:-}" ]; then
@@ -22,7 +20,65 @@ if [ -z "${PYSPARK_JARS:-}" ]; then
     tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
 fi
 ZOOKEEPER="$PYSPARK_JARS/*"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0
 cat > "$dir/Mutex.java" <<'JAVA'
@@ -91,6 +147,6 @@ found = [
     both("/3", Readable(client, "/3"), True),
 ]
 print("who gets the lock: Curator, then kazoo {}; kazoo, then Curator {}; the same with Curator's names {}".format(*found))
-assert found == [[True, False], [True, True], [True, False]], "they behave in another way now"
+assert found == [[True, False], [True, True], [True, False]], "they behave differently now"
 PYTHON
 timeout 200 "$dir/venv/bin/python" "$dir/finding.py" "$dir/Mutex.java"

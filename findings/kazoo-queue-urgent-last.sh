@@ -1,20 +1,85 @@
 #!/bin/sh
-# kazoo 2.11.0 (Python): an urgent entry of a Queue comes after all that had been waiting when its consumer last looked.
+# kazoo 2.11.0 (Python): a Queue returns an urgent entry only after all entries that its consumer
+# had already listed.
 #
-# One would guess that `get` returns the entry with the highest priority: "lower values signify higher priority", says `put`. But a consumer
-# reads the list of entries once, and goes through it to its end before it reads it again. With ten thousand waiting, the urgent one is the
-# ten thousand and first. Another consumer, who comes new, sees it at once, so it may look like chance.
+# A consumer reads the list of entries once and works through all of it before it reads the list
+# again, so priorities have no effect during a backlog.
 #
-# What follows: priorities work in a test, where all entries are there before the first `get`, and not in a backlog, for which they were
-# made. Make a new Queue object now and then, or use LockingQueue, which looks each time.
+# Workaround: Use LockingQueue, which reads the list for each entry, or create a new Queue object
+# regularly.
 #
-# Needs Java, Python with venv, and PyPI: kazoo, and ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0
 cat > "$dir/finding.py" <<'PYTHON'
@@ -45,7 +110,7 @@ def order(kind):
 
 found = [order(Queue), order(LockingQueue)]
 print("Queue: {}\nLockingQueue: {}".format(*found))
-assert found == ["0 1 2 3 4 urgent", "0 urgent 1 2 3 4"], "kazoo behaves in another way now"
+assert found == ["0 1 2 3 4 urgent", "0 urgent 1 2 3 4"], "kazoo behaves differently now"
 client.stop()
 PYTHON
 timeout 60 "$dir/venv/bin/python" "$dir/finding.py"

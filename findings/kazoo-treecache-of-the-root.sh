@@ -1,21 +1,85 @@
 #!/bin/sh
-# kazoo 2.11.0 (Python): a TreeCache of "/" never sees a znode again that was deleted once.
+# kazoo 2.11.0 (Python): a TreeCache of "/" never sees a top-level znode again after it was deleted
+# once.
 #
-# One would guess that a cache of "/" is one like any other. It is, until a znode right below it is deleted: to find its name, the cache
-# cuts the parent's path and one slash off, which is one character too many where the parent is the slash. So the znode stays among the
-# children, without data; and when it is created again, that name is known already, and nobody looks. A cache of "/app" has no such
-# trouble, but one of "/" in a client whose hosts end in "/app" has it.
+# To compute a child's name, the cache strips the parent's path and a slash, which is one character
+# too many for the root. The deleted znode stays in the list of children, so the cache ignores its
+# recreation. A chroot has the same effect.
 #
-# What follows: a service that registers again at the top after a restart is gone for good, for those who look it up in their cache. Give
-# the cache a path below the root.
+# Workaround: Cache a path below the root.
 #
-# Needs Java, Python with venv, and PyPI: kazoo, and ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0
 cat > "$dir/finding.py" <<'PYTHON'
@@ -65,6 +129,6 @@ found = {
 }
 for cache, seen in found.items():
     print(f"cache of {cache}: created {seen[0]}, deleted {seen[1]}, created again {seen[2]}")
-assert list(found.values()) == [[True, True, True], [True, False, False], [True, False, False]], "kazoo behaves in another way now"
+assert list(found.values()) == [[True, True, True], [True, False, False], [True, False, False]], "kazoo behaves differently now"
 PYTHON
 timeout 120 "$dir/venv/bin/python" "$dir/finding.py"

@@ -1,21 +1,100 @@
 #!/bin/sh
-# kube-leader-election 0.44.0 (Rust): when a leader has died, two candidates that ask at the same time are both told that they lead.
+# kube-leader-election 0.44.0 (Rust): after the leader fails, two concurrent candidates both acquire
+# the lease.
 #
-# One would guess that only one can take over a lease of Kubernetes: whoever changes an object says which version of it he has seen, and the
-# server refuses the second one. That is how Kubernetes' own elections work. This package reads the lease, finds that its time is over, and
-# writes its own name without saying which version it has read. So the server takes both, one after the other, and both are answers to
-# "acquire".
+# The package reads the expired lease and writes its own name without the resource version that it
+# read, so the API server accepts both writes. The first candidate notices only at its next renewal.
 #
-# What follows: two leaders just when it matters, after a crash, until the first one asks again, which may be a third of the lease's time
-# later. Tests with one candidate, or with two that start one after the other, pass. Ask again after a moment, before you begin to lead.
+# Workaround: Check the lease again after a short delay before starting to lead.
 #
-# Needs cargo and a registry of crates, openssl, Python, and micromamba for the servers, of conda-forge (500 MB). Fails if the behaviour
-# changes.
+# Requires Python with venv and pip, cargo, micromamba and openssl. The script fails if the
+# behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def etcd(program):
+    """Start etcd and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    flags = {"data-dir": folder, "listen-client-urls": clients, "advertise-client-urls": clients, "listen-peer-urls": peers}
+    flags |= {"initial-advertise-peer-urls": peers, "initial-cluster": f"default={peers}"}
+    run_beside([program, *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    return port
+
+
+def kubernetes(folder):
+    """Start a Kubernetes API server with its etcd, and return its HTTPS port."""
+    subprocess.run(["openssl", "genrsa", "-out", f"{folder}/accounts.key", "2048"], check=True, stderr=subprocess.DEVNULL)
+    with open(f"{folder}/tokens", "w", encoding="utf-8") as tokens:
+        tokens.write("token,tester,1,system:masters\n")
+    port = free_port()
+    flags = {
+        "etcd-servers": f"http://127.0.0.1:{etcd(f'{folder}/servers/bin/etcd')}",
+        "bind-address": "127.0.0.1",
+        "secure-port": port,
+        "cert-dir": folder,
+        "service-cluster-ip-range": "10.0.0.0/24",
+        "service-account-issuer": "https://example.org",
+        "service-account-key-file": f"{folder}/accounts.key",
+        "service-account-signing-key-file": f"{folder}/accounts.key",
+        "authorization-mode": "AlwaysAllow",
+        "token-auth-file": f"{folder}/tokens",
+    }
+    run_beside([f"{folder}/servers/bin/kube-apiserver", *(f"--{name}={value}" for name, value in flags.items())])
+    until_it_listens(port)
+    namespace = f"https://127.0.0.1:{port}/api/v1/namespaces/default"
+    request = urllib.request.Request(namespace, headers={"Authorization": "Bearer token"})
+    while True:
+        try:
+            urllib.request.urlopen(request, context=ssl._create_unverified_context()).close()
+            return port
+        except urllib.error.HTTPError:  # The namespace is created a little later.
+            time.sleep(0.5)
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/servers" --channel conda-forge \
     etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-client=1.34.3 > "$dir/log"
 mkdir "$dir/src"
@@ -30,7 +109,7 @@ debug = false
 kube-leader-election = "=0.44.0"
 kube = { version = "=4.2.1", default-features = false, features = ["client"] }
 k8s-openapi = { version = "=0.28.0", features = ["v1_32"] }
-tokio = { version = "1", features = ["macros", "rt", "time"] }
+tokio = { version = "=1.54.1", features = ["macros", "rt", "time"] }
 [workspace]
 TOML
 cat > "$dir/src/main.rs" <<'RUST'
@@ -78,6 +157,6 @@ server.until_it_listens(port)
 program = [f"{folder}/target/debug/finding", f"http://127.0.0.1:{port}"]
 found = subprocess.run(program, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 print(found)
-assert found.endswith("(true, true)"), "the package behaves in another way now"
+assert found.endswith("(true, true)"), "the package behaves differently now"
 PYTHON
 timeout 200 python3 "$dir/finding.py" "$dir"

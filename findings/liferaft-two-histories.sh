@@ -1,16 +1,14 @@
 #!/bin/sh
-# @markwylde/liferaft 1.4.0 (Node.js), a consensus protocol after Raft: a command that only a leader without a majority has seen is carried
-# out by it later, in place of the one that all others have carried out.
+# @markwylde/liferaft 1.4.0 (Node.js): a deposed leader applies its own uncommitted command instead
+# of the one that the majority committed.
 #
-# One would guess that such a command is gone when the old leader is back: to decide that is what Raft is for. An entry of the log has a
-# number and the term of its leader, and who has another term at the same number has to drop his own. This package sends both, and compares
-# the numbers alone. The old leader has an entry with that number, so all seems well; and as the others say that it is decided, it carries
-# out its own.
+# Raft requires a follower to replace an entry that has the same index but another term. This
+# package compares only the index, so one short partition leaves one of three members with a
+# different history. The script runs three members in one process.
 #
-# What follows: one short partition, and two members of three have one history, and the third has another, for good, without an error. It
-# goes on voting, and may lead next. For state that has to be the same everywhere, take an implementation that was tested with partitions.
+# Workaround: Use an implementation that has been tested with partitions.
 #
-# Needs Node.js 20 with npm. Three members in one process. Fails if the behaviour changes.
+# Requires Node.js 20 with npm. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

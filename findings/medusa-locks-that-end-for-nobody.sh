@@ -1,15 +1,14 @@
 #!/bin/sh
-# @medusajs/locking-postgres 2.21.2 (Node.js): nobody else gets a lock whose time is over.
+# @medusajs/locking-postgres 2.21.2 (Node.js): `acquire` ignores the expiry time of another owner's
+# lock.
 #
-# One would guess that `acquire(key, { ownerId, expire: 60 })` keeps others out for a minute at most: what else would it ask for a time for.
-# It writes down when the lock ends. But who asks next is refused as soon as there is another owner, whatever the time is. Only the old
-# owner can have it again, or give it back; and if that was a process that is no more, nobody can.
+# `acquire(key, { ownerId, expire: 60 })` stores the expiry time, but rejects any other owner
+# without checking it. The script runs PostgreSQL in the process with PGlite.
 #
-# What follows: after one crash an order, a cart or a stock cannot be changed any more, until somebody deletes a row by hand. In a test,
-# where each lock is released, nothing is seen. Use `execute`, whose locks end with its transaction; or delete from the table `locking` what
-# is over, every minute.
+# Workaround: Use `execute`, whose locks end with the transaction, or delete expired rows from the
+# table `locking`.
 #
-# Needs Node.js 20 with npm (250 MB). PostgreSQL runs within the process, as PGlite. Fails if the behaviour changes.
+# Requires Node.js 20 with npm. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

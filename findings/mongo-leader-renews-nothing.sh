@@ -1,20 +1,53 @@
 #!/bin/sh
-# mongo-leader 1.6.7 (Node.js): a leader that is well loses the leadership each time its `ttl` is over, and goes on leading for a while.
+# mongo-leader 1.6.7 (Node.js): a healthy leader loses its leadership whenever its `ttl` passes, and
+# notices only later.
 #
-# One would guess that the leader keeps its place for as long as it lives: it renews it after half of the time, and MongoDB deletes it when
-# nobody has done so. It does write to it. But what MongoDB goes by is the time at which the place was created, and that is not written
-# again. So it is gone when its time is up. Another candidate is elected within moments, and the old leader hears of it at its next renewal,
-# up to half of a `ttl` later.
+# A renewal does not update the creation time on which MongoDB's TTL index is based. Another
+# candidate is elected when the document expires, and the old leader continues until its next
+# renewal, up to half a `ttl` later.
 #
-# What follows: two leaders, a good part of the time, with nothing wrong anywhere. A test with one election passes. A longer `ttl` makes it
-# rarer, and the next one wait longer after a crash. Do not go by the events: ask `isLeader()` before each step, which asks the database.
+# Workaround: Call `isLeader()`, which queries the database, before each step.
 #
-# Needs Node.js with npm, Python, and micromamba for the server, of conda-forge (600 MB). Fails if the behaviour changes.
+# Requires Node.js 20 with npm, Python with venv and pip and micromamba. The script fails if the
+# behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/mongodb" --channel conda-forge mongodb=8.3.7 > "$dir/log"
 npm install --silent --no-fund --no-audit --prefix "$dir" mongo-leader@1.6.7 mongodb@6.21.0
 cat > "$dir/leaders.js" <<'JS'
@@ -58,6 +91,6 @@ server.run_beside([f"{folder}/mongodb/bin/mongod", "--port", str(port), "--bind_
 server.until_it_listens(port)
 found = json.loads(subprocess.run(["node", f"{folder}/leaders.js", str(port)], check=True, stdout=subprocess.PIPE).stdout)
 print("two healthy candidates, a ttl of 6 s, 30 s: {elected} elections, and two leaders in {both} of 300 moments".format(**found))
-assert found["elected"] >= 3 and found["both"] > 10, "mongo-leader behaves in another way now"
+assert found["elected"] >= 3 and found["both"] > 10, "mongo-leader behaves differently now"
 PYTHON
 timeout 100 python3 "$dir/finding.py" "$dir"

@@ -1,22 +1,111 @@
 #!/bin/sh
-# @nats-io/kv 3.4.0 (Node.js): a watch may lack the last change after a reconnection, until something else is changed; and one for new
-# changes only then brings all the old ones.
+# @nats-io/kv 3.4.0 (Node.js) with nats-server 2.9.10: after a reconnect, a watch misses the last
+# change until another change occurs.
 #
-# One would guess that a watch catches up when the connection is back, as that of the Python client does. What was on its way while
-# the connection broke is lost, and the server's heartbeats say so: they carry the number of the last message. This client does not look at
-# that. It finds the gap by the next message, whenever that comes, and begins again behind the last one that it has had. If it has had none
-# yet, as with `UpdatesOnly` and a quiet bucket, that is the start of the history, and each old value is an update.
+# The client ignores the sequence number in the server's heartbeats and detects the gap only with
+# the next message. A watch with `UpdatesOnly` that has received nothing yet then replays the whole
+# history as updates. The script takes about 90 seconds.
 #
-# What follows: a switch that is thrown at the wrong moment is not seen for hours, and commands of last week are carried out again. At the
-# event "reconnect" of `status()`, begin a new watch; and compare `revision` with the last one that was dealt with.
+# Workaround: Start a new watch on the "reconnect" status event, and compare each `revision` with
+# the last one processed.
 #
-# Needs Node.js with npm, Python, and Debian's package of the server (2.9.10). Takes a minute and a half. Fails if the behaviour changes.
+# Requires Node.js 20 with npm, Python with venv and pip and Debian 12's package lists. The script
+# fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
-(cd "$dir" && apt-get download nats-server > log 2>&1 && dpkg-deb -x nats-server_*.deb .)
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+class Link:
+    """A TCP proxy that can close its connections or silently drop data."""
+
+    def __init__(self, port):
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.drops_responses = False
+        self.drops_requests = False
+        self.is_down = False
+        self.sockets = []
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self, seconds=0):
+        """Close all connections, and refuse new ones for the given time."""
+        self.is_down = seconds > 0
+        self.drops_responses = False
+        old, self.sockets = self.sockets, []
+        for end in old:
+            self._end(end)
+        time.sleep(seconds)
+        self.is_down = False
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            if self.is_down:
+                client.close()
+                continue
+            server = socket.create_connection(("127.0.0.1", self.to))
+            self.sockets += [client, server]
+            threading.Thread(target=self._copy, args=(client, server, False), daemon=True).start()
+            threading.Thread(target=self._copy, args=(server, client, True), daemon=True).start()
+
+    def _copy(self, source, target, are_responses):
+        def is_dropped():
+            return self.drops_responses if are_responses else self.drops_requests
+
+        try:
+            while data := source.recv(65536):
+                if not is_dropped():
+                    target.sendall(data)
+        except OSError:
+            pass
+        if not is_dropped():  # A dropped direction also hides the close.
+            self._end(target)
+
+    @staticmethod
+    def _end(end):
+        try:
+            end.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+PYTHON
+(cd "$dir" && apt-get download nats-server=2.9.10-1+b3 > log 2>&1 && dpkg-deb -x nats-server_*.deb .)
 npm install --silent --no-fund --no-audit --prefix "$dir" @nats-io/kv@3.4.0 @nats-io/transport-node@3.4.0
 cat > "$dir/watch.js" <<'JS'
 const { connect } = require('@nats-io/transport-node');
@@ -69,7 +158,7 @@ watcher = subprocess.Popen(
 
 def change(key, value, seconds, is_lost):
     """Change something, and return what the two watches have heard of all changes some seconds later."""
-    link.swallows_answers = is_lost
+    link.drops_responses = is_lost
     print(key, value, seconds, file=watcher.stdin, flush=True)
     assert watcher.stdout.readline() == "done\n"
     if is_lost:
@@ -86,8 +175,8 @@ finally:
     watcher.kill()
     watcher.wait()
 print(f"70 s after the connection was lost with light=on: {later}\nafter door=open: {last}")
-assert later == {"all": ["pump=off"], "new": []}, "the client behaves in another way now"
+assert later == {"all": ["pump=off"], "new": []}, "the client behaves differently now"
 everything = ["pump=on", "pump=off", "light=on", "door=open"]
-assert last == {"all": everything[1:], "new": everything}, "the client behaves in another way now"
+assert last == {"all": everything[1:], "new": everything}, "the client behaves differently now"
 PYTHON
 timeout 200 python3 "$dir/finding.py" "$dir"

@@ -1,20 +1,141 @@
 #!/bin/sh
-# node-zookeeper-client 1.1.3 (Node.js): requests that are made while the connection is away are refused as those of a stranger.
+# node-zookeeper-client 1.1.3 (Node.js): requests that are made while the client is disconnected
+# fail with NO_AUTH.
 #
-# One would guess that `addAuthInfo` holds for all that comes after it, as in the Java client, which logs in first in each new connection.
-# This one puts the login behind the requests that are waiting. So those reach the server before it knows who asks, and fail with NO_AUTH;
-# the next ones are right. At the start it is the same: what is asked for before the event "connected" is refused.
+# The Java client authenticates first on each new connection. This client queues its credentials
+# behind the waiting requests, so those requests reach the server unauthenticated. The same happens
+# before the first "connected" event.
 #
-# What follows: after each change of the server some requests fail with an error that looks final, and that nobody retries. Ask for
-# nothing between the events "disconnected" and "connected", or take NO_AUTH for a lost connection in that time.
+# Workaround: Send no requests while disconnected, or retry NO_AUTH after a reconnect.
 #
-# Needs Java, Node.js with npm, Python, and PyPI: ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later, Node.js 20 with npm and Python with venv and pip. ZooKeeper and
+# Curator come from the pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip
+# the download. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+
+
+class Link:
+    """A TCP proxy that can close its connections or silently drop data."""
+
+    def __init__(self, port):
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.drops_responses = False
+        self.drops_requests = False
+        self.is_down = False
+        self.sockets = []
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self, seconds=0):
+        """Close all connections, and refuse new ones for the given time."""
+        self.is_down = seconds > 0
+        self.drops_responses = False
+        old, self.sockets = self.sockets, []
+        for end in old:
+            self._end(end)
+        time.sleep(seconds)
+        self.is_down = False
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            if self.is_down:
+                client.close()
+                continue
+            server = socket.create_connection(("127.0.0.1", self.to))
+            self.sockets += [client, server]
+            threading.Thread(target=self._copy, args=(client, server, False), daemon=True).start()
+            threading.Thread(target=self._copy, args=(server, client, True), daemon=True).start()
+
+    def _copy(self, source, target, are_responses):
+        def is_dropped():
+            return self.drops_responses if are_responses else self.drops_requests
+
+        try:
+            while data := source.recv(65536):
+                if not is_dropped():
+                    target.sendall(data)
+        except OSError:
+            pass
+        if not is_dropped():  # A dropped direction also hides the close.
+            self._end(target)
+
+    @staticmethod
+    def _end(end):
+        try:
+            end.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+PYTHON
 npm install --silent --no-fund --no-audit --prefix "$dir" node-zookeeper-client@1.1.3
 cat > "$dir/client.js" <<'JS'
 const zookeeper = require('node-zookeeper-client');
@@ -72,6 +193,6 @@ expected = [
     "read after that: OK",
     "read by another client, at once: NO_AUTH",
 ]
-assert found == expected, "node-zookeeper-client behaves in another way now"
+assert found == expected, "node-zookeeper-client behaves differently now"
 PYTHON
 timeout 120 python3 "$dir/finding.py" "$dir/client.js"

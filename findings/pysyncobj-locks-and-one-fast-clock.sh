@@ -1,15 +1,15 @@
 #!/bin/sh
-# PySyncObj 0.3.17 (Python): if one member's clock is ahead, nobody's locks hold, though a majority by Raft has agreed on them.
+# PySyncObj 0.3.17 (Python): one member with a fast clock makes the locks of all other members
+# expire.
 #
-# One would guess that a lock ends if "no response from holder" comes for its `autoUnlockTime`, as its documentation says, and that the
-# majority decides that. But each member tells all, a few times a lock's life, that its own locks live on, with the time by its own clock;
-# and whoever applies that word takes it for the present, and drops what is too old by it. So one member whose clock is ahead by more than
-# that time, and that may hold no lock itself, ends all locks of the others again and again. `tryAcquire` is True for everybody who asks.
+# Each member periodically renews its locks with its own wall-clock time, and every replica uses
+# that time to expire all locks. If one clock is ahead by more than `autoUnlockTime`, `tryAcquire`
+# succeeds for every caller. The script runs three processes.
 #
-# What follows: a machine that comes back with a wrong clock makes all others work on the same thing at once. Keep `autoUnlockTime` well
-# above what clocks can differ by, and ask `isAcquired` before each step: it says False then.
+# Workaround: Keep `autoUnlockTime` well above the possible clock skew, and call `isAcquired` before
+# each step.
 #
-# Needs Python with venv, and PyPI. Three processes, of which one adds to what the clock says. Fails if the behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -72,6 +72,6 @@ def who_gets_the_lock(ahead):
 found = {ahead: who_gets_the_lock(ahead) for ahead in (0, 15)}
 for ahead, told in found.items():
     print(f"clock of the third member ahead by {ahead} s: the first gets the lock: {told[0]}, the second, 5 s later: {told[1]}")
-assert found == {0: ["True", "False"], 15: ["True", "True"]}, "PySyncObj behaves in another way now"
+assert found == {0: ["True", "False"], 15: ["True", "True"]}, "PySyncObj behaves differently now"
 PYTHON
 timeout 120 "$dir/venv/bin/python" "$dir/finding.py" "$dir/member.py"

@@ -1,14 +1,14 @@
 #!/bin/sh
-# Quint 0.35.0: the invariants of an instance that has a name are not checked, and the run ends with "[ok] No violation found".
+# Quint 0.35.0: the invariants of a named instance are not checked, and the run reports "[ok] No
+# violation found".
 #
-# One would guess that `import counter(N = 5) as c` and `import counter(N = 5).*` differ in what the names are. An invariant that a module
-# declares is checked by `quint run` without being asked for, in the module that is run and in what it imports by `.*`. Of an instance
-# with a name it is left out, because it is called c::small there. Nothing says so; only a line, "Checked invariants", is not there.
+# `quint run` checks the invariants of the main module and of instances that are imported with `.*`,
+# but not those of `import counter(N = 5) as c`. The only sign is that the line "Checked invariants"
+# is missing.
 #
-# What follows: a protocol with constants, whose main module gives them values under a name, passes whatever it does. Name the invariants
-# again in the main module (`invariant small = c::small`), or look for the line.
+# Workaround: Declare the invariants again in the main module: `invariant small = c::small`.
 #
-# Needs Node.js 20 and npm. Fails if the behaviour changes.
+# Requires Node.js 20 with npm. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

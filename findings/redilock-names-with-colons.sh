@@ -1,19 +1,52 @@
 #!/bin/sh
-# python-redilock 0.6.0 (Python): a lock whose name has a colon, such as "order:42", is never released.
+# python-redilock 0.6.0 (Python): `unlock` fails for a lock whose name contains a colon, such as
+# "order:42".
 #
-# One would guess that `with lock("order:42"):` gives it back at the end, as it does for "orders". In Redis names are made of parts with
-# colons between them. But the token by which this package releases a lock has the name in it, between two colons of its own. With one more
-# the token is taken for somebody else's: `unlock` returns False, which the `with` does not look at, and so does `extend`.
+# The release token contains the name between two colons, so an extra colon makes the token invalid.
+# `unlock` and `extend` return False, which the context manager ignores, and the lock remains until
+# its time to live has passed.
 #
-# What follows: each order can be dealt with once, and the next one who wants it waits until the time to live is over. In a test, where
-# nobody asks twice, all is well. Put another character between the parts.
+# Workaround: Use another separator in lock names.
 #
-# Needs Python with venv, PyPI, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Python with venv and pip and micromamba. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/redis" --channel conda-forge redis-server=8.8.0 > "$dir/log"
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check python-redilock==0.6.0 redis==8.2.1
@@ -34,6 +67,6 @@ for name in "orders", "order-42", "order:42":
         pass
     found[name] = bool(lock.lock(name, block=False))
     print(f"{name}: free after the `with`: {found[name]}")
-assert found == {"orders": True, "order-42": True, "order:42": False}, "redilock behaves in another way now"
+assert found == {"orders": True, "order-42": True, "order:42": False}, "redilock behaves differently now"
 PYTHON
 timeout 60 "$dir/venv/bin/python" "$dir/finding.py" "$dir/redis/bin/redis-server"

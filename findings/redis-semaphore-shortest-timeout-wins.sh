@@ -1,20 +1,54 @@
 #!/bin/sh
-# redis-semaphore 5.8.0 (Node.js): who asks for a semaphore with a short `lockTimeout` throws out all who hold it with a long one.
+# redis-semaphore 5.8.0 (Node.js): a client with a short `lockTimeout` evicts holders that use a
+# long one.
 #
-# One would guess that `lockTimeout` is one's own: how long one's place is kept if one does not renew it. But what is stored is when a place
-# was renewed last, and whoever asks removes all that are older than his own timeout. A batch job that takes a place for a minute renews it
-# every 48 seconds. A request that asks with two seconds finds it too old after two, and takes it. So the limit is exceeded, and the job,
-# which is still `isAcquired`, is told by `onLockLost` at its next renewal.
+# Redis stores only the time of each holder's last renewal, and each caller removes the entries that
+# are older than its own timeout. The evicted holder still reports `isAcquired` until its next
+# renewal.
 #
-# What follows: a database or a licence for five users has more of them, as soon as two programs, or two versions of one, have different
-# timeouts. Write the timeout into the semaphore's name.
+# Workaround: Use the same timeout in all clients, for example by including it in the semaphore's
+# name.
 #
-# Needs Node.js with npm, Python, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Node.js 20 with npm, Python with venv and pip and micromamba. The script fails if the
+# behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/redis" --channel conda-forge redis-server=8.8.0 > "$dir/log"
 npm install --silent --no-fund --no-audit --prefix "$dir" redis-semaphore@5.8.0 ioredis@6.2.0
 cat > "$dir/semaphore.js" <<'JS'
@@ -47,6 +81,6 @@ server.run_beside([sys.argv[1], "--port", str(port), "--bind", "127.0.0.1", "--s
 server.until_it_listens(port)
 same, short, job = json.loads(subprocess.run(["node", sys.argv[2], str(port)], check=True, stdout=subprocess.PIPE).stdout)
 print(f"the only place is taken; somebody with the same timeout gets it: {same}, with a short one: {short}; the first one has it: {job}")
-assert (same, short, job) == (False, True, True), "redis-semaphore behaves in another way now"
+assert (same, short, job) == (False, True, True), "redis-semaphore behaves differently now"
 PYTHON
 timeout 60 python3 "$dir/finding.py" "$dir/redis/bin/redis-server" "$dir/semaphore.js"

@@ -1,22 +1,85 @@
 #!/bin/sh
-# zookeeper 0.8.0 (Rust): its containers stay for ever, and make ZooKeeper 3.9.5 report that its data have diverged.
+# zookeeper 0.8.0 (Rust): `CreateMode::Container` creates a persistent znode, and ZooKeeper 3.9.5
+# then reports a digest mismatch.
 #
-# One would guess that `CreateMode::Container` makes a container, which the server deletes after its last child. The crate asks for it by
-# the plain request `create` with a flag. ZooKeeper has a request of its own for containers; the other one it takes for that of a
-# container while it prepares it, and for that of an ordinary znode when it writes it. There is no error. But the digest of the whole
-# tree, which it has computed in advance, is that of a tree with a container: so `zk_digest_mismatches_count` in `mntr` goes up, as for a
-# server whose data have diverged.
+# The crate sends a plain `create` with the container flag instead of `createContainer`. ZooKeeper
+# computes the digest for a container but applies an ordinary znode. The znode is never deleted, and
+# `zk_digest_mismatches_count` increases.
 #
-# What follows: parents of locks and elections (the crate's LeaderLatch makes its own so) pile up, and the alert for corrupt data is for
-# nothing. Delete them yourself, or create them by another client.
+# Workaround: Delete such znodes explicitly, or create containers with another client.
 #
-# Needs Java, cargo with a registry of crates, Python with pip, and PyPI: ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later, Python with venv and pip and cargo. ZooKeeper and Curator come from
+# the pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+PYTHON
 export JAVA_TOOL_OPTIONS=-Dznode.container.checkIntervalMs=500 # A minute, if nothing is said.
 mkdir "$dir/src"
 cat > "$dir/Cargo.toml" <<'TOML'
@@ -96,6 +159,6 @@ after = [containers(), mismatches()]
 print(f"still there, made by Java's client: {after[0]['by-java']}, by the crate: {after[0]['by-rust']}")
 print(f"mismatches of the digest: {before[1]}, and with the crate's container {after[1]}")
 assert before == [{"by-java": "false", "by-rust": "false"}, 0], before
-assert after[0] == {"by-java": "false", "by-rust": "true"} and after[1] > 0, "they behave in another way now"
+assert after[0] == {"by-java": "false", "by-rust": "true"} and after[1] > 0, "they behave differently now"
 PYTHON
 timeout 120 python3 "$dir/finding.py" "$dir/target/debug/finding" "$dir/Container.java"

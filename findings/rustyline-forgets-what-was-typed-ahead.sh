@@ -1,15 +1,14 @@
 #!/bin/sh
-# rustyline 19.0.0 (Rust): of several lines that come at once, all but the first are lost, unless the feature buffer-redux is switched on.
+# rustyline 19.0.0 (Rust): when several lines arrive at once, all but the first are lost unless the
+# feature buffer-redux is enabled.
 #
-# One would guess that an editor of lines leaves what follows a line for the next call: the C library's getline does, GNU readline does,
-# and so does a terminal without an editor. rustyline reads up to 1024 bytes at a time and throws them away with each line. The feature,
-# which is off by default and documented nowhere, keeps them.
+# rustyline reads up to 1,024 bytes at a time and discards the rest of its buffer after each line,
+# so only the first of several pasted commands runs. The script prints the lines that a program
+# receives with and without the feature.
 #
-# What follows: whoever pastes three commands into a prompt, or types on while a command works, finds that only the first was done, without
-# a word; scripts of `expect` hang. Tests that write one line and wait for its answer do not see it.
+# Workaround: Enable the feature buffer-redux.
 #
-# Needs Rust, Python and crates.io. Prints what a program gets that asks for line after line, without the feature and with it. Fails if the
-# behaviour changes.
+# Requires Python with venv and pip and cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -72,6 +71,6 @@ with="$(gets keeps)"
 printf 'typed: one two three\nwithout the feature it gets: %s\nwith buffer-redux: %s\n' "$without" "$with"
 test "$with" = "one two three"
 if [ "$without" != "one three" ]; then
-    echo "rustyline behaves in another way now"
+    echo "rustyline behaves differently now"
     exit 1
 fi

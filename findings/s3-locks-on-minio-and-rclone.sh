@@ -1,21 +1,52 @@
 #!/bin/sh
-# MinIO 2025-01-20 and rclone 1.73.3: a lock made of S3's conditional requests is held twice, because these servers ignore conditions, and
-# answer that all is well.
+# MinIO 2025-01-20 and rclone 1.73.3: a lock that is built on S3 conditional requests can be held
+# twice.
 #
-# One would guess that a server that refuses the second one who creates an object with `If-None-Match: *` knows conditions. On these, locks,
-# leases and logs in S3 are built: create the object if there is none, replace or delete it only if it is still one's own. MinIO does look
-# at them when an object is created or replaced. But it lets an old owner, who comes late, delete the lock of the new one; and one whose
-# lock was deleted writes it again, where S3 says 404. `rclone serve s3` looks at none. SeaweedFS 4.18 is right in all of this.
+# MinIO checks conditions when it creates or replaces an object. However, it ignores them on delete,
+# and accepts a conditional write to a deleted object, for which S3 returns 404. `rclone serve s3`
+# ignores all conditions. SeaweedFS 4.18 handles all of these cases correctly.
 #
-# What follows: in a test two ask for a lock, one gets it, and all seems well. Later a third one has it while the second one works. Try each
-# kind of request that is used, with a condition that does not hold, when the program starts.
+# Workaround: At startup, test each kind of request with a condition that must fail.
 #
-# Needs Python with venv, PyPI, and micromamba for the servers, of conda-forge. Fails if the behaviour changes.
+# Requires Python with venv and pip and micromamba. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/servers" --channel conda-forge \
     minio-server=2025.01.20.14.49.07 rclone=1.73.3 > "$dir/log"
 python3 -m venv "$dir/venv"
@@ -82,7 +113,7 @@ def accepted(client):
 minio = accepted(start("minio", "--address", "server"))
 rclone = accepted(start("rclone", "--addr", "serve", "s3", f"--auth-key={USER},{PASSWORD}"))
 print(f"carried out though the condition does not hold: by MinIO {minio}, by rclone {rclone}")
-assert minio == ["delete", "replace what is gone"], "MinIO behaves in another way now"
-assert rclone == ["create", "replace", "delete", "replace what is gone"], "rclone behaves in another way now"
+assert minio == ["delete", "replace what is gone"], "MinIO behaves differently now"
+assert rclone == ["create", "replace", "delete", "replace what is gone"], "rclone behaves differently now"
 PYTHON
 timeout 200 "$dir/venv/bin/python" "$dir/finding.py" "$dir"

@@ -1,16 +1,13 @@
 #!/bin/sh
-# simple_wal 0.3.0 (Rust): zeros at the end of the file, as a power cut leaves them, are read as hundreds of entries, all of them valid.
+# simple_wal 0.3.0 (Rust): zeros at the end of the file are read as valid empty entries.
 #
-# One would guess that a log with a checksum for each entry finds out what was not written to its end: it scans the whole file when it is
-# opened, "in order to detect & clean interrupted writes". An entry is its length, its data and a CRC-32. But the CRC-32 of nothing is 0. So
-# twelve zeros are an entry without data whose checksum is right. File systems leave such zeros: they may note that a file has grown before
-# they have written what is in it.
+# An entry consists of a length, the data and a CRC-32. The CRC-32 of empty data is 0, so twelve
+# zero bytes form a valid entry. A file system may leave such zeros after a power loss, and one page
+# of them adds 341 entries. The script extends the file to simulate that.
 #
-# What follows: after a power cut a page of 4,096 zeros adds 341 empty entries. A log of commands has numbers that nobody else has, and
-# whoever carries out an empty command does something or fails. Tests kill the process, and then there are no zeros. Write no empty entries,
-# and take the first empty one for the end: copy what is before it to a new log.
+# Workaround: Never write empty entries, and treat the first empty entry as the end of the log.
 #
-# Needs cargo and a registry of crates. The file is made longer, as the file system would. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

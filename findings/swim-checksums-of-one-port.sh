@@ -1,15 +1,13 @@
 #!/bin/sh
-# happn-swim 1.0.3 (Node.js): members that know of the same members have different checksums, unless each listens on another port.
+# happn-swim 1.0.3 (Node.js): members with the same membership have different checksums if they all
+# use the same port.
 #
-# One would guess that `checksum()` tells whether two members agree on who is there: what else would it be for. It sorts the members first,
-# so that the order in which one has heard of them does not matter. But it sorts by the port alone. On machines of their own all have the
-# same port, as in the package's own example, and then the order stays what it was, with oneself at the end. On one machine, where tests
-# run, each has a port of its own, and the checksums agree.
+# `checksum()` sorts the members by port only. With one port on different hosts, the order depends
+# on the member. Tests on a single machine use different ports and do not show the problem.
 #
-# What follows: who waits with its work until the checksums are the same waits for ever, in production only. Compare `members()` with one's
-# own entry, sorted by `host`.
+# Workaround: Sort the result of `members()` by `host`, and compare that.
 #
-# Needs Node.js with npm. Fails if the behaviour changes.
+# Requires Node.js 20 with npm. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

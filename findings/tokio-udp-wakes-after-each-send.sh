@@ -1,14 +1,15 @@
 #!/bin/sh
-# tokio 1.54.1 (Rust), on Linux: each datagram that leaves a UdpSocket wakes the runtime, though no task waits to send.
+# tokio 1.54.1 (Rust) on Linux: each datagram that a UdpSocket sends wakes the runtime, although no
+# task waits to send.
 #
-# One would guess that a runtime whose only task waits in recv() sleeps until something comes. But a UdpSocket is always registered for
-# writing, too, and Linux reports room whenever a datagram has left the socket's buffer. That it is edge-triggered does not help: unlike
-# TCP, UDP reports it whether or not a send has ever been refused. A server that answers datagrams pays one more epoll_wait for each turn.
+# A UdpSocket is always registered for writing, and Linux reports writability whenever a datagram
+# leaves the buffer, even with edge triggering. A server therefore pays one extra epoll_wait per
+# response.
 #
-# What follows: register the socket by AsyncFd with Interest::READABLE alone. In this release its safe constructors are deprecated, and
-# their successors are unsafe: a crate that forbids unsafe code and denies warnings has to allow one of the two.
+# Workaround: Register the socket with AsyncFd and Interest::READABLE only. In this release, its
+# safe constructors are deprecated and their replacements are unsafe.
 #
-# Needs Linux, cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

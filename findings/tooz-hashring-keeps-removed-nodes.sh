@@ -1,14 +1,13 @@
 #!/bin/sh
-# tooz 9.2.0 (Python): a node of a HashRing whose weight was lowered keeps its share, and goes on getting objects after it was removed.
+# tooz 9.2.0 (Python): lowering a node's weight in a HashRing does not reduce its share, and the
+# node still receives objects after its removal.
 #
-# One would guess that `add_node` with another weight changes the weight. It raises it. When it lowers it, the places on the ring that the
-# node had before stay, and only the number in `nodes` is another one. By that number `remove_node` takes places away, so the others stay
-# for good: the node is in `nodes` no more, and objects are mapped to it as before.
+# `add_node` with a lower weight updates `nodes` but keeps the old ring positions. `remove_node`
+# then deletes only as many positions as the new weight implies.
 #
-# What follows: a worker that drains before it is taken out drains nothing, and its work is lost with it. Remove the node first, then add
-# it with the lower weight.
+# Workaround: Remove the node first, and then add it with the lower weight.
 #
-# Needs Python with venv, and PyPI. Fails if the behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -32,6 +31,6 @@ shares.append(share())
 ring.remove_node("old")
 shares.append(share())
 print("objects of the node with weight 4: {}, lowered to 1: {}, removed: {}".format(*shares), "while the nodes are", list(ring.nodes))
-assert shares[1] == shares[0] and shares[2] > 3000 and "old" not in ring.nodes, "tooz behaves in another way now"
+assert shares[1] == shares[0] and shares[2] > 3000 and "old" not in ring.nodes, "tooz behaves differently now"
 PYTHON
 "$dir/venv/bin/python" "$dir/finding.py"

@@ -1,20 +1,51 @@
 #!/bin/sh
-# tooz 9.2.0 (Python) on PostgreSQL: there are 65,536 locks in all, and among some hundred names two are very likely one and the same.
+# tooz 9.2.0 (Python) on PostgreSQL: there are only 65,536 distinct locks, so unrelated names
+# collide.
 #
-# One would guess that `get_lock(b"job-1")` and `get_lock(b"job-2")` are two locks. PostgreSQL's advisory locks have numbers for names, 64
-# bits of them; tooz takes two bytes of the name's MD5 sum, one for each half. With 300 names the odds that two of them are one lock are
-# even, with 1,000 it is all but certain.
+# PostgreSQL advisory locks have 64-bit keys, but tooz uses only two bytes of the name's MD5 hash.
+# With 300 names, the probability of a collision is about one half.
 #
-# What follows: jobs that have nothing to do with each other wait for each other now and then; and who holds one of the two and asks for
-# the other, each from a connection of its own, waits for himself, for ever, without PostgreSQL seeing a deadlock. With a lock for each
-# tenant, volume or instance, use another driver.
+# Workaround: Use another driver if there is one lock per tenant, volume or instance.
 #
-# Needs Linux, Python with venv, PyPI, and micromamba for the server, of conda-forge. Fails if the behaviour changes.
+# Requires Python with venv and pip and micromamba. The script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-export PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/postgresql" --channel conda-forge postgresql=18.6 > "$dir/log"
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check tooz==9.2.0 psycopg2-binary==2.9.11
@@ -50,6 +81,6 @@ one, other, third = seen[start], name, b"job-%d" % (number + 1)
 held = coordinator.get_lock(one)
 got = [held.acquire(), coordinator.get_lock(other).acquire(blocking=False), coordinator.get_lock(third).acquire(blocking=False)]
 print(f"{one.decode()}: {got[0]}, and while that is held, {other.decode()}: {got[1]}, {third.decode()}: {got[2]}")
-assert got == [True, False, True], "tooz behaves in another way now"
+assert got == [True, False, True], "tooz behaves differently now"
 PYTHON
 timeout 120 "$dir/venv/bin/python" "$dir/finding.py" $as "$dir/postgresql/bin/postgres" -D "$dir/data"

@@ -1,15 +1,13 @@
 #!/bin/sh
-# vectorclock 0.5.3 (Python): of three versions, each one beats another one, so which one is kept depends on the order in which they come.
+# vectorclock 0.5.3 (Python): `compare(other, tiebreak=True)` is not transitive, so the winning
+# version depends on the order of arrival.
 #
-# One would guess that `compare(other, tiebreak=True)` puts all versions in one order, so that replicas that have seen the same ones keep
-# the same. If one version follows from another, the clocks say so; if not, the larger count wins, and if these are equal, the larger text.
-# Each of these rules is an order by itself. But b follows from a, while by their text b comes before c and c before a. So a < b < c < a.
+# The comparison uses causality first, and then counts and text. Each rule is an order, but their
+# combination can give a < b < c < a, so replicas with the same versions can keep different ones.
 #
-# What follows: replicas differ for good, though nothing was lost and each has done as it was told; two versions at a time, as in a test,
-# are always decided alike. For a winner that is the same for all, compare something that is an order by itself, such as the sum of the
-# counts and then the text.
+# Workaround: Use a total order, such as the sum of the counts followed by the text.
 #
-# Needs Python with venv, and PyPI. Fails if the behaviour changes.
+# Requires Python with venv and pip. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
@@ -33,6 +31,6 @@ for order in permutations(versions):
             kept = other
     found["".join(order)] = kept
 print("kept, by the order in which the versions come:", ", ".join(f"{order}: {kept}" for order, kept in found.items()))
-assert found == {"abc": "c", "acb": "b", "bac": "c", "bca": "a", "cab": "b", "cba": "a"}, "vectorclock behaves in another way now"
+assert found == {"abc": "c", "acb": "b", "bac": "c", "bca": "a", "cab": "b", "cba": "a"}, "vectorclock behaves differently now"
 PYTHON
 "$dir/venv/bin/python" "$dir/finding.py"

@@ -1,17 +1,14 @@
 #!/bin/sh
-# walrus-rust 0.2.0 (Rust): when an entry of more than 10 MB has been written, all that came after it is gone at the next start.
+# walrus-rust 0.2.0 (Rust): entries that follow an entry of more than 10 MB are lost at the next
+# start.
 #
-# One would guess that a log that takes entries of up to a gigabyte, and says so, has them after a restart. It has the large one. But it
-# looks for the next block of its file every 10 MB, and that is in the middle of the large entry. It takes what it finds there for the end
-# of the file. What was written later is not read again, in no topic. There is no error, and `append_for_topic` had said Ok.
+# Recovery expects a block header every 10 MB, finds the middle of the large entry, and treats it as
+# the end of the file. In addition, consumed entries are delivered again after a restart, because
+# the blocks are renumbered.
 #
-# Readers have the opposite trouble. What was read for good, "strictly at once", comes again at the next start, as soon as something new has
-# been written: the blocks have got other numbers, by which the reader's position was kept.
+# Workaround: Keep entries below 10 MB, and let readers deduplicate by their own sequence numbers.
 #
-# What follows: one large job, and days later a restart loses all jobs since. Cut entries into pieces of less than 10 MB, and let whoever
-# reads them know by a number of their own what has been done.
-#
-# Needs cargo and a registry of crates. Fails if the behaviour changes.
+# Requires cargo. The script fails if the behaviour changes.
 set -eu
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT

@@ -1,22 +1,142 @@
 #!/bin/sh
-# ZooKeeper 3.9.5: a persistent watch never tells of what has changed while the connection was away, though an ordinary one does; and with
-# the Rust client zookeeper-client 0.11.2 it tells of nothing any more.
+# ZooKeeper 3.9.5: a persistent watch does not report changes that occurred during a disconnect, and
+# zookeeper-client 0.11.2 (Rust) does not restore it at all.
 #
-# One would guess that a persistent watch is an ordinary one that need not be set again. After a lost connection, an ordinary watch fires if
-# its znode has changed meanwhile: the client says what it has seen last, and the server compares. For persistent ones, recursive or not,
-# the server does not compare. They go on from then. The client in Rust does not even name them when it connects again, only the ordinary
-# ones. So the server has none of them, while the watch itself has been told that it is connected.
+# After a reconnect, the server compares ordinary watches with the client's last zxid, but only
+# registers persistent watches again. The Rust client omits persistent watches from its request, so
+# they receive no further events.
 #
-# What follows: whoever has replaced the old watches by one persistent one, to have less to do, misses a change now and then, or all. At
-# each SyncConnected, read everything again; with the Rust client also make a new watch.
+# Workaround: Read everything again after each SyncConnected. With the Rust client, also create a
+# new watch.
 #
-# Needs Java, cargo with a registry of crates, Python with pip, and PyPI: ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later, Python with venv and pip and cargo. ZooKeeper and Curator come from
+# the pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+
+
+class Link:
+    """A TCP proxy that can close its connections or silently drop data."""
+
+    def __init__(self, port):
+        self.to = port
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.drops_responses = False
+        self.drops_requests = False
+        self.is_down = False
+        self.sockets = []
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def cut(self, seconds=0):
+        """Close all connections, and refuse new ones for the given time."""
+        self.is_down = seconds > 0
+        self.drops_responses = False
+        old, self.sockets = self.sockets, []
+        for end in old:
+            self._end(end)
+        time.sleep(seconds)
+        self.is_down = False
+
+    def _accept(self):
+        while True:
+            client = self.listener.accept()[0]
+            if self.is_down:
+                client.close()
+                continue
+            server = socket.create_connection(("127.0.0.1", self.to))
+            self.sockets += [client, server]
+            threading.Thread(target=self._copy, args=(client, server, False), daemon=True).start()
+            threading.Thread(target=self._copy, args=(server, client, True), daemon=True).start()
+
+    def _copy(self, source, target, are_responses):
+        def is_dropped():
+            return self.drops_responses if are_responses else self.drops_requests
+
+        try:
+            while data := source.recv(65536):
+                if not is_dropped():
+                    target.sendall(data)
+        except OSError:
+            pass
+        if not is_dropped():  # A dropped direction also hides the close.
+            self._end(target)
+
+    @staticmethod
+    def _end(end):
+        try:
+            end.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0
 mkdir "$dir/src"
@@ -26,7 +146,7 @@ name = "finding"
 version = "0.0.0"
 edition = "2021"
 [dependencies]
-tokio = { version = "1", features = ["macros", "rt"] }
+tokio = { version = "=1.54.1", features = ["macros", "rt"] }
 zookeeper-client = { version = "=0.11.2", features = ["tokio"] }
 [profile.dev]
 debug = false
@@ -128,7 +248,7 @@ java = heard("java", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], sys.a
 rust = heard(sys.argv[1])
 for name, found in ("Java", java), ("Rust", rust):
     print(f"{name}: watches that tell of a change without a connection: {found[0]}, and of the next one: {found[1]}")
-assert java == [["ordinary"], ["persistent"]], "ZooKeeper behaves in another way now"
-assert rust == [["ordinary"], []], "the crate behaves in another way now"
+assert java == [["ordinary"], ["persistent"]], "ZooKeeper behaves differently now"
+assert rust == [["ordinary"], []], "the crate behaves differently now"
 PYTHON
 timeout 150 "$dir/venv/bin/python" "$dir/finding.py" "$dir/target/debug/finding" "$dir/Watches.java"

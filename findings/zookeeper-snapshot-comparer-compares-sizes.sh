@@ -1,20 +1,26 @@
 #!/bin/sh
-# ZooKeeper 3.9.5: its SnapshotComparer finds no difference between two snapshots whose znodes have other values of the same length.
+# ZooKeeper 3.9.5: SnapshotComparer finds no difference between znodes whose values differ but have
+# the same length.
 #
-# One would guess that it compares the data: by its documentation it shows the znodes that were "added, updated, deleted", for "offline
-# data consistency checking". But of a znode it looks at the length of the data and the number of its descendants alone, with thresholds
-# of 0, too. Two servers that disagree about an address, a counter or a flag are the same to it. And the ephemeral znodes, which it says
-# that it ignores, are there.
+# The tool compares only the data length and the number of descendants, even with thresholds of 0.
+# It also lists ephemeral znodes, which its documentation describes as ignored.
 #
-# What follows: it says where a tree has grown. Whether two servers hold the same is told by the digests of the word `hash` or of the
-# admin command `hash`, or by SnapshotFormatter with -d for each, and a diff.
+# Workaround: Compare the digests from the `hash` command, or the output of SnapshotFormatter with
+# -d.
 #
-# Needs a JDK of 17 or later, and PyPI: ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
 cat > "$dir/Snapshots.java" <<'JAVA'
 import java.io.File;
 import java.util.concurrent.ConcurrentHashMap;

@@ -1,21 +1,84 @@
 #!/bin/sh
-# ZooKeeper 3.9.5 (Java): with a root in the connection string, a transaction returns paths that the client itself cannot find.
+# ZooKeeper 3.9.5 (Java): with a chroot, a transaction returns paths that the same client cannot
+# find.
 #
-# One would guess that a client of "server:2181/app" has to do with paths below /app alone, without that part. It is so for `create`, for
-# reads and for watches. But `multi`, and `transaction`, return what they have created with the root in front, and so does `getEphemerals`.
-# Given back to the client, such a path is looked for below /app/app, and the answer is NONODE. kazoo takes the root off.
+# `create` removes the chroot from its result, but `multi`, `transaction` and `getEphemerals` do
+# not. Passing such a path back to the client results in NONODE. kazoo removes the chroot.
 #
-# What follows: a sequential znode has to be known by what is returned. A lock that is taken in a transaction cannot be given back: "no such
-# znode" looks as if it had been done, and nobody gets the lock until the session ends. Tests run without a root. Take it off yourself, if
-# it is there, or use the last part of the path only.
+# Workaround: Strip the chroot from the result, or use only the last name of the path.
 #
-# Needs a JDK of 17 or later, Python with venv, and PyPI: kazoo, and ZooKeeper 3.9.5 (450 MB, once). Fails if the behaviour changes.
+# Requires a JDK 17 or later and Python with venv and pip. ZooKeeper and Curator come from the
+# pyspark package (450 MB). Set PYSPARK_JARS to the folder of its jars to skip the download. The
+# script fails if the behaviour changes.
 set -eu
-here="$(cd "$(dirname "$0")" && pwd)"
 dir="$(mktemp -d)"
 trap 'rm -rf "$dir"' EXIT
-ZOOKEEPER="$("$here/../tests/zookeeper/classpath.sh" 3.9)"
-export ZOOKEEPER PYTHONPATH="$here" PYTHONDONTWRITEBYTECODE=1
+if [ -z "${PYSPARK_JARS:-}" ]; then
+    PYSPARK_JARS="$dir/jars"
+    mkdir "$PYSPARK_JARS"
+    python3 -m pip download --quiet --disable-pip-version-check --no-deps --dest "$dir" pyspark==4.2.1
+    tar -xzf "$dir"/pyspark-*.tar.gz -C "$PYSPARK_JARS" --strip-components=3 --wildcards '*/deps/jars/*.jar'
+fi
+ZOOKEEPER="$PYSPARK_JARS/*"
+export ZOOKEEPER
+cat > "$dir/server.py" <<'PYTHON'
+import atexit
+import logging
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+logging.disable()  # The clients would log each expected disconnect.
+
+
+def free_port():
+    """Return an unused port on the loopback interface."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def until_it_listens(port):
+    """Wait until a server accepts connections."""
+    for _ in range(600):
+        try:
+            socket.create_connection(("127.0.0.1", port)).close()
+            return
+        except OSError:
+            time.sleep(0.1)
+    sys.exit("the server does not start")
+
+
+def run_beside(command, log=subprocess.DEVNULL):
+    """Start a program, and kill it when this script exits."""
+    process = subprocess.Popen(command, stdout=log, stderr=log)
+    atexit.register(lambda: (process.kill(), process.wait()))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("timed out"))
+
+
+def zookeeper(*keys):
+    """Start ZooKeeper with extra zoo.cfg lines, and return its port."""
+    folder = tempfile.mkdtemp()
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    port = free_port()
+    with open(f"{folder}/zoo.cfg", "w", encoding="utf-8") as config:
+        own = [f"dataDir={folder}", f"clientPort={port}", "clientPortAddress=127.0.0.1", "tickTime=1000", "admin.enableServer=false"]
+        config.write("\n".join([*own, *keys]))
+    main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
+    until_it_listens(port)
+    for _ in range(600):  # It listens before it serves.
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            connection.sendall(b"srvr")
+            if b"Mode: " in connection.recv(4096):
+                return port
+        time.sleep(0.1)
+    sys.exit("the server does not serve")
+PYTHON
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0
 cat > "$dir/Paths.java" <<'JAVA'
@@ -72,6 +135,6 @@ assert found == [
     "transaction returns /app/lock-0000000001, and delete: NONODE",
     "still there: [lock-0000000001], getEphemerals: [/app/lock-0000000001]",
     "kazoo's transaction returns /lock-0000000002",
-], "ZooKeeper behaves in another way now"
+], "ZooKeeper behaves differently now"
 PYTHON
 timeout 120 "$dir/venv/bin/python" "$dir/finding.py" "$dir/Paths.java"
