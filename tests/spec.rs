@@ -116,7 +116,7 @@ fn variants() -> BTreeSet<String> {
 
 /// Those of the service, as the source lists them.
 fn service_variants() -> BTreeSet<String> {
-    let source = read("src/service/variant.rs");
+    let source = read("models/service/hooks.rs");
     let (_, body) = source
         .split_once("pub enum Mutant {")
         .expect("the enum Mutant");

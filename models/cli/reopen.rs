@@ -94,8 +94,7 @@ fn service_of(
     bounds: Option<service::bounds::Bounds>,
 ) -> Result<service::Model, String> {
     let bounds = bounds.ok_or(NO_BOUNDS)?;
-    let variant =
-        service::mutants::variant(&trace.variant).ok_or_else(|| unknown_variant(trace))?;
+    let variant = service::mutants::find(&trace.variant).ok_or_else(|| unknown_variant(trace))?;
     let mut ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
     if let Some(id) = &trace.invariant {
         ids.retain(|known| known == id);

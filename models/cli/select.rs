@@ -102,7 +102,7 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
         )),
         (Some(service::NAME), ..) => Ok(service_runs(
             bounds::of_service(bounds, options)?,
-            service::faithful,
+            service::unmodified,
         )),
         (Some(name), ..) => {
             let (spec, bounds) = (find(name)?, bounds::not_of_service(bounds, options)?);
@@ -197,7 +197,7 @@ pub fn service_to_explore(
     bounds: Option<service::bounds::Bounds>,
 ) -> Result<service::Model, String> {
     let Some(name) = mutant else {
-        return Ok(service::faithful(bounds.unwrap_or(service::BOUNDS[0])));
+        return Ok(service::unmodified(bounds.unwrap_or(service::BOUNDS[0])));
     };
     let mut rows = service::mutants::ALL.iter().filter(|m| m.name == name);
     let row = rows.next().ok_or_else(|| {
@@ -210,7 +210,7 @@ pub fn service_to_explore(
         .collect();
     let case = row.case();
     let bounds = bounds.unwrap_or(case.bounds);
-    Ok(service::Model::new(bounds, case.variant, &ids, false))
+    Ok(service::Model::new(bounds, case.mutant, &ids, false))
 }
 
 /// The model, or a mutant or a bug of it with every invariant that it is known to break.
@@ -273,7 +273,7 @@ fn runs_of_all() -> Vec<Box<dyn Exploration>> {
     let of_protocol = catalogue::ALL.iter().flat_map(|spec| runs_of(spec, None));
     of_protocol
         .chain(unbounded_runs(None))
-        .chain(service_runs(None, service::faithful))
+        .chain(service_runs(None, service::unmodified))
         .collect()
 }
 

@@ -59,8 +59,8 @@ fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
         let (name, bounds, options) = opened(service::NAME, &case.model().info().flags);
         let bounds = bounds::of_service(bounds, options).expect("bounds of the service");
         let again = select::service_to_explore(name.as_deref(), bounds).expect(mutant.name);
-        let found = (again.bounds, again.variant);
-        assert_eq!(found, (case.bounds, case.variant), "{}", mutant.name);
+        let found = (again.bounds, again.mutant);
+        assert_eq!(found, (case.bounds, case.mutant), "{}", mutant.name);
         let checks = |named: &explore::checked::InvariantIds| named.id == case.invariant;
         assert!(
             again.info().invariants.iter().any(checks),
@@ -69,7 +69,7 @@ fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
         );
     }
     for bounds in service::BOUNDS {
-        let (_, again, options) = opened(service::NAME, &service::faithful(*bounds).info().flags);
+        let (_, again, options) = opened(service::NAME, &service::unmodified(*bounds).info().flags);
         let again = bounds::of_service(again, options).expect("bounds of the service");
         assert_eq!(again, Some(*bounds));
     }

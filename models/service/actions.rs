@@ -1,7 +1,9 @@
-//! What can happen in a state of the model of the service.
+//! The actions that are enabled in a state of the service model.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". What it must never do: leave out what the real
-//! world may do, but where something else that it does is the same for everybody who can see it.
+//! The model omits a real behaviour only if another behaviour that it includes is indistinguishable
+//! to every client.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::oracle::{BelievedRole, Transaction};
 use super::state::{Connection, World};
@@ -11,8 +13,8 @@ use types::ServerId;
 use znode::SessionId;
 
 impl Model {
-    /// Every action that may be possible in a state.
-    pub(super) fn conceivable(&self, world: &World) -> Vec<Action> {
+    /// Returns every candidate action for a state. [`Self::is_possible`] selects the enabled ones.
+    pub(super) fn candidate_actions(&self, world: &World) -> Vec<Action> {
         let mut all = Vec::new();
         for client in 0..world.clients.len() {
             let state = world.clients[client].get();
@@ -23,28 +25,28 @@ impl Model {
                     server,
                     number,
                 });
-                let output = connection.down.first();
-                all.extend(output.map(|output| Action::Hear {
+                let output = connection.unread.first();
+                all.extend(output.map(|output| Action::Receive {
                     client,
                     output: *output,
                 }));
             }
-            all.extend([Action::Break(client), Action::Expire(client)]);
+            all.extend([Action::DetectCrash(client), Action::Expire(client)]);
             all.extend(world.ids().map(|server| Action::Connect { client, server }));
             let window = self.scenario().clients[client].window;
-            all.extend((0..=window).map(|late| Action::Cut { client, late }));
+            all.extend((0..=window).map(|late| Action::Disconnect { client, late }));
             let late = 0..world.clients[client].late.len();
-            all.extend(late.map(|index| Action::Arrive { client, index }));
+            all.extend(late.map(|index| Action::DeliverLate { client, index }));
         }
         all.extend(world.network.iter().map(|e| Action::Deliver(*e)));
         all.push(Action::Sweep);
         let oldest = world.log.in_flight.front();
         all.extend(oldest.map(|entry| Action::Commit(entry.zxid)));
         for server in world.ids() {
-            let next = self.next_told(world, server).map(|entry| entry.zxid);
-            all.extend(next.map(|zxid| Action::Tell { server, zxid }));
+            let next = self.next_commit(world, server).map(|entry| entry.zxid);
+            all.extend(next.map(|zxid| Action::LearnCommit { server, zxid }));
             all.push(Action::Follow(server));
-            all.extend([Action::Lose(server), Action::Snap(server)]);
+            all.extend([Action::LoseLeader(server), Action::InstallSnapshot(server)]);
             all.extend([Action::Crash(server), Action::Restart(server)]);
             all.push(Action::Retransmit(server));
             let kept = 0..=world.log.in_flight.len();
@@ -75,31 +77,32 @@ impl Model {
                         && !connection.severed
                         && !client_state.ended
                         && usize::from(client_state.sent) < ops
-                        && self.room(client, connection) > 0
+                        && self.free_window(client, connection) > 0
                 })
             }
-            Action::Hear { .. } | Action::Arrive { .. } => true,
-            Action::Break(client) => {
+            Action::Receive { .. } | Action::DeliverLate { .. } => true,
+            Action::DetectCrash(client) => {
                 let connection = world.clients[client].get().connection.as_ref();
                 connection.is_some_and(|connection| connection.severed)
             }
-            Action::Cut { client, late } => {
+            Action::Disconnect { client, late } => {
                 let left = self.ops(client).len() - usize::from(world.clients[client].sent);
                 let connection = world.clients[client].get().connection.as_ref();
                 connection.is_some_and(|connection| {
-                    let room = if connection.opened {
-                        self.room(client, connection)
+                    let free_window = if connection.opened {
+                        self.free_window(client, connection)
                     } else {
                         0
                     };
-                    let may_send = !connection.severed && usize::from(late) <= left && late <= room;
+                    let may_send =
+                        !connection.severed && usize::from(late) <= left && late <= free_window;
                     self.may_return(world, client) && (late == 0 || may_send)
                 })
             }
             Action::Deliver(envelope) => {
                 let to_leader = matches!(envelope.message, PeerMsg::Forward(_));
                 let superseded = to_leader && !self.leads(world, envelope.dst);
-                // What a leader proposes that is superseded is never committed, and never seen.
+                // Reduction: the proposals of a superseded leader are never committed or observed.
                 up(envelope.dst) && (self.bounds.unreduced || !superseded)
             }
             Action::Commit(_) => {
@@ -107,8 +110,9 @@ impl Model {
                 let has_quorum = world.ids().filter(in_epoch).count() > world.servers.len() / 2;
                 has_quorum && log.leader.is_some_and(|leader| self.leads(world, leader))
             }
-            Action::Tell { server, .. } => {
-                // A server without clients may wait: nobody sees it lag.
+            Action::LearnCommit { server, .. } => {
+                // Reduction: commits at a server without clients can wait, because no client sees
+                // it lag.
                 let mut clients = world.clients.iter().enumerate();
                 self.bounds.unreduced
                     || clients.any(|(number, client)| {
@@ -129,11 +133,11 @@ impl Model {
                 let copy = &world.server(server).get().copy;
                 let leader = log.leader.filter(|leader| self.leads(world, *leader));
                 let other = leader.is_some_and(|leader| leader != server);
-                let behind = copy.standing == BelievedRole::Looking || copy.epoch < log.epoch;
+                let behind = copy.role == BelievedRole::Looking || copy.epoch < log.epoch;
                 up(server) && other && behind
             }
-            Action::Lose(server) => self.follows(world, server) && budget.elections > 0,
-            Action::Snap(server) => {
+            Action::LoseLeader(server) => self.follows(world, server) && budget.elections > 0,
+            Action::InstallSnapshot(server) => {
                 let behind = world.server(server).copy.committed < log.last();
                 self.follows(world, server) && behind && budget.snapshots > 0
             }
@@ -151,61 +155,65 @@ impl Model {
             }
             Action::Sweep => {
                 let leader = log.leader.filter(|leader| self.leads(world, *leader));
-                let has_mortals = !self.scenario().mortals.is_empty();
-                has_mortals && budget.sweeps > 0 && leader.is_some_and(up)
+                let has_expiring = !self.scenario().expiring.is_empty();
+                has_expiring && budget.sweeps > 0 && leader.is_some_and(up)
             }
             Action::Retransmit(server) => self.has_streams() && up(server),
         }
     }
 
-    /// Whether a client may connect once more.
+    /// Returns whether the client may reconnect.
     pub(super) fn may_return(&self, world: &World, client: usize) -> bool {
         self.scenario().clients[client].returns && world.budget.reconnects > 0
     }
 
-    /// Whether it is a step that a server sends writes again, and that it hears that they have their place.
+    /// Returns whether retransmissions and acknowledgements of forwarded writes are explored.
     pub(super) fn has_streams(&self) -> bool {
         self.scenario().streams || self.bounds.unreduced
     }
 
-    /// Whether a client has no connection, but may open one.
+    /// Returns whether the client has no connection and may open one.
     fn may_connect(&self, world: &World, client: usize) -> bool {
         let state = world.clients[client].get();
         let may = state.connects == 0 || self.may_return(world, client);
         state.connection.is_none() && !state.ended && may
     }
 
-    /// How many requests more a client may have under way.
-    fn room(&self, client: usize, connection: &Connection) -> u8 {
+    /// Returns how many more requests the client may have in flight.
+    fn free_window(&self, client: usize, connection: &Connection) -> u8 {
         let window = self.scenario().clients[client].window;
         window.saturating_sub(connection.waiting.len() as u8)
     }
 
-    /// Whether a server follows the leader of the latest epoch in it.
+    /// Returns whether the server is up and follows the leader of the latest epoch.
     fn follows(&self, world: &World, id: ServerId) -> bool {
         let server = world.server(id).get();
-        matches!(server.copy.standing, BelievedRole::Following(_))
+        matches!(server.copy.role, BelievedRole::Following(_))
             && server.copy.epoch == world.log.epoch
             && server.service.is_some()
     }
 
-    /// The transaction whose commit a server may hear of next. In an earlier epoch it hears only of
-    /// transactions of that epoch or before.
-    pub(super) fn next_told<'a>(&self, world: &'a World, id: ServerId) -> Option<&'a Transaction> {
+    /// Returns the next transaction whose commit the server can learn about. A server in an old
+    /// epoch learns only about transactions of that epoch or earlier ones.
+    pub(super) fn next_commit<'a>(
+        &self,
+        world: &'a World,
+        id: ServerId,
+    ) -> Option<&'a Transaction> {
         let server = world.server(id).get();
         let copy = &server.copy;
         let is_up = server.service.is_some();
         let next = world.log.get().next_after(copy.committed)?;
-        let heard = match copy.standing {
+        let may_learn = match copy.role {
             BelievedRole::Looking => false,
             BelievedRole::Following(_) => next.zxid.epoch() <= copy.epoch,
             BelievedRole::Leading => copy.history.contains(next.zxid),
         };
-        (is_up && heard).then_some(next)
+        (is_up && may_learn).then_some(next)
     }
 }
 
-/// The server whose local session this is.
+/// Returns the server to which `session` is local.
 pub(super) fn host(world: &World, session: SessionId) -> Option<ServerId> {
     world.ids().find(|id| {
         let service = world.server(*id).get().service.as_ref();

@@ -1,29 +1,29 @@
-//! How far the model of the service is explored: a scenario, and a budget for each kind of event.
+//! The bounds of the service model: a scenario, and a budget for each kind of event.
 
 use super::script::Scenario;
 use clap::Args;
 use std::fmt;
 
-/// The bounds that the other models do not have, as the command line has them.
+/// The command-line options for bounds that only the service model has.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Of the model service")]
+#[command(next_help_heading = "Service model")]
 pub struct Options {
-    /// What the clients do: see check list
+    /// Client scenario to explore (see `check list`)
     #[arg(long, value_name = "NAME", default_value = "moves")]
     pub scenario: String,
-    /// How many of each client's operations are done
+    /// Maximum number of operations that each client performs
     #[arg(long, value_name = "N", default_value_t = u8::MAX, hide_default_value = true)]
     pub operations: u8,
-    /// How often a leader is replaced though it is up, or a follower loses its leader
+    /// Maximum number of times that a running leader is replaced or a follower loses its leader
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub elections: u8,
-    /// How often a client connects again
+    /// Maximum number of client reconnects
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub reconnects: u8,
-    /// How often a session expires
+    /// Maximum number of session expirations
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub expirations: u8,
-    /// How often time passes, and the leader looks for znodes that nobody uses
+    /// Maximum number of sweeps for unused container and TTL znodes
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub sweeps: u8,
 }
@@ -41,31 +41,33 @@ impl Default for Options {
     }
 }
 
-/// The bounds of the model of the service. Every budget is a total for the whole run.
+/// The bounds of the service model. Each budget is a total for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
+    /// The clients and their scripts.
     pub scenario: &'static Scenario,
+    /// The number of servers.
     pub servers: u8,
-    /// How many of each client's operations are done.
+    /// The maximum number of operations that each client performs.
     pub operations: u8,
-    /// How often a leader is replaced though it is up, or a follower loses its leader.
+    /// The number of times that a running leader may be replaced or a follower may lose its leader.
     pub elections: u8,
-    /// How often a server crashes; each may restart.
+    /// The number of server crashes. A crashed server may always restart.
     pub crashes: u8,
-    /// How often a client connects again.
+    /// The number of client reconnects.
     pub reconnects: u8,
-    /// How often a session expires.
+    /// The number of session expirations.
     pub expirations: u8,
-    /// How often a follower is sent a snapshot.
+    /// The number of snapshots that followers may install.
     pub snapshots: u8,
-    /// How often time passes, and the leader looks for znodes that nobody uses.
+    /// The number of times that the clock advances and the leader sweeps for unused znodes.
     pub sweeps: u8,
-    /// Whether nothing is left out: see [`super::actions`] and [`super::successors`].
+    /// Whether the state-space reductions are disabled.
     pub unreduced: bool,
 }
 
 impl Bounds {
-    /// Three servers and the whole scenario, without any fault.
+    /// Returns bounds with three servers, the whole scenario and no faults.
     pub const fn new(scenario: &'static Scenario) -> Self {
         Self {
             scenario,
@@ -81,7 +83,7 @@ impl Bounds {
         }
     }
 
-    /// The same without reductions.
+    /// Returns these bounds with the reductions disabled.
     #[cfg(test)]
     pub const fn without_reductions(self) -> Self {
         Self {
@@ -90,7 +92,7 @@ impl Bounds {
         }
     }
 
-    /// The same with leader changes, crashes, reconnects and expirations.
+    /// Returns these bounds with the given budgets.
     pub const fn with(self, elections: u8, crashes: u8, reconnects: u8, expirations: u8) -> Self {
         Self {
             elections,
@@ -101,11 +103,12 @@ impl Bounds {
         }
     }
 
+    /// Returns the number of clients.
     pub fn clients(&self) -> usize {
         self.scenario.clients.len()
     }
 
-    /// The same with one budget less by one, for each that is not used up.
+    /// Returns all bounds in which exactly one budget is one lower.
     pub fn smaller(&self) -> Vec<Self> {
         let less = |value: u8, with: fn(Self, u8) -> Self| {
             let value = value.checked_sub(1)?;
@@ -122,7 +125,7 @@ impl Bounds {
         all.into_iter().flatten().collect()
     }
 
-    /// Whether every run within `other` is a run within these bounds.
+    /// Returns whether these bounds include every run that `other` includes.
     #[cfg(test)]
     pub fn covers(&self, other: &Self) -> bool {
         self.scenario == other.scenario
@@ -137,7 +140,7 @@ impl Bounds {
             && self.sweeps >= other.sweeps
     }
 
-    /// The bounds as options of the command line.
+    /// Formats the bounds as command-line options.
     pub fn flags(&self) -> String {
         let mut flags = format!("--scenario {}", self.scenario.name);
         let budgets = [

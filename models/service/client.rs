@@ -1,14 +1,15 @@
-//! A client as the documented client libraries behave: what it hears, what it remembers, and what the
-//! check has to say of that.
+//! The model of a client library, and the checks on each message that it receives.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". A client takes the answers to its requests in the
-//! order in which it has sent them, keeps its watches until they fire and sets them again on a new
-//! connection, and takes a lost connection for an unknown outcome. What it must never do: know more
-//! than a client can. What is written to `ghost`, and the breaches, are the observer's.
+//! A client expects responses in request order. It keeps its watches until they fire and restores
+//! them after reconnecting. It treats a lost connection as an unknown outcome. Its behaviour
+//! depends only on what a real client knows. Only the checks read the ghost state and the committed
+//! history.
+//!
+//! Spec: `spec/5-service.md`.
 
+use super::committed::{CommittedHistory, covers};
 use super::explain::{describe_change, describe_result, name};
 use super::invariants as i;
-use super::past::{Past, covers};
 use super::record::{RequestLog, slot};
 use super::reference::Ret;
 use super::script::{Op, Scenario};
@@ -22,43 +23,43 @@ use znode::{ErrorCode, Identities};
 /// The xid of setWatches.
 pub const SET_WATCHES: i32 = -8;
 
-/// The xid of an operation of the script.
+/// Returns the xid of the script operation with the given index.
 pub fn xid(number: u8) -> i32 {
     i32::from(number) + 1
 }
 
-/// A client that reads what its server has sent, and who watches it.
-pub struct Hearing<'a> {
+/// A client that receives a message, with the state that is needed to check the message.
+pub struct Receiver<'a> {
     pub scenario: &'a Scenario,
     pub number: usize,
     pub client: &'a mut Client,
-    pub past: &'a Past,
+    pub history: &'a CommittedHistory,
     pub record: &'a mut RequestLog,
-    pub breaches: &'a mut Breaches,
+    pub violations: &'a mut Violations,
 }
 
-/// What becomes of a breach beside the note in the record.
-pub enum Breaches {
-    /// Nothing: the search has no time for words.
-    Noted,
-    /// It is told: the invariant, and how it is broken.
-    Told(Vec<(&'static str, String)>),
+/// Selects whether violations are described, in addition to being recorded in the request log.
+pub enum Violations {
+    /// No descriptions are built, because that would slow down the search.
+    Recorded,
+    /// Collects the id and a description of each violated invariant.
+    Explained(Vec<(&'static str, String)>),
 }
 
-impl Hearing<'_> {
-    /// `how` says what breaks the invariant.
-    fn breach(&mut self, invariant: &'static str, how: impl FnOnce(&Self) -> String) {
+impl Receiver<'_> {
+    /// Records a violation of `invariant`. `how` describes it.
+    fn violate(&mut self, invariant: &'static str, how: impl FnOnce(&Self) -> String) {
         self.record.broken |= 1 << i::number(invariant);
-        if let Breaches::Told(_) = self.breaches {
+        if let Violations::Explained(_) = self.violations {
             let how = format!("{} {}", name(self.number), how(self));
-            if let Breaches::Told(told) = self.breaches {
-                told.push((invariant, how));
+            if let Violations::Explained(descriptions) = self.violations {
+                descriptions.push((invariant, how));
             }
         }
     }
 
-    /// The client reads the next message.
-    pub fn hear(&mut self, output: &ClientOutput) {
+    /// Processes and checks the next message from the server.
+    pub fn receive(&mut self, output: &ClientOutput) {
         match output {
             ClientOutput::Connected(response) if response.timeout_ms == 0 => {
                 self.on_end();
@@ -71,25 +72,25 @@ impl Hearing<'_> {
                 }
             }
             ClientOutput::Reply { reply, .. } => self.on_reply(reply),
-            ClientOutput::LongRead(read) => self.on_reply(&read.answer()),
+            ClientOutput::LongRead(read) => self.on_reply(&read.respond()),
             ClientOutput::Event(event) => self.on_event(event),
             ClientOutput::Close => self.lose_connection(),
         }
     }
 
-    /// What it waits for may have happened or not.
+    /// Drops the connection. The outcome of its pending requests is unknown.
     pub fn lose_connection(&mut self) {
         self.client.connection = None;
     }
 
-    /// The client is told that its session is over.
+    /// Handles the news that the session has ended.
     fn on_end(&mut self) {
         self.client.ended = true;
         self.client.watches.clear();
         let session = self.client.session;
-        if !self.past.is_over(session) {
-            self.breach("ephemerals_have_session", |_| {
-                format!("is told that its session {session} is over; nothing committed ends it")
+        if !self.history.is_over(session) {
+            self.violate("ephemerals_have_session", |_| {
+                format!("is informed that its session {session} has ended, but no committed transaction ends it")
             });
         }
     }
@@ -98,64 +99,69 @@ impl Hearing<'_> {
         let Some(connection) = &mut self.client.connection else {
             return;
         };
-        let waiting = match connection.waiting.is_empty() {
-            true => None,
-            false => Some(connection.waiting.remove(0)),
+        let waiting = if connection.waiting.is_empty() {
+            None
+        } else {
+            Some(connection.waiting.remove(0))
         };
         let asked = waiting.map(|waiting| match waiting {
             Waiting::SetWatches => SET_WATCHES,
             Waiting::Op { number, .. } => xid(number),
         });
         if asked != Some(reply.xid) {
-            self.breach("requests_in_order", |_| {
+            self.violate("requests_in_order", |_| {
                 let waits = match asked {
-                    Some(xid) => format!("waits for the answer to request {xid}"),
-                    None => "waits for no answer".to_owned(),
+                    Some(xid) => format!("expects the response to request {xid}"),
+                    None => "expects no response".to_owned(),
                 };
-                format!("{waits}, and reads the answer to request {}", reply.xid)
+                format!(
+                    "{waits}, but receives the response to request {}",
+                    reply.xid
+                )
             });
             return self.lose_connection();
         }
-        let refused = matches!(
+        let rejected = matches!(
             reply.result,
             Err(ErrorCode::SessionExpired | ErrorCode::SessionMoved)
         );
-        if refused {
-            return self.on_refusal(reply, waiting);
+        if rejected {
+            return self.on_rejection(reply, waiting);
         }
         if reply.zxid < self.client.seen {
-            self.breach("session_reads_monotonic", |hearing| {
-                let (zxid, seen) = (reply.zxid, hearing.client.seen);
-                format!("has seen the state at {seen}, and reads an answer of the state at {zxid}")
+            self.violate("session_reads_monotonic", |receiver| {
+                let (zxid, seen) = (reply.zxid, receiver.client.seen);
+                format!("has seen zxid {seen}, but receives a response from zxid {zxid}")
             });
         }
         self.client.seen = self.client.seen.max(reply.zxid);
         let set_again = waiting == Some(Waiting::SetWatches);
-        self.await_events(reply.zxid, set_again);
-        self.pass_by(reply.zxid, set_again);
+        self.check_events_arrived(reply.zxid, set_again);
+        self.advance_watches(reply.zxid, set_again);
         if let Some(Waiting::Op { number, .. }) = waiting {
-            self.client.answered |= 1 << number;
+            self.client.completed |= 1 << number;
             let op = self.scenario.clients[self.number].ops[usize::from(number)];
-            match op.is_read() {
-                true => self.on_read(number, op, reply),
-                false => self.on_written(number, op, reply),
+            if op.is_read() {
+                self.on_read(number, op, reply)
+            } else {
+                self.on_written(number, op, reply)
             }
         }
     }
 
-    /// The server says that the session is not the connection's any more, and that the request had no
-    /// effect.
-    fn on_refusal(&mut self, reply: &Reply, waiting: Option<Waiting>) {
+    /// Handles an error that means that the connection has lost its session, and that the request
+    /// had no effect.
+    fn on_rejection(&mut self, reply: &Reply, waiting: Option<Waiting>) {
         if reply.result == Err(ErrorCode::SessionExpired) {
             self.on_end();
         }
         if let Some(Waiting::Op { number, .. }) = waiting {
             if self.zxid_of(number).is_some() {
-                self.breach("writes_linearizable", |hearing| {
+                self.violate("writes_linearizable", |receiver| {
                     let xid = xid(number);
-                    let zxid = hearing.zxid_of(number).unwrap_or_default();
+                    let zxid = receiver.zxid_of(number).unwrap_or_default();
                     format!(
-                        "is told that its request {xid} had no effect; it is committed as {zxid}"
+                        "is informed that its request {xid} had no effect, but it is committed as {zxid}"
                     )
                 });
             }
@@ -164,43 +170,47 @@ impl Hearing<'_> {
     }
 
     fn zxid_of(&self, number: u8) -> Option<Zxid> {
-        self.past.zxid_of(self.client.session, xid(number))
+        self.history.zxid_of(self.client.session, xid(number))
     }
 
     fn on_read(&mut self, number: u8, op: Op, reply: &Reply) {
-        let shown = self.past.answer(op, reply.zxid, self.identities());
+        let shown = self
+            .history
+            .expected_result(op, reply.zxid, self.identities());
         let of_tree = !matches!(op, Op::Unwatch(..));
         if of_tree && shown.as_ref() != Some(&reply.result) {
             let invariant = match shown {
                 Some(Err(ErrorCode::NoAuth)) => "watch_respects_acl",
                 _ => "session_reads_monotonic",
             };
-            self.breach(invariant, |_| {
+            self.violate(invariant, |_| {
                 let (zxid, read) = (reply.zxid, describe_result(&reply.result));
                 let shown = match &shown {
-                    Some(shown) => format!("there it is {}", describe_result(shown)),
+                    Some(shown) => format!("the correct result is {}", describe_result(shown)),
                     None => "no such state was ever committed".to_owned(),
                 };
-                format!("reads {read} of the state at {zxid}; {shown}")
+                format!("reads {read} at zxid {zxid}; {shown}")
             });
         }
         if reply.zxid < self.client.ghost.own {
-            self.breach("session_reads_own_writes", |hearing| {
-                let write = match hearing.client.ghost.own {
+            self.violate("session_reads_own_writes", |receiver| {
+                let write = match receiver.client.ghost.own {
                     Zxid(u64::MAX) => "which is not committed yet".to_owned(),
-                    own => format!("which has made the state at {own}"),
+                    own => format!("which is committed as {own}"),
                 };
                 let zxid = reply.zxid;
-                format!("had the answer to a write, {write}, and then reads the state at {zxid}")
+                format!(
+                    "has received the response to a write, {write}, and then reads at zxid {zxid}"
+                )
             });
         }
         self.client.ghost.read = Some((xid(number), reply.zxid));
-        self.client.ghost.read_elsewhere |= self.client.connects > 1;
+        self.client.ghost.read_after_reconnect |= self.client.connects > 1;
         self.arm(op, reply);
         let before = number.checked_sub(1);
         if let Some(before) = before
             && let Op::Sync(_) = self.scenario.clients[self.number].ops[usize::from(before)]
-            && self.client.answered & 1 << before != 0
+            && self.client.completed & 1 << before != 0
         {
             let ret = Ret::of(&reply.result);
             self.record.returned(slot(self.number, before), ret);
@@ -209,67 +219,73 @@ impl Hearing<'_> {
 
     fn on_written(&mut self, number: u8, op: Op, reply: &Reply) {
         if reply.result.is_ok() {
-            // What is not committed comes after everything that anybody has seen.
+            // An uncommitted write counts as later than every zxid.
             self.client.ghost.own = self.zxid_of(number).unwrap_or(Zxid(u64::MAX));
         }
-        let place = slot(self.number, number);
+        let index = slot(self.number, number);
         if reply.result == Err(ErrorCode::EphemeralOnLocalSession) {
-            return self.record.denied(place);
+            return self.record.denied(index);
         }
         match op {
-            Op::Sync(_) => {} // It returns with the read behind it.
+            Op::Sync(_) => {} // A sync completes together with the read that follows it.
             Op::Close => {
                 self.on_end();
-                self.record.returned(place, Ret::of(&reply.result));
+                self.record.returned(index, Ret::of(&reply.result));
             }
-            _ => self.record.returned(place, Ret::of(&reply.result)),
+            _ => self.record.returned(index, Ret::of(&reply.result)),
         }
     }
 
-    /// A reply shows the state at `zxid`: every event up to there must have come.
-    fn await_events(&mut self, zxid: Zxid, set_again: bool) {
-        let (past, identities) = (self.past, self.identities());
-        let missed = self.client.watches.iter().find(|watch| match set_again {
-            true => past.found(watch, zxid, identities).is_some(),
-            false => past.fires(watch, zxid, identities),
+    /// Checks that all watch events up to `zxid` have arrived before a message that shows that
+    /// zxid.
+    fn check_events_arrived(&mut self, zxid: Zxid, set_again: bool) {
+        let (history, identities) = (self.history, self.identities());
+        let missed = self.client.watches.iter().find(|watch| {
+            if set_again {
+                history.found(watch, zxid, identities).is_some()
+            } else {
+                history.fires(watch, zxid, identities)
+            }
         });
         if let Some(missed) = missed {
             let Watch { path, since, kind } = missed.clone();
-            let invariant = match kind.stays() {
-                true => "persistent_watch_kept",
-                false => "watch_event_before_data",
+            let invariant = if kind.stays() {
+                "persistent_watch_kept"
+            } else {
+                "watch_event_before_data"
             };
-            self.breach(invariant, |_| {
+            self.violate(invariant, |_| {
                 format!(
-                    "watches {path} since {since}, which has changed since then, and reads an answer \
-                     of the state at {zxid} before the event"
+                    "has watched {path} since {since}, but sees zxid {zxid} before receiving the event for a change to it"
                 )
             });
         }
     }
 
-    /// What has happened up to `zxid` the watches will not tell any more: it was told, or is hidden from the client.
-    fn pass_by(&mut self, zxid: Zxid, set_again: bool) {
-        let (past, identities) = (self.past, self.identities());
+    /// Advances the watches to `zxid`. Earlier changes have either been reported or are hidden by
+    /// an ACL.
+    fn advance_watches(&mut self, zxid: Zxid, set_again: bool) {
+        let (history, identities) = (self.history, self.identities());
         for watch in &mut self.client.watches {
-            let hidden = past.hides(watch, zxid, identities);
-            self.client.ghost.uninformed |= hidden;
+            let hidden = history.hides(watch, zxid, identities);
+            self.client.ghost.change_hidden |= hidden;
             if set_again || hidden {
                 watch.since = zxid;
             }
         }
     }
 
-    /// Who the client has proved to be.
+    /// Returns the client's authenticated identities.
     fn identities(&self) -> &'static Identities {
         self.scenario.clients[self.number].identities()
     }
 
-    /// The state that the next reply shows. What setWatches has found comes right before its reply.
+    /// Returns the zxid of the next queued response. Events from setWatches immediately precede its
+    /// response, so this is the zxid at which they were generated.
     fn shown_next(&self) -> Option<Zxid> {
         let connection = self.client.connection.as_ref()?;
         connection
-            .down
+            .unread
             .iter()
             .find_map(|output| match output.get() {
                 ClientOutput::Reply { reply, .. } => Some(reply.zxid),
@@ -278,7 +294,7 @@ impl Hearing<'_> {
             })
     }
 
-    /// The client waits for the watch that a read has set.
+    /// Registers the watch that a read has set, or removes the one that it has removed.
     fn arm(&mut self, op: Op, reply: &Reply) {
         let (kind, path) = match (op, &reply.result) {
             (Op::Get(path, true), Ok(_)) => (WatchKind::Data, path),
@@ -304,7 +320,7 @@ impl Hearing<'_> {
         let concerns = |watch: &Watch| {
             covers(watch, &event.path)
                 && match (watch.kind, event.kind) {
-                    // What setWatches finds is for the others.
+                    // setWatches generates events only for one-time watches.
                     (WatchKind::Persistent, _) => !found,
                     (WatchKind::Recursive, kind) => !found && kind != EventType::ChildrenChanged,
                     (_, EventType::Created | EventType::DataChanged) => {
@@ -318,49 +334,51 @@ impl Hearing<'_> {
             NO_ZXID => Zxid(u64::MAX),
             zxid => zxid,
         };
-        let (past, identities) = (self.past, self.identities());
+        let (history, identities) = (self.history, self.identities());
         let found_at = found.then(|| self.shown_next()).flatten();
-        if past.is_secret(event, found_at, identities) {
-            self.breach("watch_respects_acl", |_| {
+        if history.is_forbidden(event, found_at, identities) {
+            self.violate("watch_respects_acl", |_| {
                 let (path, kind) = (&event.path, describe_change(event.kind));
-                format!("is told that {path} {kind}, and may not read it")
+                format!("receives the event that {path} {kind}, but may not read that znode")
             });
         }
         let waited = |watch: &Watch| match found_at {
             Some(at) => {
-                watch.path == event.path && past.found(watch, at, identities) == Some(event.kind)
+                watch.path == event.path && history.found(watch, at, identities) == Some(event.kind)
             }
-            None => concerns(watch) && past.fires(watch, until, identities),
+            None => concerns(watch) && history.fires(watch, until, identities),
         };
-        let is_true = found || past.has_happened(event);
+        let is_true = found || history.has_happened(event);
         if !is_true || !self.client.watches.iter().any(waited) {
             let stays = |watch: &Watch| watch.kind.stays() && concerns(watch);
-            let invariant = match self.client.watches.iter().any(stays) {
-                true => "persistent_watch_kept",
-                false => "watch_fires_once",
+            let invariant = if self.client.watches.iter().any(stays) {
+                "persistent_watch_kept"
+            } else {
+                "watch_fires_once"
             };
-            self.breach(invariant, |hearing| {
+            self.violate(invariant, |receiver| {
                 let (path, kind, at) = (&event.path, describe_change(event.kind), until);
-                let has = hearing.client.watches.iter().any(concerns);
-                let why = match has {
-                    true => "nothing has happened that its watch waits for",
-                    false => "it has no such watch, or was told of it before",
+                let has = receiver.client.watches.iter().any(concerns);
+                let why = if has {
+                    "no change has occurred that would fire its watch"
+                } else {
+                    "it has no such watch, or the watch has already fired"
                 };
                 match at {
-                    Zxid(u64::MAX) => format!("is told that {path} {kind}; {why}"),
-                    at => format!("is told that {path} {kind}, at {at}; {why}"),
+                    Zxid(u64::MAX) => format!("receives the event that {path} {kind}; {why}"),
+                    at => format!("receives the event that {path} {kind}, at {at}; {why}"),
                 }
             });
         }
         if !found {
-            // All that happened before has been told before.
-            self.await_events(Zxid(event.zxid.0 - 1), false);
+            // The events for all earlier transactions must have arrived already.
+            self.check_events_arrived(Zxid(event.zxid.0 - 1), false);
         }
         self.client.watches.retain_mut(|watch| {
             let concerned = concerns(watch);
             if concerned && watch.kind.stays() {
                 watch.since = event.zxid;
-                self.client.ghost.kept_elsewhere |= self.client.connects > 1;
+                self.client.ghost.persistent_after_reconnect |= self.client.connects > 1;
             }
             !concerned || watch.kind.stays()
         });

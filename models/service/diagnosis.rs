@@ -1,8 +1,9 @@
-//! Why an invariant of the service does not hold: which clients and servers break it, and by which values.
+//! Explains a violated invariant by naming the clients, servers and values involved.
 //!
-//! Spec: `spec/invariants.toml`. A function for each predicate that looks at a state; what a client's
-//! hearing breaks is told by [`Hearing`](super::client::Hearing), which hears it once more for that. What
-//! this must never do: know better than the predicates. A test holds them against each other.
+//! Each predicate on states has one function here, which must agree with it. Violations that a
+//! client detects in a message are explained by processing that message again.
+//!
+//! Spec: `spec/invariants.toml`.
 
 use super::explain::{describe_entry, describe_op, name};
 use super::invariants::{
@@ -17,8 +18,9 @@ use std::collections::BTreeMap;
 use types::ServerId;
 use znode::{SessionId, Tree};
 
-/// An invariant that only what a client hears can break.
-pub fn by_hearing(_: &Model, _: &World) -> Option<String> {
+/// The explanation for invariants that only a received message can violate. The state alone shows
+/// nothing.
+pub fn detected_on_receipt(_: &Model, _: &World) -> Option<String> {
     None
 }
 
@@ -27,14 +29,14 @@ pub fn writes_linearizable(model: &Model, world: &World) -> Option<String> {
     if record.is_linearizable(model.scenario()) {
         return None;
     }
-    let told = record.sent_requests().map(|(place, request)| {
+    let reported = record.sent_requests().map(|(index, request)| {
         let Request { after, ret } = request;
-        let (client, number) = of_slot(place);
+        let (client, number) = of_slot(index);
         let op = model.scenario().clients[client].ops.get(number);
         let op = op.map_or_else(|| "expiry".to_owned(), describe_op);
         let ret = match ret {
-            Some(ret) => format!("answered {}", describe_ret(ret)),
-            None => "not answered".to_owned(),
+            Some(ret) => format!("returned {}", describe_ret(ret)),
+            None => "no response".to_owned(),
         };
         let earlier = (0..usize::from(SLOTS) * world.clients.len())
             .filter(|earlier| after & 1 << earlier != 0)
@@ -43,22 +45,23 @@ pub fn writes_linearizable(model: &Model, world: &World) -> Option<String> {
                 format!("{} of {}", number + 1, name(client))
             });
         let earlier: Vec<_> = earlier.collect();
-        let after = match earlier.is_empty() {
-            true => String::new(),
-            false => format!(", sent after the answer to {}", earlier.join(" and ")),
+        let after = if earlier.is_empty() {
+            String::new()
+        } else {
+            format!(", sent after the response to {}", earlier.join(" and "))
         };
         format!("{}'s {op}: {ret}{after}", name(client))
     });
-    let told: Vec<_> = told.collect();
+    let reported: Vec<_> = reported.collect();
     Some(format!(
-        "no order of these explains the answers: {}",
-        told.join("; ")
+        "no linearization explains these responses: {}",
+        reported.join("; ")
     ))
 }
 
-/// The client and the number of a request, by its place in the record.
-fn of_slot(place: usize) -> (usize, usize) {
-    (place / usize::from(SLOTS), place % usize::from(SLOTS))
+/// Converts a slot of the request log to the index of a client and of its request.
+fn of_slot(index: usize) -> (usize, usize) {
+    (index / usize::from(SLOTS), index % usize::from(SLOTS))
 }
 
 fn describe_ret(ret: &Ret) -> String {
@@ -76,23 +79,24 @@ fn describe_ret(ret: &Ret) -> String {
 }
 
 pub fn requests_in_order(_: &Model, world: &World) -> Option<String> {
-    world.clients.iter().enumerate().find_map(|(place, client)| {
+    world.clients.iter().enumerate().find_map(|(index, client)| {
         let mut last = 0;
         own_entries(world, client.get()).find_map(|entry| {
             let cxid = entry.txn.cxid;
             let before = std::mem::replace(&mut last, cxid);
-            let (name, entry_is) = (name(place), describe_entry(entry));
+            let (name, entry_is) = (name(index), describe_entry(entry));
             if cxid <= before {
                 return Some(format!(
-                    "{entry_is}, which is request {cxid} of {name}, stands after its request {before}"
+                    "{entry_is}, which is request {cxid} of {name}, is committed after its request {before}"
                 ));
             }
             let read = client.ghost.read.filter(|read| !fits(entry, *read))?;
             let (xid, seen) = read;
-            let how = match cxid < xid {
-                true => "does not see it, though it was sent after it",
-                false => "sees it, though it was sent before it",
-            };
+            let how = if cxid < xid {
+"does not see it, though it was sent after it"
+} else {
+"sees it, though it was sent before it"
+};
             Some(format!(
                 "{entry_is} is request {cxid} of {name}; its read, request {xid}, shows the state at \
                  {seen}: it {how}"
@@ -107,12 +111,12 @@ pub fn ephemerals_have_session(_: &Model, world: &World) -> Option<String> {
         let (path, node) = tree.walk().find(|(_, node)| owner_is_gone(tree, node))?;
         let owner = node.ephemeral_owner;
         Some(format!(
-            "server {id} has the ephemeral {path} of session {owner}, which is over"
+            "server {id} has the ephemeral {path} of session {owner}, which has ended"
         ))
     })
 }
 
-/// The local sessions, each with its server.
+/// Returns all local sessions with their servers.
 pub fn locals(world: &World) -> impl Iterator<Item = (ServerId, SessionId)> {
     world.ids().flat_map(|id| {
         let service = world.server(id).get().service.as_ref();
@@ -128,46 +132,46 @@ pub fn local_owns_nothing(_: &Model, world: &World) -> Option<String> {
     locals(world).find_map(|(host, session)| {
         let (id, ..) = trees(world).find(|(.., tree)| !knows_nothing_of(tree, session))?;
         Some(format!(
-            "session {session} is local to server {host}, and server {id} has it or an ephemeral of it"
+            "session {session} is local to server {host}, but the tree of server {id} contains it or one of its ephemerals"
         ))
     })
 }
 
 pub fn unused_deleted(model: &Model, world: &World) -> Option<String> {
-    let mut deletions = model.past(world.log).deletions();
+    let mut deletions = model.history(world.log).deletions();
     deletions.find_map(|deletion| deletion.clone().err())
 }
 
 pub fn sequence_unique(_: &Model, world: &World) -> Option<String> {
-    let mut told: BTreeMap<&str, String> = BTreeMap::new();
+    let mut reported: BTreeMap<&str, String> = BTreeMap::new();
     let mut all = sequential_names(world).into_iter();
-    all.find_map(|(place, path)| {
-        let (client, number) = of_slot(place);
+    all.find_map(|(index, path)| {
+        let (client, number) = of_slot(index);
         let who = format!("request {} of {}", number + 1, name(client));
-        let other = told.insert(path, who.clone())?;
-        Some(format!("{other} and {who} were both answered {path}"))
+        let other = reported.insert(path, who.clone())?;
+        Some(format!("{other} and {who} both created {path}"))
     })
 }
 
 pub fn conditional_once(model: &Model, world: &World) -> Option<String> {
     let mut had: BTreeMap<(&str, i32), String> = BTreeMap::new();
     let mut all = conditional(model, world).filter(|(_, _, ret)| !matches!(ret, Ret::Error(_)));
-    all.find_map(|(place, (path, version), _)| {
-        let (client, number) = of_slot(place);
+    all.find_map(|(index, (path, version), _)| {
+        let (client, number) = of_slot(index);
         let who = format!("request {} of {}", number + 1, name(client));
         let other = had.insert((path, version), who.clone())?;
         Some(format!(
-            "{other} and {who} both expected version {version} of {path}, and both had it"
+            "{other} and {who} both expected version {version} of {path}, and both succeeded"
         ))
     })
 }
 
 pub fn multi_atomic(model: &Model, world: &World) -> Option<String> {
-    let together = model.scenario().together;
+    let atomic = model.scenario().atomic;
     let mut all = trees(world);
     all.find_map(|(id, zxid, tree)| {
         let (there, missing): (Vec<&str>, Vec<&str>) =
-            together.iter().partition(|path| tree.contains(path));
+            atomic.iter().partition(|path| tree.contains(path));
         let half = !there.is_empty() && !missing.is_empty();
         half.then(|| {
             let (there, missing) = (there.join(" "), missing.join(" "));
@@ -193,9 +197,10 @@ pub fn same_tree(_: &Model, world: &World) -> Option<String> {
         .into_iter()
         .flatten()
         .collect();
-    let all = match all.is_empty() {
-        true => "their sessions differ".to_owned(),
-        false => all.join("; "),
+    let all = if all.is_empty() {
+        "their sessions differ".to_owned()
+    } else {
+        all.join("; ")
     };
     Some(format!(
         "servers {j} and {i} have both applied everything up to {zxid}, and differ: {all}"
@@ -203,8 +208,8 @@ pub fn same_tree(_: &Model, world: &World) -> Option<String> {
 }
 
 impl Model {
-    /// How what a client hears breaks an invariant; `None` if none has.
-    pub(super) fn explain_breach(
+    /// Explains how a received message violated `invariant`. Returns `None` if no message did.
+    pub(super) fn explain_violation(
         &self,
         invariant: &str,
         step: Option<(&World, &Action)>,
@@ -213,9 +218,9 @@ impl Model {
         if world.record.broken & 1 << number(invariant) == 0 {
             return None;
         }
-        let told = step.map(|(before, action)| self.breaches(before, *action));
-        let mut told = told.into_iter().flatten();
-        let heard = told.find_map(|(broken, how)| (broken == invariant).then_some(how));
-        heard.or_else(|| Some("it was broken by an earlier step".to_owned()))
+        let reported = step.map(|(before, action)| self.violations(before, *action));
+        let mut reported = reported.into_iter().flatten();
+        let received = reported.find_map(|(broken, how)| (broken == invariant).then_some(how));
+        received.or_else(|| Some("an earlier step violated it".to_owned()))
     }
 }

@@ -1,6 +1,7 @@
-//! The diagram of a path through the states of the service: a lane for each server and each client.
+//! Draws a trace of the service model as a sequence diagram, with a lane for each server and
+//! client.
 
-use super::explain::{describe_message, describe_op, describe_output, name, sentence};
+use super::explain::{describe_action, describe_message, describe_op, describe_output, name};
 use super::oracle::BelievedRole;
 use super::state::{Client, Server, World};
 use super::{Action, Model};
@@ -10,7 +11,7 @@ use explore::checked::Checked as _;
 use explore::trace;
 use types::ServerId;
 
-/// The diagram of a path.
+/// Returns the diagram of a trace.
 pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
     let mut rows = Vec::new();
     let mut messages = Messages::default();
@@ -24,7 +25,7 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
             clock: None,
             text: match &taken {
                 None => "initial state".to_owned(),
-                Some((_, action)) => sentence(model, action),
+                Some((_, action)) => describe_action(model, action),
             },
             states: servers.chain(clients).collect(),
             marks: taken.map_or_else(Vec::new, |(world, action)| marks(world, action)),
@@ -35,8 +36,8 @@ pub fn of_path(model: &Model, path: &[(World, Option<Action>)]) -> Diagram {
         });
         for envelope in &world.network {
             let (from, to) = (lane(envelope.src), lane(envelope.dst));
-            let words = || describe_message(&envelope.message);
-            messages.record_in_flight(envelope.address(), row, from, to, words);
+            let label = || describe_message(&envelope.message);
+            messages.record_in_flight(envelope.address(), row, from, to, label);
         }
     }
     let first = path.first().map(|(world, _)| world);
@@ -60,7 +61,7 @@ fn lane_of(world: &World, client: usize) -> usize {
     world.servers.len() + client
 }
 
-/// What a client and its server say to each other, which takes one step.
+/// Returns the arrow for a message between a client and its server, which arrives in the same step.
 fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arrow> {
     let since = Some(row);
     match action {
@@ -80,7 +81,7 @@ fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arr
             to: lane(server),
             label: short(&describe_op(model.ops(client).get(usize::from(number))?)),
         }),
-        Action::Hear { client, output } => {
+        Action::Receive { client, output } => {
             let connection = world.clients[client].get().connection.as_ref()?;
             Some(Arrow {
                 from: lane(connection.server),
@@ -89,7 +90,7 @@ fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arr
                 label: short(&describe_output(output.get())),
             })
         }
-        Action::Arrive { client, index } => {
+        Action::DeliverLate { client, index } => {
             let late = world.clients[client].get().late.get(index)?;
             Some(Arrow {
                 from: lane_of(world, client),
@@ -99,14 +100,14 @@ fn arrow(model: &Model, world: &World, action: Action, row: usize) -> Option<Arr
             })
         }
         Action::Deliver(_)
-        | Action::Cut { .. }
-        | Action::Break(_)
+        | Action::Disconnect { .. }
+        | Action::DetectCrash(_)
         | Action::Commit(_)
-        | Action::Tell { .. }
+        | Action::LearnCommit { .. }
         | Action::Elect { .. }
         | Action::Follow(_)
-        | Action::Lose(_)
-        | Action::Snap(_)
+        | Action::LoseLeader(_)
+        | Action::InstallSnapshot(_)
         | Action::Crash(_)
         | Action::Restart(_)
         | Action::Expire(_)
@@ -119,25 +120,29 @@ fn marks(world: &World, action: Action) -> Vec<(usize, Mark)> {
     let mark = match action {
         Action::Connect { client, .. }
         | Action::Send { client, .. }
-        | Action::Hear { client, .. } => (lane_of(world, client), Mark::Step),
-        Action::Cut { client, .. } | Action::Break(client) => (lane_of(world, client), Mark::Fault),
+        | Action::Receive { client, .. } => (lane_of(world, client), Mark::Step),
+        Action::Disconnect { client, .. } | Action::DetectCrash(client) => {
+            (lane_of(world, client), Mark::Fault)
+        }
         Action::Expire(client) => (lane_of(world, client), Mark::Timeout),
-        Action::Arrive { client, index } => match world.clients[client].get().late.get(index) {
-            Some(late) => (lane(late.server), Mark::Step),
-            None => return Vec::new(),
-        },
+        Action::DeliverLate { client, index } => {
+            match world.clients[client].get().late.get(index) {
+                Some(late) => (lane(late.server), Mark::Step),
+                None => return Vec::new(),
+            }
+        }
         Action::Deliver(envelope) => (lane(envelope.dst), Mark::Step),
         Action::Commit(_) | Action::Sweep => match world.log.leader {
             Some(leader) => (lane(leader), Mark::Step),
             None => return Vec::new(),
         },
-        Action::Tell { server, .. }
+        Action::LearnCommit { server, .. }
         | Action::Elect { server, .. }
         | Action::Follow(server)
-        | Action::Snap(server)
+        | Action::InstallSnapshot(server)
         | Action::Restart(server)
         | Action::Retransmit(server) => (lane(server), Mark::Step),
-        Action::Lose(server) => (lane(server), Mark::Timeout),
+        Action::LoseLeader(server) => (lane(server), Mark::Timeout),
         Action::Crash(server) => (lane(server), Mark::Fault),
     };
     vec![mark]
@@ -145,23 +150,23 @@ fn marks(world: &World, action: Action) -> Vec<(usize, Mark)> {
 
 fn of_server(server: &Server) -> LaneState {
     let (epoch, applied) = (server.copy.epoch, server.copy.committed);
-    let (kind, words) = match server.copy.standing {
+    let (kind, label) = match server.copy.role {
         _ if server.service.is_none() => (LaneRole::Down, "down".to_owned()),
         BelievedRole::Looking => (LaneRole::Idle, "LOOKING".to_owned()),
         BelievedRole::Following(_) => (LaneRole::Follows, format!("epoch {epoch}, at {applied}")),
         BelievedRole::Leading => (LaneRole::Leads, format!("LEADS {epoch}, at {applied}")),
     };
-    LaneState { kind, label: words }
+    LaneState { kind, label: label }
 }
 
 fn of_client(client: &Client) -> LaneState {
-    let (kind, words) = match &client.connection {
-        None if client.ended => (LaneRole::Down, "session over".to_owned()),
+    let (kind, label) = match &client.connection {
+        None if client.ended => (LaneRole::Down, "session ended".to_owned()),
         None => (LaneRole::Idle, "no connection".to_owned()),
         Some(connection) => {
             let (server, seen) = (connection.server, client.seen);
             (LaneRole::Follows, format!("at server {server}, saw {seen}"))
         }
     };
-    LaneState { kind, label: words }
+    LaneState { kind, label: label }
 }

@@ -1,4 +1,4 @@
-//! States and steps of the model of the service in words.
+//! Describes the states and actions of the service model in English.
 
 use super::oracle::{BelievedRole, Log};
 use super::script::{Access, Op};
@@ -14,8 +14,8 @@ use types::ServerId;
 use zab::Entry;
 use znode::{ErrorCode, Txn};
 
-/// A step, as a sentence.
-pub fn sentence(model: &Model, action: &Action) -> String {
+/// Describes an action, including the operation that a client sends.
+pub fn describe_action(model: &Model, action: &Action) -> String {
     match action {
         Action::Send {
             client,
@@ -27,17 +27,17 @@ pub fn sentence(model: &Model, action: &Action) -> String {
             format!("{} sends {op} to server {server}", name(*client))
         }
         Action::Connect { .. }
-        | Action::Hear { .. }
-        | Action::Cut { .. }
-        | Action::Break(_)
-        | Action::Arrive { .. }
+        | Action::Receive { .. }
+        | Action::Disconnect { .. }
+        | Action::DetectCrash(_)
+        | Action::DeliverLate { .. }
         | Action::Deliver(_)
         | Action::Commit(_)
-        | Action::Tell { .. }
+        | Action::LearnCommit { .. }
         | Action::Elect { .. }
         | Action::Follow(_)
-        | Action::Lose(_)
-        | Action::Snap(_)
+        | Action::LoseLeader(_)
+        | Action::InstallSnapshot(_)
         | Action::Crash(_)
         | Action::Restart(_)
         | Action::Expire(_)
@@ -64,24 +64,28 @@ impl fmt::Debug for Action {
                     number + 1
                 )
             }
-            Self::Hear { client, output } => {
+            Self::Receive { client, output } => {
                 write!(
                     f,
-                    "{} reads {}",
+                    "{} receives {}",
                     name(*client),
                     describe_output(output.get())
                 )
             }
-            Self::Cut { client, late: 0 } => write!(f, "{} loses its connection", name(*client)),
-            Self::Cut { client, late } => write!(
+            Self::Disconnect { client, late: 0 } => {
+                write!(f, "{} loses its connection", name(*client))
+            }
+            Self::Disconnect { client, late } => write!(
                 f,
-                "{} loses its connection with {late} more requests on their way",
+                "{} loses its connection with {late} more requests in flight",
                 name(*client)
             ),
-            Self::Break(client) => write!(f, "{} sees that its server is gone", name(*client)),
-            Self::Arrive { client, .. } => write!(
+            Self::DetectCrash(client) => {
+                write!(f, "{} detects that its server has crashed", name(*client))
+            }
+            Self::DeliverLate { client, .. } => write!(
                 f,
-                "what is left of the old connection of {} arrives",
+                "the server receives late input from the old connection of {}",
                 name(*client)
             ),
             Self::Deliver(envelope) => {
@@ -90,25 +94,21 @@ impl fmt::Debug for Action {
                 write!(f, "server {dst} receives {message} from server {src}")
             }
             Self::Commit(zxid) => write!(f, "{zxid} is committed"),
-            Self::Tell { server, zxid } => {
+            Self::LearnCommit { server, zxid } => {
                 write!(f, "server {server} learns that {zxid} is committed")
             }
             Self::Elect { server, kept } => write!(
                 f,
-                "server {server} becomes the leader; proposals that were not committed and survive: {kept}"
+                "server {server} becomes the leader; uncommitted proposals that survive: {kept}"
             ),
             Self::Follow(server) => write!(f, "server {server} follows the leader"),
-            Self::Lose(server) => write!(f, "server {server} hears from its leader no more"),
-            Self::Snap(server) => write!(f, "server {server} is brought forward by a snapshot"),
+            Self::LoseLeader(server) => write!(f, "server {server} loses contact with its leader"),
+            Self::InstallSnapshot(server) => write!(f, "server {server} installs a snapshot"),
             Self::Crash(server) => write!(f, "server {server} crashes"),
             Self::Restart(server) => write!(f, "server {server} starts"),
-            Self::Expire(client) => write!(
-                f,
-                "the leader has not heard of {} for its whole timeout",
-                name(*client)
-            ),
-            Self::Sweep => write!(f, "time passes, and the leader looks for what nobody uses"),
-            Self::Retransmit(server) => write!(f, "server {server} sends its writes again"),
+            Self::Expire(client) => write!(f, "the session of {} times out", name(*client)),
+            Self::Sweep => write!(f, "time passes, and the leader sweeps for unused znodes"),
+            Self::Retransmit(server) => write!(f, "server {server} retransmits forwarded writes"),
         }
     }
 }
@@ -134,14 +134,14 @@ pub fn describe_op(op: &Op) -> String {
                 CreateMode::SequentialContainer => ", a container, sequential",
                 CreateMode::Ttl(_) => ", with a TTL",
                 CreateMode::SequentialTtl(_) => ", sequential and with a TTL",
-                CreateMode::Other(_) => ", of a mode that is not served",
+                CreateMode::Other(_) => ", with an unsupported mode",
             };
             format!("create {path}{mode}")
         }
         Op::Set(path, version) => format!("set {path}{}", expecting(version)),
         Op::Delete(path, version) => format!("delete {path}{}", expecting(version)),
-        Op::Permit(path, Access::Everybody) => format!("open {path} to everybody"),
-        Op::Permit(path, Access::Insiders) => format!("close {path} to all but insiders"),
+        Op::Permit(path, Access::Public) => format!("set a public ACL on {path}"),
+        Op::Permit(path, Access::Restricted) => format!("set a restricted ACL on {path}"),
         Op::Check(path, version) => format!("check {path}{}", expecting(version)),
         Op::Get(path, watch) => format!("get {path}{}", watching(watch)),
         Op::Exists(path, watch) => format!("exists {path}{}", watching(watch)),
@@ -155,18 +155,18 @@ pub fn describe_op(op: &Op) -> String {
             let ops: Vec<_> = ops.iter().map(describe_op).collect();
             format!("multi({})", ops.join("; "))
         }
-        Op::CreateMissing(path) => format!("create {path} if it is not there"),
+        Op::CreateMissing(path) => format!("create {path} if it does not exist"),
         Op::TryDelete(path, version) => {
-            format!("delete {path}{} if that can be", expecting(version))
+            format!("try to delete {path}{}", expecting(version))
         }
-        Op::DeleteAll(path, limit) => format!("delete {path} and all below, {limit} at most"),
+        Op::DeleteAll(path, limit) => format!("delete {path} recursively, at most {limit} znodes"),
         Op::Close => "close".to_owned(),
     }
 }
 
 fn describe_reach(kind: WatchKind) -> &'static str {
     match kind {
-        WatchKind::Recursive => " and all below",
+        WatchKind::Recursive => " and its descendants",
         WatchKind::Data | WatchKind::Exist | WatchKind::Child | WatchKind::Persistent => "",
     }
 }
@@ -174,20 +174,17 @@ fn describe_reach(kind: WatchKind) -> &'static str {
 pub fn describe_output(output: &ClientOutput) -> String {
     match output {
         ClientOutput::Connected(response) if response.timeout_ms == 0 => {
-            "that its session is over".to_owned()
+            "the handshake response: session expired".to_owned()
         }
         ClientOutput::Connected(response) => {
-            format!("that its session {} is open", response.session)
+            format!("the handshake response for session {}", response.session)
         }
         ClientOutput::Reply { reply, .. } => {
             let result = describe_result(&reply.result);
-            format!("the answer to {}: {result}, at {}", reply.xid, reply.zxid)
+            format!("the response to {}: {result}, at {}", reply.xid, reply.zxid)
         }
         ClientOutput::LongRead(read) => {
-            format!(
-                "that the answer to {} will come, at {}",
-                read.xid, read.zxid
-            )
+            format!("the response to long read {}, at {}", read.xid, read.zxid)
         }
         ClientOutput::Event(event) => {
             let kind = describe_change(event.kind);
@@ -200,17 +197,17 @@ pub fn describe_output(output: &ClientOutput) -> String {
     }
 }
 
-/// What has become of a znode, as a watch event says it.
+/// Describes the change that a watch event reports.
 pub fn describe_change(kind: EventType) -> &'static str {
     match kind {
         EventType::Created => "was created",
         EventType::Deleted => "was deleted",
         EventType::DataChanged => "has new data",
-        EventType::ChildrenChanged => "has other children",
+        EventType::ChildrenChanged => "has different children",
     }
 }
 
-/// What a request was answered.
+/// Describes the result of a request.
 pub fn describe_result(result: &Result<Response, ErrorCode>) -> String {
     match result {
         Ok(response) => describe_response(response),
@@ -231,15 +228,15 @@ fn describe_response(response: &Response) -> String {
         }
         Response::Listed(listed) => format!("children [{}]", listed.names.join(" ")),
         Response::Sasl(_) => "a token".to_owned(),
-        Response::WatchAdded => "that the watch is set".to_owned(),
+        Response::WatchAdded => "watch added".to_owned(),
         Response::Ephemerals(paths) => format!("ephemerals [{}]", paths.join(" ")),
         Response::Count(count) => count.to_string(),
-        Response::WhoAmI(_) => "who it is".to_owned(),
+        Response::WhoAmI(_) => "its identities".to_owned(),
         Response::Multi(results) => {
             let failed = |result: &MultiResult| matches!(result, MultiResult::Error(Some(_)));
             match results.iter().position(failed) {
-                Some(index) => format!("nothing, because of operation {}", index + 1),
-                None => "all of it".to_owned(),
+                Some(index) => format!("multi failed at operation {}", index + 1),
+                None => "multi succeeded".to_owned(),
             }
         }
     }
@@ -247,7 +244,7 @@ fn describe_response(response: &Response) -> String {
 
 pub fn describe_message(message: &PeerMsg) -> String {
     match message {
-        PeerMsg::Zab(_) => "a message of Zab".to_owned(),
+        PeerMsg::Zab(_) => "a Zab message".to_owned(),
         PeerMsg::Forward(forward) => {
             let writes = forward.writes.iter().map(|write| {
                 let Some(xid) = u32::try_from(write.cxid).ok() else {
@@ -268,10 +265,12 @@ pub fn describe_message(message: &PeerMsg) -> String {
         PeerMsg::Accepted { stream, through } => {
             format!("Accepted(stream {}, through {through})", stream.period)
         }
-        PeerMsg::StreamRejected { stream, .. } => format!("Refused(stream {})", stream.period),
-        PeerMsg::DigestMismatch { zxid } => format!("Differs(since {zxid})"),
+        PeerMsg::StreamRejected { stream, .. } => {
+            format!("StreamRejected(stream {})", stream.period)
+        }
+        PeerMsg::DigestMismatch { zxid } => format!("DigestMismatch(since {zxid})"),
         PeerMsg::Touch { .. } => "Touch".to_owned(),
-        PeerMsg::DeclineLeadership { .. } => "StandAside".to_owned(),
+        PeerMsg::DeclineLeadership { .. } => "DeclineLeadership".to_owned(),
     }
 }
 
@@ -286,7 +285,7 @@ fn describe_entries<'a>(entries: impl IntoIterator<Item = &'a Entry<Arc<Txn>>>) 
 
 fn server_line(id: ServerId, server: &Server) -> String {
     let copy = &server.copy;
-    let standing = match copy.standing {
+    let role = match copy.role {
         _ if server.service.is_none() => "down".to_owned(),
         BelievedRole::Looking => "LOOKING".to_owned(),
         BelievedRole::Following(leader) => format!("FOLLOWING {leader}"),
@@ -301,19 +300,19 @@ fn server_line(id: ServerId, server: &Server) -> String {
     let (epoch, committed) = (copy.epoch, copy.committed);
     let paths = paths.join(" ");
     let paths = if paths.is_empty() { "-" } else { &paths };
-    format!("s{id} {standing} in epoch {epoch}; applied {committed}: {paths}")
+    format!("s{id} {role} in epoch {epoch}; applied {committed}: {paths}")
 }
 
 fn client_line(number: usize, client: &Client) -> String {
     let mut line = format!("c{} ", number + 1);
     match &client.connection {
-        None if client.ended => line.push_str("its session is over"),
+        None if client.ended => line.push_str("session ended"),
         None => line.push_str("no connection"),
         Some(connection) => {
             let opened = if connection.opened {
                 "at"
             } else {
-                "is being opened at"
+                "connecting to"
             };
             let _ = write!(line, "{opened} server {}", connection.server);
             for waiting in &connection.waiting {
@@ -322,8 +321,8 @@ fn client_line(number: usize, client: &Client) -> String {
                     Waiting::Op { number, .. } => write!(line, ", waits for {}", number + 1),
                 };
             }
-            for output in &connection.down {
-                let _ = write!(line, "; under way: {}", describe_output(output.get()));
+            for output in &connection.unread {
+                let _ = write!(line, "; in flight: {}", describe_output(output.get()));
             }
         }
     }
@@ -334,7 +333,7 @@ fn client_line(number: usize, client: &Client) -> String {
     line
 }
 
-/// A line for each server and client, and for the log.
+/// Prints one line for each server and client, followed by the log and the network.
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for id in self.ids() {
@@ -359,7 +358,8 @@ impl fmt::Debug for World {
     }
 }
 
-/// Every server and client in a line, and the log; marked if the step from `before` has changed it.
+/// Returns one line for each server, each client and the log. Lines that differ from `before` are
+/// marked.
 pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     let servers = world.ids().map(|id| StateLine {
         text: server_line(id, world.server(id).get()),
@@ -377,7 +377,7 @@ pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     servers.chain(clients).chain([log]).collect()
 }
 
-/// The last transactions of the log that are told.
+/// The number of committed transactions shown at the end of the log.
 const LAST: usize = 3;
 
 fn log_line(log: &Log) -> String {
@@ -391,14 +391,14 @@ fn log_line(log: &Log) -> String {
     line
 }
 
-/// The datagrams that a step has sent for the first time.
+/// Describes the datagrams that a step has added to the network.
 pub fn sent(before: &World, after: &World) -> Vec<String> {
     let added = after.network.iter().filter(|e| !before.network.contains(e));
     let mut added: Vec<_> = added.map(|envelope| envelope.get()).collect();
     added.sort_by_key(|envelope| (envelope.src, envelope.dst));
-    let said = added.into_iter().map(|Envelope { src, dst, message }| {
+    let lines = added.into_iter().map(|Envelope { src, dst, message }| {
         let message = describe_message(message);
         format!("s{src} to s{dst}: {message}")
     });
-    said.collect()
+    lines.collect()
 }

@@ -1,8 +1,10 @@
-//! What clients are promised, as named predicates of a state of the model of the service.
+//! The guarantees that the service gives to clients, as invariants of the service model.
 //!
-//! Spec: `spec/invariants.toml` has a paragraph for each id. Some are broken by what a client hears: the
-//! step that lets it hear that notes the breach in the record. What this must never do: hold vacuously;
-//! so each invariant has a witness.
+//! Some invariants are about the messages that a client receives. Their predicate here is always
+//! true, and the receiving step records a violation in the request log instead. Each invariant has
+//! a witness, which shows that it does not hold vacuously.
+//!
+//! Spec: `spec/invariants.toml`.
 
 use super::oracle::Transaction;
 use super::record::{SLOTS, slot};
@@ -16,16 +18,20 @@ use znode::{ErrorCode, Node, SessionId, Tree, TxnBody};
 
 /// An invariant with its witness.
 pub struct Invariant {
+    /// The name of the invariant in `spec/invariants.toml`.
     pub id: &'static str,
+    /// Returns whether a state satisfies the invariant.
     pub holds: fn(&Model, &World) -> bool,
+    /// The name of the witness.
     pub witness_id: &'static str,
+    /// Returns whether a state exercises the invariant.
     pub witness: fn(&Model, &World) -> bool,
-    /// Which clients and servers break it, and by which values, as far as a state shows that; `None` where
-    /// it holds.
+    /// Names the clients, servers and values that violate the invariant. Returns `None` if the
+    /// state shows no violation.
     pub explain: fn(&Model, &World) -> Option<String>,
 }
 
-/// Every invariant of the service.
+/// All invariants of the service.
 pub const ALL: &[Invariant] = &[
     Invariant {
         id: "writes_linearizable",
@@ -38,15 +44,15 @@ pub const ALL: &[Invariant] = &[
         id: "session_reads_monotonic",
         holds: |_, _| true,
         witness_id: "read_after_reconnect",
-        witness: |_, world| world.clients.iter().any(|c| c.ghost.read_elsewhere),
-        explain: diagnosis::by_hearing,
+        witness: |_, world| world.clients.iter().any(|c| c.ghost.read_after_reconnect),
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "session_reads_own_writes",
         holds: |_, _| true,
         witness_id: "own_write_read",
         witness: own_write_read,
-        explain: diagnosis::by_hearing,
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "requests_in_order",
@@ -60,34 +66,39 @@ pub const ALL: &[Invariant] = &[
         holds: |_, _| true,
         witness_id: "event_received",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.event),
-        explain: diagnosis::by_hearing,
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "watch_fires_once",
         holds: |_, _| true,
         witness_id: "event_caught_up",
         witness: |_, world| world.clients.iter().any(|c| c.ghost.event_caught_up),
-        explain: diagnosis::by_hearing,
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "persistent_watch_kept",
         holds: |_, _| true,
         witness_id: "persistent_event_after_reconnect",
-        witness: |_, world| world.clients.iter().any(|c| c.ghost.kept_elsewhere),
-        explain: diagnosis::by_hearing,
+        witness: |_, world| {
+            world
+                .clients
+                .iter()
+                .any(|c| c.ghost.persistent_after_reconnect)
+        },
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "watch_respects_acl",
         holds: |_, _| true,
         witness_id: "change_hidden",
-        witness: |_, world| world.clients.iter().any(|c| c.ghost.uninformed),
-        explain: diagnosis::by_hearing,
+        witness: |_, world| world.clients.iter().any(|c| c.ghost.change_hidden),
+        explain: diagnosis::detected_on_receipt,
     },
     Invariant {
         id: "unused_deleted",
-        holds: |model, world| model.past(world.log).deletions().all(Result::is_ok),
+        holds: |model, world| model.history(world.log).deletions().all(Result::is_ok),
         witness_id: "unused_znode_removed",
-        witness: |model, world| model.past(world.log).deletions().next().is_some(),
+        witness: |model, world| model.history(world.log).deletions().next().is_some(),
         explain: diagnosis::unused_deleted,
     },
     Invariant {
@@ -134,16 +145,16 @@ pub const ALL: &[Invariant] = &[
     Invariant {
         id: "multi_atomic",
         holds: |model, world| {
-            let together = model.scenario().together;
+            let atomic = model.scenario().atomic;
             trees(world).all(|(_, _, tree)| {
-                let count = together.iter().filter(|path| tree.contains(path)).count();
-                count == 0 || count == together.len()
+                let count = atomic.iter().filter(|path| tree.contains(path)).count();
+                count == 0 || count == atomic.len()
             })
         },
         witness_id: "multi_seen",
         witness: |model, world| {
-            let together = model.scenario().together;
-            trees(world).any(|(_, _, tree)| together.iter().any(|path| tree.contains(path)))
+            let atomic = model.scenario().atomic;
+            trees(world).any(|(_, _, tree)| atomic.iter().any(|path| tree.contains(path)))
         },
         explain: diagnosis::multi_atomic,
     },
@@ -156,7 +167,7 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         id: "requests_complete",
-        holds: |model, world| model.ending(world).answered,
+        holds: |model, world| model.suffix_result(world).completed,
         witness_id: "waits_after_a_fault",
         witness: |model, world| {
             let waits = |client: &Client| {
@@ -166,11 +177,11 @@ pub const ALL: &[Invariant] = &[
             world.budget != Budget::of(&model.bounds)
                 && world.clients.iter().any(|c| waits(c.get()))
         },
-        explain: Model::waits_for_ever,
+        explain: Model::find_stuck_request,
     },
     Invariant {
         id: "no_session_leaks",
-        holds: |model, world| model.ending(world).cleared,
+        holds: |model, world| model.suffix_result(world).cleared,
         witness_id: "session_without_client",
         witness: |_, world| {
             let gone = world
@@ -182,17 +193,20 @@ pub const ALL: &[Invariant] = &[
                 trees(world).any(|(.., tree)| tree.sessions().contains_key(&session))
             })
         },
-        explain: Model::stays_for_ever,
+        explain: Model::find_leaked_state,
     },
 ];
 
-/// The number of an invariant in the list.
+/// Returns the index of an invariant in [`ALL`].
+///
+/// # Panics
+/// Panics if there is no invariant with this id.
 pub fn number(id: &str) -> usize {
-    let place = ALL.iter().position(|invariant| invariant.id == id);
-    place.expect("a breach names an invariant of the list")
+    let index = ALL.iter().position(|invariant| invariant.id == id);
+    index.expect("the invariant id must be in the list")
 }
 
-/// The trees of the servers that are up, each with the last zxid that it includes.
+/// Returns the tree of each running server, with its last applied zxid.
 pub fn trees(world: &World) -> impl Iterator<Item = At> {
     world.ids().filter_map(|id| {
         let service = world.server(id).get().service.as_ref()?;
@@ -200,10 +214,10 @@ pub fn trees(world: &World) -> impl Iterator<Item = At> {
     })
 }
 
-/// A server, and the tree that it has at a zxid.
+/// A server, its last applied zxid and its tree.
 pub type At = (ServerId, Zxid, &'static Tree);
 
-/// Every two servers that have applied the same.
+/// Returns every pair of servers that have applied the same zxid.
 pub fn pairs(world: &World) -> impl Iterator<Item = (At, At)> {
     let all: Vec<At> = trees(world).collect();
     let pairs = (0..all.len()).flat_map(move |i| (0..i).map(move |j| (i, j)));
@@ -215,12 +229,12 @@ fn owners_are_open(tree: &Tree) -> bool {
     tree.walk().all(|(_, node)| !owner_is_gone(tree, &node))
 }
 
-/// Whether a znode is an ephemeral of a session that is over.
+/// Returns whether a znode is an ephemeral whose session has ended.
 pub fn owner_is_gone(tree: &Tree, node: &Node<'_>) -> bool {
     node.is_ephemeral() && !tree.sessions().contains_key(&node.ephemeral_owner)
 }
 
-/// Whether a session is not open in a tree, and owns nothing there.
+/// Returns whether `tree` contains neither the session nor any of its ephemerals.
 pub fn knows_nothing_of(tree: &Tree, session: SessionId) -> bool {
     !tree.sessions().contains_key(&session) && tree.ephemerals(session).is_empty()
 }
@@ -228,14 +242,14 @@ pub fn knows_nothing_of(tree: &Tree, session: SessionId) -> bool {
 fn own_write_read(model: &Model, world: &World) -> bool {
     world.clients.iter().enumerate().any(|(number, client)| {
         let ops = model.ops(number);
-        let answered = |i: usize| client.answered & 1 << i != 0;
-        let write = (0..ops.len()).find(|i| answered(*i) && !ops[*i].is_read());
-        write.is_some_and(|write| (write..ops.len()).any(|i| answered(i) && ops[i].is_read()))
+        let completed = |i: usize| client.completed & 1 << i != 0;
+        let write = (0..ops.len()).find(|i| completed(*i) && !ops[*i].is_read());
+        write.is_some_and(|write| (write..ops.len()).any(|i| completed(i) && ops[i].is_read()))
     })
 }
 
-/// The transactions of a session stand in the order of its requests, each once; and what it has read
-/// shows those of them that were asked for before, and none that was asked for after.
+/// Checks that each session's writes are committed at most once and in request order. Also checks
+/// that its last read saw exactly those of its writes that were sent earlier.
 fn in_order(_: &Model, world: &World) -> bool {
     world.clients.iter().all(|client| {
         let mut last = 0;
@@ -248,24 +262,26 @@ fn in_order(_: &Model, world: &World) -> bool {
     })
 }
 
-/// The committed transactions that a client has asked for.
+/// Returns the committed transactions that a client has requested.
 pub fn own_entries<'a>(
     world: &'a World,
     client: &'a Client,
 ) -> impl Iterator<Item = &'a Transaction> {
     world.log.committed.iter().filter(|entry| {
-        // A session is opened and resumed with numbers that no client uses.
+        // Handshakes use negative cxids, which no client request has.
         client.session != SessionId::default()
             && entry.txn.session == client.session
             && entry.txn.cxid > 0
     })
 }
 
-/// Whether a read, by its number and the zxid that it saw, stands right to a transaction of its client.
+/// Returns whether a read, given as its xid and the zxid that it saw, is ordered correctly relative
+/// to a write of the same client.
 pub fn fits(entry: &Transaction, (xid, seen): (i32, Zxid)) -> bool {
-    match entry.txn.cxid < xid {
-        true => entry.zxid <= seen,
-        false => entry.zxid > seen,
+    if entry.txn.cxid < xid {
+        entry.zxid <= seen
+    } else {
+        entry.zxid > seen
     }
 }
 
@@ -275,7 +291,7 @@ fn write_completed_before_another(_: &Model, world: &World) -> bool {
         let first = connection.and_then(|connection| connection.waiting.first());
         match first {
             Some(Waiting::Op { number, behind }) => {
-                *behind && client.answered & 1 << (number - 1) != 0
+                *behind && client.completed & 1 << (number - 1) != 0
             }
             Some(Waiting::SetWatches) | None => false,
         }
@@ -290,18 +306,19 @@ fn ephemerals_deleted(_: &Model, world: &World) -> bool {
     })
 }
 
-/// The names that sequential creates were answered with, each with the place of the request.
+/// Returns the slot and the resulting path of each successful sequential create.
 pub fn sequential_names(world: &World) -> Vec<(usize, &'static str)> {
     let requests = 0..world.clients.len() * usize::from(SLOTS);
-    let told = requests.filter_map(|slot| match world.record.get().ret(slot) {
+    let reported = requests.filter_map(|slot| match world.record.get().ret(slot) {
         Some(Ret::Path(path)) => Some((slot, path.as_str())),
         _ => None,
     });
-    told.filter(|(_, path)| path.ends_with(|c: char| c.is_ascii_digit()))
+    reported
+        .filter(|(_, path)| path.ends_with(|c: char| c.is_ascii_digit()))
         .collect()
 }
 
-/// The answers to requests that expect a version of a znode, with their places and what they expect.
+/// Returns the slot, expected version and result of each completed conditional write.
 pub fn conditional<'a>(
     model: &'a Model,
     world: &'a World,
@@ -310,17 +327,17 @@ pub fn conditional<'a>(
         let ops = model.ops(client).iter().enumerate();
         ops.filter_map(move |(number, op)| match op {
             Op::Set(path, version) | Op::Delete(path, version) if *version >= 0 => {
-                let place = slot(client, number as u8);
-                let ret = world.record.ret(place)?;
-                Some((place, (*path, *version), ret.clone()))
+                let index = slot(client, number as u8);
+                let ret = world.record.ret(index)?;
+                Some((index, (*path, *version), ret.clone()))
             }
             _ => None,
         })
     })
 }
 
-/// Of the requests that expected the same version of a znode, one at most had it. No scenario makes a
-/// znode anew that it expects a version of.
+/// Checks that at most one write succeeds for each expected version of a znode. No scenario
+/// recreates a znode whose version it checks.
 fn conditional_once(model: &Model, world: &World) -> bool {
     let mut had = BTreeSet::new();
     conditional(model, world)

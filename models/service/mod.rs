@@ -1,26 +1,26 @@
-//! The model of the service: clients over the production code of sessions, watches and requests, with an
-//! oracle for the replication beneath it.
+//! The service model: scripted clients that run against the production code for sessions, watches
+//! and requests.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". What it must never do: be kinder to the service or
-//! to its clients than the real world. May use: `explore`, `search`, `display`.
+//! An oracle replaces Zab. It provides only the guarantees that the protocol models verify, which
+//! keeps the state space small. Clients can disconnect, servers can crash, leaders can change, and
+//! messages between servers can be lost, duplicated and reordered.
+//!
+//! Spec: `spec/5-service.md`.
 
 mod actions;
-mod aftermath;
 pub mod bounds;
 mod client;
+mod committed;
+mod convergence;
 mod diagnosis;
 mod diagram;
 mod explain;
+mod hooks;
 pub mod invariants;
 mod model;
 pub mod mutants;
 mod oracle;
-#[cfg(test)]
-mod pairs;
-mod past;
 mod record;
-#[cfg(test)]
-mod reductions;
 mod reference;
 pub mod script;
 pub mod state;
@@ -30,16 +30,16 @@ mod tests;
 mod transition;
 
 use bounds::Bounds;
+use committed::CommittedHistory;
+pub use hooks::Mutant;
 use oracle::{BelievedRole, Log};
-use past::Past;
 use record::RequestLog;
-use script::{Mortal, Op, Scenario};
+use script::{ExpiringKind, Op, Scenario};
 use search::intern::Images;
 use search::intern::{Interned, Interner};
 use search::memo::Memo;
 use service::ClientOutput;
 use service::sessions::secret;
-use service::variant::Variant;
 use smallvec::SmallVec;
 use state::{Budget, Client, Envelope, Ghost, Server, World};
 use std::hash::Hash;
@@ -52,78 +52,66 @@ use types::{Epoch, ServerId, Zxid};
 use zab::Entry;
 use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 
-/// One thing that can happen.
+/// A step of the service model. Clients are identified by their index in the scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
-    /// A client connects to a server, and sets its watches again.
-    Connect {
-        client: usize,
-        server: ServerId,
-    },
-    /// A client sends the next request of its script, and the server reads it. That the server reads
-    /// it later is no different from the client sending it later; but see [`Self::Cut`].
+    /// `client` connects to `server` and restores its watches.
+    Connect { client: usize, server: ServerId },
+    /// `client` sends request `number` of its script, and `server` receives it. A delayed request is
+    /// equivalent to sending it later, except after [`Self::Disconnect`].
     Send {
         client: usize,
         server: ServerId,
         number: u8,
     },
-    /// A client reads the next message from its server.
-    Hear {
+    /// `client` receives `output`, the next message from its server.
+    Receive {
         client: usize,
         output: Interned<ClientOutput>,
     },
-    /// A client gives up its connection, having sent `late` requests more, which the server may read
-    /// later.
-    Cut {
-        client: usize,
-        late: u8,
-    },
-    /// A client sees that its server is gone; what the server had sent is lost.
-    Break(usize),
-    /// A server reads what is left of a connection that the client has given up, and then its end.
-    Arrive {
-        client: usize,
-        index: usize,
-    },
-    /// A datagram arrives; it may arrive again.
+    /// `client` sends `late` more requests and drops its connection. The server may receive those
+    /// requests later.
+    Disconnect { client: usize, late: u8 },
+    /// A client detects that its server has crashed. Messages that it has not received are lost.
+    DetectCrash(usize),
+    /// A server receives the next late request, or else the end, of the dropped connection `index` of
+    /// `client`.
+    DeliverLate { client: usize, index: usize },
+    /// A datagram is delivered. It stays in the network and can be delivered again.
     Deliver(Interned<Envelope>),
-    /// The oldest proposal of the leader is committed, and it knows.
+    /// The leader commits its oldest proposal.
     Commit(Zxid),
-    /// A server is told of the next commit.
-    Tell {
-        server: ServerId,
-        zxid: Zxid,
-    },
-    /// A server becomes the leader of a new epoch. Of what the last leader proposed and nobody knows to
-    /// be committed, the oldest `kept` survive.
-    Elect {
-        server: ServerId,
-        kept: usize,
-    },
-    /// A server is synchronized with the leader.
+    /// `server` learns that the next transaction, `zxid`, is committed.
+    LearnCommit { server: ServerId, zxid: Zxid },
+    /// `server` becomes the leader of a new epoch. The oldest `kept` uncommitted proposals of the
+    /// previous leader survive.
+    Elect { server: ServerId, kept: usize },
+    /// A server synchronizes with the leader and follows it.
     Follow(ServerId),
-    /// A follower hears from its leader no more.
-    Lose(ServerId),
-    /// A follower is sent a snapshot instead of the transactions that it lacks.
-    Snap(ServerId),
+    /// A follower loses contact with its leader.
+    LoseLeader(ServerId),
+    /// A follower installs a snapshot instead of the transactions that it lacks.
+    InstallSnapshot(ServerId),
+    /// A server crashes.
     Crash(ServerId),
+    /// A crashed server restarts.
     Restart(ServerId),
-    /// A client is not heard of for so long that its session expires.
+    /// The session of a client times out.
     Expire(usize),
-    /// Time passes, and the leader looks for znodes that nobody uses.
+    /// Time passes, and the leader sweeps for unused container and TTL znodes.
     Sweep,
-    /// A server sends its clients' writes again.
+    /// A server retransmits its forwarded writes.
     Retransmit(ServerId),
 }
 
-/// Its name in the catalogue.
+/// The name of the model on the command line.
 pub const NAME: &str = "service";
 
-/// What it is.
-pub const ABOUT: &str =
-    "sessions, watches and requests of clients, over an oracle for the replication";
+/// A one-line description of the model.
+pub const ABOUT: &str = "client sessions, watches and requests, with an oracle in place of Zab";
 
-/// The bounds in which it is explored by default.
+/// The recorded configurations of the model.
 pub const BOUNDS: &[Bounds] = &[
     bounds("registers", 1, 0, 0, 0),
     bounds("registers", 0, 1, 0, 0),
@@ -191,79 +179,81 @@ const fn bounds(
     Bounds::new(script::named(scenario)).with(elections, crashes, reconnects, expirations)
 }
 
-/// The service as it should be, within `bounds`, with every invariant and witness.
-pub fn faithful(bounds: Bounds) -> Model {
+/// Returns the model of the unmodified service, with all invariants and witnesses.
+pub fn unmodified(bounds: Bounds) -> Model {
     let ids: Vec<_> = invariants::ALL
         .iter()
         .map(|invariant| invariant.id)
         .collect();
-    Model::new(bounds, Variant::Unmodified, &ids, true)
+    Model::new(bounds, Mutant::Unmodified, &ids, true)
 }
 
-/// The same, with the two invariants alone that ask what becomes of everybody once the faults end.
+/// Returns the model of the unmodified service, with only the invariants about fault-free suffixes.
 pub fn converging(bounds: Bounds) -> Model {
-    Model::new(bounds, Variant::Unmodified, &aftermath::IDS, true)
+    Model::new(bounds, Mutant::Unmodified, &convergence::IDS, true)
 }
 
-/// Interned values of one type, without renamings.
-struct Kept<T: 'static>(Interner<T>);
+/// An interner without symmetry reduction.
+struct PlainInterner<T: 'static>(Interner<T>);
 
-impl<T: Hash + Eq> Kept<T> {
-    fn keep(&self, value: T) -> Interned<T> {
+impl<T: Hash + Eq> PlainInterner<T> {
+    fn intern(&self, value: T) -> Interned<T> {
         self.0.intern(value, |_| Images::new())
     }
 }
 
-impl<T> Default for Kept<T> {
+impl<T> Default for PlainInterner<T> {
     fn default() -> Self {
         Self(Interner::default())
     }
 }
 
-/// Clients and servers in their world.
+/// The service model for one set of bounds.
 pub struct Model {
-    /// Different for each model of this process.
+    /// A process-wide unique id, which separates the cache keys of different models.
     id: u64,
+    /// The scenario and the budgets.
     pub bounds: Bounds,
-    pub variant: Variant,
+    /// The bug that is injected, if any.
+    pub mutant: Mutant,
     ids: Vec<&'static str>,
     witnesses: bool,
-    /// Whether each step that is looked up is computed all the same, and compared.
-    doubts: bool,
+    /// Whether each cached step is recomputed and compared, to detect hash collisions.
+    verify_cache: bool,
     first: World,
-    servers: Kept<Server>,
-    logs: Kept<Log>,
-    envelopes: Kept<Envelope>,
-    clients: Kept<Client>,
-    records: Kept<RequestLog>,
-    outputs: Kept<ClientOutput>,
+    servers: PlainInterner<Server>,
+    logs: PlainInterner<Log>,
+    envelopes: PlainInterner<Envelope>,
+    clients: PlainInterner<Client>,
+    records: PlainInterner<RequestLog>,
+    outputs: PlainInterner<ClientOutput>,
     steps: Memo<&'static LocalStep>,
-    pasts: Memo<&'static Past>,
+    histories: Memo<&'static CommittedHistory>,
     verdicts: Memo<model::Evaluated>,
-    endings: Memo<aftermath::Ending>,
+    suffix_results: Memo<convergence::SuffixResult>,
 }
 
-/// How much time passes before the leader looks for znodes that nobody uses.
+/// The time that passes before each sweep.
 const SWEEP_MS: i64 = 300;
-/// The TTL of the znodes that have one.
+/// The TTL of the scenarios' TTL znodes.
 const TTL_MS: i64 = 400;
 
-/// The ids of connections begin here: what is below are servers.
+/// The first actor id for connections. Lower ids belong to servers.
 const CONNECTIONS: usize = 1 << 8;
 
-/// Where clients are: it does not matter.
+/// The address of every client. Its value does not matter.
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// The leader at the beginning.
+/// The leader in the initial state.
 const FIRST_LEADER: ServerId = ServerId(1);
 
 impl Model {
-    /// The model within `bounds`, of a variant of the service, checking the invariants with these ids
-    /// and, if `witnesses` is set, looking for their witnesses.
-    pub fn new(bounds: Bounds, variant: Variant, ids: &[&'static str], witnesses: bool) -> Self {
+    /// Creates a model that checks the invariants `ids` with `mutant` injected. If `witnesses` is
+    /// set, it also searches for their witnesses.
+    pub fn new(bounds: Bounds, mutant: Mutant, ids: &[&'static str], witnesses: bool) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let records = Kept::default();
-        let logs = Kept::default();
+        let records = PlainInterner::default();
+        let logs = PlainInterner::default();
         let nothing = Log {
             committed: Vector::new(),
             in_flight: Vector::new(),
@@ -273,51 +263,52 @@ impl Model {
         };
         let first = World {
             servers: SmallVec::new(),
-            log: logs.keep(nothing),
+            log: logs.intern(nothing),
             network: SmallVec::new(),
             clients: SmallVec::new(),
-            record: records.keep(RequestLog::new(bounds.clients())),
+            record: records.intern(RequestLog::new(bounds.clients())),
             budget: Budget::of(&bounds),
         };
         let mut model = Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             bounds,
-            variant: Variant::Unmodified,
+            mutant: Mutant::Unmodified,
             ids: ids.to_vec(),
             witnesses,
-            doubts: false,
+            verify_cache: false,
             first,
-            servers: Kept::default(),
+            servers: PlainInterner::default(),
             logs,
-            envelopes: Kept::default(),
-            clients: Kept::default(),
+            envelopes: PlainInterner::default(),
+            clients: PlainInterner::default(),
             records,
-            outputs: Kept::default(),
+            outputs: PlainInterner::default(),
             steps: Memo::default(),
-            pasts: Memo::default(),
+            histories: Memo::default(),
             verdicts: Memo::default(),
-            endings: Memo::default(),
+            suffix_results: Memo::default(),
         };
-        // The scenario begins when all is well: only then does the variant do its harm.
-        model.first = model.beginning();
-        model.variant = variant;
+        // Build the initial state with the unmodified service, and inject the mutant afterwards.
+        model.first = model.initial_state();
+        model.mutant = mutant;
         model.steps = Memo::default();
         model
     }
 
+    /// Returns the scenario that the clients run.
     pub fn scenario(&self) -> &'static Scenario {
         self.bounds.scenario
     }
 
-    /// What a client does, within the bounds.
+    /// Returns the operations that a client performs within the bounds.
     pub fn ops(&self, client: usize) -> &'static [Op] {
         let ops = self.scenario().clients[client].ops;
         &ops[..ops.len().min(usize::from(self.bounds.operations))]
     }
 
-    /// The servers serve under the first of them, the znodes of the scenario are there, and every
-    /// client has opened its session where the scenario says.
-    fn beginning(&self) -> World {
+    /// Builds the initial state. Server 1 leads, the scenario's znodes exist, and each client has
+    /// an open session on its initial server.
+    fn initial_state(&self) -> World {
         let create = |(path, lifetime): (&str, Lifetime)| TxnBody::Create {
             path: path.into(),
             data: Data::from(vec![0]),
@@ -325,18 +316,18 @@ impl Model {
             lifetime,
             parent_cversion: -1,
         };
-        let ttl = Ttl::new(TTL_MS).expect("it is short");
-        let lifetime = |mortal: Mortal| match mortal {
-            Mortal::Container => Lifetime::Container,
-            Mortal::Ttl => Lifetime::Ttl(ttl),
+        let ttl = Ttl::new(TTL_MS).expect("the TTL is in range");
+        let lifetime = |kind: ExpiringKind| match kind {
+            ExpiringKind::Container => Lifetime::Container,
+            ExpiringKind::Ttl => Lifetime::Ttl(ttl),
         };
         let Scenario {
-            znodes, mortals, ..
+            znodes, expiring, ..
         } = self.scenario();
         let znodes = znodes.iter().map(|path| (*path, Lifetime::Persistent));
-        let mortals = mortals.iter().map(|(path, kind)| (*path, lifetime(*kind)));
+        let expiring = expiring.iter().map(|(path, kind)| (*path, lifetime(*kind)));
         let secret = secret::creation(&Tree::default(), &self.config(FIRST_LEADER, 1));
-        let bodies = secret.into_iter().chain(znodes.chain(mortals).map(create));
+        let bodies = secret.into_iter().chain(znodes.chain(expiring).map(create));
         let entries = (1..).zip(bodies);
         let entries = entries.map(|(counter, body)| Entry {
             zxid: Zxid::new(Epoch(1), counter),
@@ -357,23 +348,23 @@ impl Model {
         };
         log.initial = log.last();
         let ids = (1..=self.bounds.servers).map(ServerId);
-        let servers = ids.map(|id| self.servers.keep(self.first(id, FIRST_LEADER, &log)));
-        let nobody = Client {
+        let servers = ids.map(|id| self.servers.intern(self.first(id, FIRST_LEADER, &log)));
+        let disconnected = Client {
             connection: None,
             late: SmallVec::new(),
             session: SessionId::default(),
             ended: false,
             sent: 0,
-            answered: 0,
+            completed: 0,
             seen: Zxid::ZERO,
             watches: Vec::new(),
             connects: 0,
             ghost: Ghost::default(),
         };
-        let clients = (0..self.bounds.clients()).map(|_| self.clients.keep(nobody.clone()));
+        let clients = (0..self.bounds.clients()).map(|_| self.clients.intern(disconnected.clone()));
         let mut world = World {
             servers: servers.collect(),
-            log: self.logs.keep(log),
+            log: self.logs.intern(log),
             clients: clients.collect(),
             ..self.first.clone()
         };
@@ -391,27 +382,30 @@ impl Model {
         world
     }
 
-    /// The first of the steps by which what is under way comes to its end.
+    /// Takes the first enabled step that delivers a message or commits a transaction, if any.
     fn quiet_step(&self, world: &World) -> Option<World> {
         let quiet = |action: &Action| {
             matches!(
                 action,
-                Action::Deliver(_) | Action::Commit(_) | Action::Tell { .. } | Action::Hear { .. }
+                Action::Deliver(_)
+                    | Action::Commit(_)
+                    | Action::LearnCommit { .. }
+                    | Action::Receive { .. }
             ) && self.is_possible(world, action)
         };
-        let all = self.conceivable(world).into_iter().filter(quiet);
+        let all = self.candidate_actions(world).into_iter().filter(quiet);
         all.map(|action| self.act(world, action))
             .find(|next| next != world)
     }
 
-    fn past(&self, log: Interned<Log>) -> &'static Past {
+    fn history(&self, log: Interned<Log>) -> &'static CommittedHistory {
         let key = (log.address() as u64, 0);
-        self.pasts
-            .get(key, || Box::leak(Box::new(Past::of(log.get()))))
+        self.histories
+            .get(key, || Box::leak(Box::new(CommittedHistory::of(log.get()))))
     }
 
-    /// The server leads the latest epoch.
+    /// Returns whether the server is the leader of the latest epoch.
     fn leads(&self, world: &World, id: ServerId) -> bool {
-        world.log.leader == Some(id) && world.server(id).copy.standing == BelievedRole::Leading
+        world.log.leader == Some(id) && world.server(id).copy.role == BelievedRole::Leading
     }
 }

@@ -1,4 +1,4 @@
-//! What the invariants say of a state, and the model as stateright and the checker see it.
+//! Evaluates the invariants of the service model, and implements the checker's traits for it.
 
 use super::state::World;
 use super::{Action, Model, NAME, diagram, explain, invariants, mutants};
@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use stateright::Property;
 use std::cell::Cell;
 
-/// Which invariants hold, and which witnesses are found: a bit for each, in the order of the list.
+/// The invariants that hold and the witnesses that are found in a state, as bit sets indexed like
+/// the list of invariants.
 #[derive(Clone, Copy)]
 pub struct Evaluated {
     holds: u32,
@@ -21,13 +22,14 @@ pub struct Evaluated {
 }
 
 thread_local! {
-    /// The verdict that this thread asked for last.
+    /// The last verdict that this thread looked up.
     static LAST_VERDICT: Cell<Option<(Key, Evaluated)>> = const { Cell::new(None) };
 }
 
 impl Model {
-    /// The invariants see neither the network nor the budgets, so many states share a verdict; and a
-    /// state is asked for one after the other.
+    /// Returns the cached verdict for a state. The key omits the network and the budgets, so many
+    /// states share a verdict. The last verdict is also kept per thread, because the engine queries
+    /// each property of a state in sequence.
     fn verdict(&self, world: &World) -> Evaluated {
         let servers = fingerprint(&(&world.servers, world.log));
         let clients = fingerprint(&(&world.clients, world.record));
@@ -35,14 +37,14 @@ impl Model {
         LAST_VERDICT.with(|last| match last.get() {
             Some((known, verdict)) if known == key => verdict,
             _ => {
-                let verdict = self.verdicts.get(key, || self.judge(world));
+                let verdict = self.verdicts.get(key, || self.evaluate(world));
                 last.set(Some((key, verdict)));
                 verdict
             }
         })
     }
 
-    fn judge(&self, world: &World) -> Evaluated {
+    fn evaluate(&self, world: &World) -> Evaluated {
         let (mut holds, mut witnessed) = (!world.record.broken, 0);
         for (i, invariant) in invariants::ALL.iter().enumerate() {
             if !self.ids.contains(&invariant.id) {
@@ -56,7 +58,7 @@ impl Model {
         Evaluated { holds, witnessed }
     }
 
-    /// The ids of the invariants that do not hold in a state, of those that are checked.
+    /// Returns the ids of the checked invariants that a state violates.
     pub fn broken(&self, world: &World) -> impl Iterator<Item = &'static str> + use<'_> {
         let holds = self.verdict(world).holds;
         let all = invariants::ALL.iter().enumerate();
@@ -85,7 +87,7 @@ impl stateright::Model for Model {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        let candidates = self.conceivable(world).into_iter();
+        let candidates = self.candidate_actions(world).into_iter();
         actions.extend(candidates.filter(|action| self.is_possible(world, action)));
     }
 
@@ -105,7 +107,7 @@ impl stateright::Model for Model {
     }
 
     fn format_action(&self, action: &Action) -> String {
-        explain::sentence(self, action)
+        explain::describe_action(self, action)
     }
 }
 
@@ -122,10 +124,10 @@ impl Checked for Model {
         };
         let about = ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
             .with_invariants(checked.map(named));
-        // One variant may stand in several bounds, and a path is one of these.
+        // A mutant can have several rows, which all have the same name.
         let mut all = mutants::ALL.iter();
-        match all.find(|mutant| mutant.case().variant == self.variant) {
-            Some(mutant) => about.with_mutant(mutant.name, format!("{:?}", self.variant)),
+        match all.find(|mutant| mutant.case().mutant == self.mutant) {
+            Some(mutant) => about.with_mutant(mutant.name, format!("{:?}", self.mutant)),
             None => about,
         }
     }
@@ -154,11 +156,11 @@ impl Checked for Model {
     ) -> Option<String> {
         let mut all = invariants::ALL.iter();
         let invariant = all.find(|invariant| invariant.id == property)?;
-        (invariant.explain)(self, world).or_else(|| self.explain_breach(property, step, world))
+        (invariant.explain)(self, world).or_else(|| self.explain_violation(property, step, world))
     }
 
     fn disable_caches(&mut self) {
-        self.doubts = true;
+        self.verify_cache = true;
     }
 
     fn diagram(&self, path: &[(World, Option<Action>)]) -> Diagram {
@@ -166,17 +168,20 @@ impl Checked for Model {
     }
 }
 
-/// An action as a file keeps it. What a client hears or sends follows from the state.
+/// Encodes an action for a trace file. The content of client messages is omitted, because the state
+/// determines it.
 fn saved(action: &Action) -> Value {
     match action {
         Action::Connect { client, server } => {
             json!({ "connect": { "client": client + 1, "server": server } })
         }
         Action::Send { client, .. } => json!({ "send": { "client": client + 1 } }),
-        Action::Hear { client, .. } => json!({ "hear": { "client": client + 1 } }),
-        Action::Cut { client, late } => json!({ "cut": { "client": client + 1, "late": late } }),
-        Action::Break(client) => json!({ "break": { "client": client + 1 } }),
-        Action::Arrive { client, index } => {
+        Action::Receive { client, .. } => json!({ "hear": { "client": client + 1 } }),
+        Action::Disconnect { client, late } => {
+            json!({ "cut": { "client": client + 1, "late": late } })
+        }
+        Action::DetectCrash(client) => json!({ "break": { "client": client + 1 } }),
+        Action::DeliverLate { client, index } => {
             json!({ "arrive": { "client": client + 1, "connection": index } })
         }
         Action::Deliver(envelope) => {
@@ -184,11 +189,13 @@ fn saved(action: &Action) -> Value {
             json!({ "deliver": { "from": src, "to": dst, "message": message } })
         }
         Action::Commit(zxid) => json!({ "commit": { "zxid": zxid } }),
-        Action::Tell { server, zxid } => json!({ "tell": { "server": server, "zxid": zxid } }),
+        Action::LearnCommit { server, zxid } => {
+            json!({ "tell": { "server": server, "zxid": zxid } })
+        }
         Action::Elect { server, kept } => json!({ "elect": { "server": server, "kept": kept } }),
         Action::Follow(server) => json!({ "follow": { "server": server } }),
-        Action::Lose(server) => json!({ "lose": { "server": server } }),
-        Action::Snap(server) => json!({ "snap": { "server": server } }),
+        Action::LoseLeader(server) => json!({ "lose": { "server": server } }),
+        Action::InstallSnapshot(server) => json!({ "snap": { "server": server } }),
         Action::Crash(server) => json!({ "crash": { "server": server } }),
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Expire(client) => json!({ "expire": { "client": client + 1 } }),

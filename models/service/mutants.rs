@@ -1,304 +1,315 @@
-//! Broken variants of the service, and the invariant that each must break.
+//! The mutants of the service, each with an invariant that it must violate.
 //!
-//! Spec: `spec/invariants.toml`, "mutants". A check that never failed is not trusted: here every
-//! invariant is seen to fail, in the smallest bounds that show it.
+//! An invariant that never fails may be checking nothing. Each invariant therefore has a mutant
+//! that violates it, together with the smallest bounds that show the violation.
+//!
+//! Spec: `spec/invariants.toml`.
 
 use super::bounds::Bounds;
+use super::hooks::Mutant;
 use super::{Model, NAME, script};
 use explore::exploration::{Exploration, MutantCase};
-use service::variant::Variant;
+use service::hooks::Hooks;
 
-/// A variant, and where it is caught.
-pub struct Mutant {
+/// A mutant, with the bounds and the invariant that detect it.
+pub struct NamedMutant {
+    /// The id of the mutant on the command line and in the spec.
     pub name: &'static str,
-    variant: Variant,
-    /// By name.
+    mutant: Mutant,
+    /// The name of the scenario.
     scenario: &'static str,
-    /// Elections, crashes, reconnects, expirations, snapshots, sweeps.
+    /// The budgets for elections, crashes, reconnects, expirations, snapshots and sweeps.
     budgets: [u8; 6],
+    /// The invariant that the mutant must violate.
     pub invariant: &'static str,
 }
 
 const fn mutant(
     name: &'static str,
-    variant: Variant,
+    mutant: Mutant,
     scenario: &'static str,
     budgets: [u8; 6],
     invariant: &'static str,
-) -> Mutant {
-    Mutant {
+) -> NamedMutant {
+    NamedMutant {
         name,
-        variant,
+        mutant,
         scenario,
         budgets,
         invariant,
     }
 }
 
-/// Every mutant; each invariant stands in at least one row.
-pub const ALL: &[Mutant] = &[
+/// All mutants of the service. Each invariant appears in at least one row.
+pub const ALL: &[NamedMutant] = &[
     mutant(
         "validate_against_committed",
-        Variant::ValidateAgainstCommitted,
+        Mutant::ValidateAgainstCommitted,
         "conditional",
         [0, 0, 0, 0, 0, 0],
         "writes_linearizable",
     ),
     mutant(
         "validate_against_committed",
-        Variant::ValidateAgainstCommitted,
+        Mutant::ValidateAgainstCommitted,
         "conditional",
         [0, 0, 0, 0, 0, 0],
         "conditional_once",
     ),
     mutant(
         "resume_without_sync",
-        Variant::ResumeWithoutSync,
+        Mutant::ResumeWithoutSync,
         "moves",
         [0, 0, 1, 0, 0, 0],
         "session_reads_monotonic",
     ),
     mutant(
         "reply_when_forwarded",
-        Variant::ReplyWhenForwarded,
+        Mutant::ReplyWhenForwarded,
         "moves",
         [0, 0, 0, 0, 0, 0],
         "session_reads_own_writes",
     ),
     mutant(
         "read_overtakes_write",
-        Variant::ReadOvertakesWrite,
+        Mutant::ReadOvertakesWrite,
         "moves",
         [0, 0, 0, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "forwards_unnumbered",
-        Variant::ForwardsUnnumbered,
+        Mutant::ForwardsUnnumbered,
         "streams",
         [0, 0, 0, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "stale_stream_accepted",
-        Variant::StaleStreamAccepted,
+        Mutant::StaleStreamAccepted,
         "moves",
         [1, 0, 1, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "stale_connection_accepted",
-        Variant::StaleConnectionAccepted,
+        Mutant::StaleConnectionAccepted,
         "moves",
         [0, 0, 1, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "connect_cxid_reused",
-        Variant::ConnectCxidReused,
+        Mutant::ConnectCxidReused,
         "moves",
         [0, 1, 1, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "incarnation_repeats",
-        Variant::IncarnationRepeats,
+        Mutant::IncarnationRepeats,
         "moves",
         [0, 1, 1, 0, 0, 0],
         "requests_in_order",
     ),
     mutant(
         "reply_before_events",
-        Variant::ReplyBeforeEvents,
+        Mutant::ReplyBeforeEvents,
         "children",
         [0, 0, 0, 0, 0, 0],
         "watch_event_before_data",
     ),
     mutant(
         "set_watches_from_now",
-        Variant::SetWatchesFromNow,
+        Mutant::SetWatchesFromNow,
         "watches",
         [0, 0, 1, 0, 0, 0],
         "watch_event_before_data",
     ),
     mutant(
         "restore_keeps_connections",
-        Variant::RestoreKeepsConnections,
+        Mutant::RestoreKeepsConnections,
         "watches",
         [0, 0, 0, 0, 1, 0],
         "watch_event_before_data",
     ),
     mutant(
         "watch_kept",
-        Variant::WatchKept,
+        Mutant::WatchKept,
         "watches",
         [0, 0, 0, 0, 0, 0],
         "watch_fires_once",
     ),
     mutant(
         "persistent_fires_once",
-        Variant::PersistentFiresOnce,
+        Mutant::PersistentFiresOnce,
         "persistent",
         [0, 0, 0, 0, 0, 0],
         "persistent_watch_kept",
     ),
     mutant(
         "persistent_not_restored",
-        Variant::PersistentNotRestored,
+        Mutant::PersistentNotRestored,
         "persistent",
         [0, 0, 1, 0, 0, 0],
         "persistent_watch_kept",
     ),
     mutant(
         "cleanup_against_committed",
-        Variant::CleanupAgainstCommitted,
+        Mutant::CleanupAgainstCommitted,
         "ttl",
         [0, 0, 0, 0, 0, 2],
         "unused_deleted",
     ),
     mutant(
         "new_container_deleted",
-        Variant::NewContainerDeleted,
+        Mutant::NewContainerDeleted,
         "containers",
         [0, 0, 0, 0, 0, 1],
         "unused_deleted",
     ),
     mutant(
         "ended_session_writes",
-        Variant::EndedSessionWrites,
+        Mutant::EndedSessionWrites,
         "ephemerals",
         [0, 0, 0, 1, 0, 0],
         "ephemerals_have_session",
     ),
     mutant(
         "local_owns_ephemerals",
-        Variant::LocalOwnsEphemerals,
+        Mutant::LocalOwnsEphemerals,
         "upgrades",
         [0, 0, 0, 0, 0, 0],
         "local_owns_nothing",
     ),
     mutant(
         "sequence_counts_children",
-        Variant::SequenceCountsChildren,
+        Mutant::SequenceCountsChildren,
         "sequential",
         [0, 0, 0, 0, 0, 0],
         "sequence_unique",
     ),
     mutant(
         "partial_multi",
-        Variant::PartialMulti,
+        Mutant::PartialMulti,
         "multis",
         [0, 0, 0, 0, 0, 0],
         "multi_atomic",
     ),
     mutant(
         "resume_unbinds_session",
-        Variant::ResumeUnbindsSession,
+        Mutant::ResumeUnbindsSession,
         "moves",
         [0, 0, 1, 0, 0, 0],
         "requests_complete",
     ),
     mutant(
         "no_forward_retransmit",
-        Variant::NoForwardRetransmit,
+        Mutant::NoForwardRetransmit,
         "streams",
         [0, 0, 0, 0, 0, 0],
         "requests_complete",
     ),
     mutant(
         "watches_leaked",
-        Variant::WatchesLeaked,
+        Mutant::WatchesLeaked,
         "persistent",
         [0, 0, 1, 0, 0, 0],
         "no_session_leaks",
     ),
     mutant(
         "old_sessions_untracked",
-        Variant::OldSessionsUntracked,
+        Mutant::OldSessionsUntracked,
         "ephemerals",
         [1, 0, 1, 0, 0, 0],
         "no_session_leaks",
     ),
     mutant(
         "restore_keeps_zxid",
-        Variant::RestoreKeepsZxid,
+        Mutant::RestoreKeepsZxid,
         "watches",
         [0, 0, 0, 0, 1, 0],
         "same_tree",
     ),
     mutant(
         "watch_ignores_acl",
-        Variant::WatchIgnoresAcl,
+        Mutant::WatchIgnoresAcl,
         "secrets",
         [0, 0, 0, 0, 0, 0],
         "watch_respects_acl",
     ),
     mutant(
         "sync_is_local",
-        Variant::SyncIsLocal,
+        Mutant::SyncIsLocal,
         "registers",
         [0, 0, 0, 0, 0, 0],
         "writes_linearizable",
     ),
     mutant(
         "set_watches_from_zero",
-        Variant::SetWatchesFromZero,
+        Mutant::SetWatchesFromZero,
         "watches",
         [0, 0, 1, 0, 0, 0],
         "watch_fires_once",
     ),
     mutant(
         "missed_deletion_unreported",
-        Variant::MissedDeletionUnreported,
+        Mutant::MissedDeletionUnreported,
         "watches",
         [0, 0, 1, 0, 0, 0],
         "watch_event_before_data",
     ),
     mutant(
         "in_doubt_write_fails",
-        Variant::InDoubtWriteFails,
+        Mutant::InDoubtWriteFails,
         "moves",
         [1, 0, 0, 0, 0, 0],
         "writes_linearizable",
     ),
     mutant(
         "origin_skips_write",
-        Variant::OriginSkipsWrite,
+        Mutant::OriginSkipsWrite,
         "moves",
         [0, 0, 0, 0, 0, 0],
         "same_tree",
     ),
     mutant(
         "removal_ignores_acl",
-        Variant::RemovalIgnoresAcl,
+        Mutant::RemovalIgnoresAcl,
         "subtrees",
         [0, 0, 0, 0, 0, 0],
         "writes_linearizable",
     ),
     mutant(
         "partial_removal",
-        Variant::PartialRemoval,
+        Mutant::PartialRemoval,
         "subtrees",
         [0, 0, 0, 0, 0, 0],
         "writes_linearizable",
     ),
 ];
 
-/// Every mutant with its case.
+/// Returns the name and the case of every mutant.
 pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    let boxed = |mutant: &Mutant| Box::new(mutant.case()) as Box<dyn MutantCase>;
+    let boxed = |mutant: &NamedMutant| Box::new(mutant.case()) as Box<dyn MutantCase>;
     ALL.iter().map(move |mutant| (mutant.name, boxed(mutant)))
 }
 
-/// The variant with this name.
-pub fn variant(name: &str) -> Option<Variant> {
-    let broken = ALL.iter().map(|mutant| mutant.variant);
-    let mut all = [Variant::Unmodified].into_iter().chain(broken);
-    all.find(|variant| format!("{variant:?}") == name)
+/// Returns the mutant whose enum variant is called `name`, as in a trace file.
+pub fn find(name: &str) -> Option<Mutant> {
+    let broken = ALL.iter().map(|mutant| mutant.mutant);
+    let mut all = [Mutant::Unmodified].into_iter().chain(broken);
+    all.find(|mutant| format!("{mutant:?}") == name)
 }
 
-impl Mutant {
-    /// The bounds that suffice to show it.
+/// Returns the hooks that inject `mutant`, or `None` for the unmodified service.
+pub(super) fn hooks(mutant: Mutant) -> Option<&'static dyn Hooks> {
+    let named = ALL.iter().find(|named| named.mutant == mutant)?;
+    Some(&named.mutant)
+}
+
+impl NamedMutant {
+    /// Returns the configuration that detects the mutant.
     pub fn case(&self) -> Case {
         let scenario = script::find(self.scenario).expect("a mutant names a scenario");
         let [
@@ -311,7 +322,7 @@ impl Mutant {
         ] = self.budgets;
         let bounds = Bounds::new(scenario).with(elections, crashes, reconnects, expirations);
         Case {
-            variant: self.variant,
+            mutant: self.mutant,
             bounds: Bounds {
                 snapshots,
                 sweeps,
@@ -322,18 +333,21 @@ impl Mutant {
     }
 }
 
-/// A variant within bounds that suffice to show the one invariant that must fall.
+/// A mutant, an invariant that it must violate, and bounds that are large enough to show that.
 #[derive(Clone, Copy)]
 pub struct Case {
-    pub variant: Variant,
+    /// The injected bug.
+    pub mutant: Mutant,
+    /// The bounds of the search.
     pub bounds: Bounds,
+    /// The invariant that must be violated.
     pub invariant: &'static str,
 }
 
 impl Case {
-    /// The model of this variant, which checks the one invariant.
+    /// Returns a model with the mutant injected that checks only this invariant.
     pub fn model(&self) -> Model {
-        Model::new(self.bounds, self.variant, &[self.invariant], false)
+        Model::new(self.bounds, self.mutant, &[self.invariant], false)
     }
 }
 

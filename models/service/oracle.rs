@@ -1,9 +1,13 @@
-//! The replication beneath the service, as an oracle: whatever Zab may do, and nothing else.
+//! The oracle that replaces Zab in the service model.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". The model `zab` proves of the protocol what is
-//! assumed here: committed transactions are one sequence that survives; one leader an epoch, which
-//! holds everything committed and possibly some of what was proposed before; everybody else lags by any
-//! amount. What it must never do: promise the service more than that.
+//! The oracle assumes only what the protocol models check:
+//!
+//! * Committed transactions form one sequence that is never lost.
+//! * Each epoch has one leader, whose history has all committed transactions and possibly some
+//!   earlier proposals.
+//! * Every other server can lag by any amount.
+//!
+//! Spec: `spec/5-service.md`.
 
 use service::ZooKeeper;
 use service::reconfig::EnsembleStatus;
@@ -17,18 +21,18 @@ use znode::{Tree, Txn};
 /// A transaction with its zxid.
 pub type Transaction = Entry<Arc<Txn>>;
 
-/// What the whole ensemble has agreed on.
+/// The global state of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
-    /// Everything that is committed, in order.
+    /// All committed transactions, in order.
     pub committed: Vector<Transaction>,
-    /// What the latest leader has proposed since; what survives of it, the next leader says.
+    /// The latest leader's uncommitted proposals. The next election decides how many survive.
     pub in_flight: Vector<Transaction>,
     /// The latest epoch.
     pub epoch: Epoch,
-    /// Its leader; `None` once it has crashed.
+    /// The leader of the latest epoch, or `None` after it has crashed.
     pub leader: Option<ServerId>,
-    /// Where the initial history of the epoch ends: who follows in it has everything up to here.
+    /// The end of the epoch's initial history. Every follower in the epoch has the log up to here.
     pub initial: Zxid,
 }
 
@@ -37,13 +41,13 @@ impl Log {
         self.committed.last().map_or(Zxid::ZERO, |entry| entry.zxid)
     }
 
-    /// The committed transaction after `zxid`.
+    /// Returns the first committed transaction after `zxid`.
     pub fn next_after(&self, zxid: Zxid) -> Option<&Transaction> {
         self.committed.iter().find(|entry| entry.zxid > zxid)
     }
 }
 
-/// What a server believes of its place in the ensemble. It may be out of date.
+/// The role that a server assumes it has. It can be out of date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BelievedRole {
     Looking,
@@ -51,43 +55,43 @@ pub enum BelievedRole {
     Leading,
 }
 
-/// One server's part of the replicated history. What a follower holds beyond what it knows to be
-/// committed is left out: its service never sees it.
+/// One server's copy of the log. A follower's uncommitted transactions are omitted, because its
+/// service never sees them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Copy {
     pub history: History<ZooKeeper>,
     pub committed: Zxid,
     pub epoch: Epoch,
-    pub standing: BelievedRole,
+    pub role: BelievedRole,
 }
 
 impl Copy {
-    /// Takes over the committed history up to `end`, with what the own snapshot does not hold.
-    pub fn take_over(&mut self, log: &Log, end: Zxid) {
+    /// Adopts the committed history up to `end`, on top of this server's snapshot.
+    pub fn adopt(&mut self, log: &Log, end: Zxid) {
         let end = end.max(self.committed);
         let start = self.history.start();
         let entries = log.committed.iter();
         let entries = entries.filter(|entry| entry.zxid > start && entry.zxid <= end);
         let snapshot = self.history.snapshot().clone();
         self.history = History::from_parts(start, entries.cloned().collect(), snapshot)
-            .expect("what is committed survives, so the snapshot is of this history");
+            .expect("the snapshot is part of the committed history");
         self.committed = end;
     }
 }
 
-/// One server's view of the oracle, while its service takes a step.
-pub struct Below<'a> {
+/// The replication interface that one server's service uses during a step.
+pub struct Oracle<'a> {
     pub me: ServerId,
     pub copy: &'a mut Copy,
 }
 
-impl Replication for Below<'_> {
+impl Replication for Oracle<'_> {
     fn committed(&self) -> Zxid {
         self.copy.committed
     }
 
     fn leader(&self) -> Option<ServerId> {
-        match self.copy.standing {
+        match self.copy.role {
             BelievedRole::Looking => None,
             BelievedRole::Following(leader) => Some(leader),
             BelievedRole::Leading => Some(self.me),
@@ -104,15 +108,16 @@ impl Replication for Below<'_> {
 
     fn next_zxid(&self) -> Option<Zxid> {
         let last = self.copy.history.last_zxid();
-        let counter = match last.epoch() == self.copy.epoch {
-            true => last.counter(),
-            false => 0,
+        let counter = if last.epoch() == self.copy.epoch {
+            last.counter()
+        } else {
+            0
         };
-        let leads = self.copy.standing == BelievedRole::Leading;
+        let leads = self.copy.role == BelievedRole::Leading;
         leads.then(|| Zxid::new(self.copy.epoch, counter + 1))
     }
 
-    /// No scenario replaces members: what that takes is checked in the models of the protocol.
+    /// No scenario changes the membership. The protocol models check reconfiguration.
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus::default()
     }

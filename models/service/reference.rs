@@ -1,8 +1,8 @@
-//! What the znodes of a scenario would be on one machine: the sequential specification that the writes
-//! of all clients are held against.
+//! A sequential specification of the data tree, against which linearizability is checked.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". Written anew, not made of the service's own tree:
-//! what it must never do is share the service's mistakes.
+//! It shares no code with the production tree, so that it cannot share its bugs.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::script::{Access, Op};
 use jute::{CreateMode, MultiResult, Response};
@@ -10,13 +10,13 @@ use stateright::semantics::SequentialSpec;
 use std::collections::{BTreeMap, BTreeSet};
 use znode::ErrorCode;
 
-/// Some znodes by path, and the clients whose sessions are over.
+/// The state of the specification: the znodes, and the clients whose sessions have ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Space {
+pub struct ReferenceTree {
     znodes: BTreeMap<String, Znode>,
     over: BTreeSet<u8>,
-    /// Those who may use what [`Access::Insiders`] closes to the others.
-    insiders: BTreeSet<u8>,
+    /// The clients that may access znodes with [`Access::Restricted`].
+    privileged: BTreeSet<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,24 +25,24 @@ struct Znode {
     data: u8,
     version: i32,
     owner: Option<u8>,
-    /// How many children were ever created.
+    /// The number of children ever created.
     created: u32,
 }
 
-/// Something that takes effect at one moment.
+/// An operation that takes effect atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// What a client asks for; creates and sets write `data`.
-    Asked { client: u8, op: Op, data: u8 },
-    /// A sync and the read behind it.
+    /// A client's request. A create or a set writes `data`.
+    Request { client: u8, op: Op, data: u8 },
+    /// A sync and the read that follows it.
     SyncedGet { client: u8, path: &'static str },
     /// A client's session expires.
     Expired { client: u8 },
-    /// The leader deletes what nobody uses.
+    /// The leader deletes an unused znode.
     Unused { path: &'static str },
 }
 
-/// What comes of a step.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ret {
     Done,
@@ -54,7 +54,7 @@ pub enum Ret {
 }
 
 impl Ret {
-    /// What a reply says.
+    /// Converts a response to a result.
     pub fn of(result: &Result<Response, ErrorCode>) -> Self {
         match result {
             Ok(Response::Empty) => Self::Done,
@@ -99,9 +99,9 @@ fn part(result: &MultiResult) -> Ret {
     }
 }
 
-impl Space {
-    /// The root and these, which hold the data 0 and are for everybody.
-    pub fn new(paths: &[&str], insiders: BTreeSet<u8>) -> Self {
+impl ReferenceTree {
+    /// Creates the root and the znodes at `paths`, each with the data 0 and a public ACL.
+    pub fn new(paths: &[&str], privileged: BTreeSet<u8>) -> Self {
         let mut znodes = BTreeMap::new();
         for path in ["/"].iter().chain(paths) {
             znodes.insert((*path).to_owned(), Znode::new(0, None));
@@ -110,7 +110,7 @@ impl Space {
         Self {
             znodes,
             over,
-            insiders,
+            privileged,
         }
     }
 
@@ -125,16 +125,17 @@ impl Space {
                     CreateMode::Ephemeral => (true, false),
                     CreateMode::PersistentSequential => (false, true),
                     CreateMode::EphemeralSequential => (true, true),
-                    // No script asks for these: what is mortal is there from the start.
+                    // No script creates these. Container and TTL znodes exist from the start.
                     CreateMode::Container
                     | CreateMode::SequentialContainer
                     | CreateMode::Ttl(_)
                     | CreateMode::SequentialTtl(_)
                     | CreateMode::Other(_) => return Err(ErrorCode::Unimplemented),
                 };
-                let path = match sequential {
-                    true => format!("{path}{:010}", parent.created),
-                    false => path.to_owned(),
+                let path = if sequential {
+                    format!("{path}{:010}", parent.created)
+                } else {
+                    path.to_owned()
                 };
                 let has_owner = parent.owner.is_some();
                 if self.znodes.contains_key(&path) {
@@ -202,12 +203,14 @@ impl Space {
         }
     }
 
-    /// Lets a client through that may use a znode.
+    /// Checks that the znode exists and that the client may access it.
     fn permitted(&self, client: u8, path: &str) -> Result<(), ErrorCode> {
         match self.znodes.get(path).map(|znode| znode.access) {
             None => Err(ErrorCode::NoNode),
-            Some(Access::Insiders) if !self.insiders.contains(&client) => Err(ErrorCode::NoAuth),
-            Some(Access::Insiders | Access::Everybody) => Ok(()),
+            Some(Access::Restricted) if !self.privileged.contains(&client) => {
+                Err(ErrorCode::NoAuth)
+            }
+            Some(Access::Restricted | Access::Public) => Ok(()),
         }
     }
 
@@ -219,7 +222,7 @@ impl Space {
         Ok(Ret::Done)
     }
 
-    /// Level by level it is looked at who may delete there, and how many there are.
+    /// Deletes a subtree, checking permissions and the limit in breadth-first order.
     fn delete_all(&mut self, client: u8, path: &str, limit: usize) -> Result<Ret, ErrorCode> {
         self.permitted(client, parent(path))?;
         if !self.znodes.contains_key(path) {
@@ -245,9 +248,10 @@ impl Space {
 
     fn expected(&mut self, path: &str, version: i32) -> Result<&mut Znode, ErrorCode> {
         let znode = self.znodes.get_mut(path).ok_or(ErrorCode::NoNode)?;
-        match version == -1 || version == znode.version {
-            true => Ok(znode),
-            false => Err(ErrorCode::BadVersion),
+        if version == -1 || version == znode.version {
+            Ok(znode)
+        } else {
+            Err(ErrorCode::BadVersion)
         }
     }
 
@@ -278,7 +282,7 @@ impl Space {
 impl Znode {
     fn new(data: u8, owner: Option<u8>) -> Self {
         Self {
-            access: Access::Everybody,
+            access: Access::Public,
             data,
             version: 0,
             owner,
@@ -295,16 +299,16 @@ fn parent(path: &str) -> &str {
     }
 }
 
-impl SequentialSpec for Space {
+impl SequentialSpec for ReferenceTree {
     type Op = Event;
     type Ret = Ret;
 
     fn invoke(&mut self, step: &Event) -> Ret {
         match step {
-            Event::Asked { client, .. } if self.over.contains(client) => {
+            Event::Request { client, .. } if self.over.contains(client) => {
                 Ret::Error(ErrorCode::SessionExpired)
             }
-            Event::Asked { client, op, data } => {
+            Event::Request { client, op, data } => {
                 self.apply(*client, op, *data).unwrap_or_else(Ret::Error)
             }
             Event::SyncedGet { client, path } => match self.permitted(*client, path) {
@@ -314,7 +318,7 @@ impl SequentialSpec for Space {
                 }
                 Err(error) => Ret::Error(error),
             },
-            // Whether it was unused is for another invariant to say.
+            // The invariant `unused_deleted` checks whether the znode was unused.
             Event::Unused { path } => self.remove(path).unwrap_or_else(Ret::Error),
             Event::Expired { client } => {
                 self.end(*client);

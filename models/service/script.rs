@@ -1,35 +1,38 @@
-//! What the clients of a scenario do: scripts of a few operations each.
+//! The scenarios of the service model, in which each client runs a short script.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". Each scenario keeps its space small and a few
-//! invariants in focus; all invariants are checked in all of them.
+//! Each scenario targets a few invariants and keeps its state space small. All invariants are
+//! checked in every scenario.
+//!
+//! Spec: `spec/5-service.md`.
 
 use super::state::WatchKind;
 use jute::{CreateMode, KeeperWrite, Request};
 use std::sync::LazyLock;
 use znode::{Acl, AclList, AuthId, Identities, Perms, acl};
 
-/// Whom a znode is for.
+/// The ACL of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Access {
-    Everybody,
-    /// The insiders may do everything, and the others nothing.
-    Insiders,
+    /// Every client has all permissions.
+    Public,
+    /// Privileged clients have all permissions, and other clients have none.
+    Restricted,
 }
 
-/// What a client has proved to be that is an insider.
-static INSIDER: LazyLock<AuthId> = LazyLock::new(|| AuthId::new("digest", "insider:hash"));
+/// The identity of a privileged client.
+static PRIVILEGED: LazyLock<AuthId> = LazyLock::new(|| AuthId::new("digest", "insider:hash"));
 
-/// Who an insider has proved to be, and who everybody else has.
-static PROVED: LazyLock<[Identities; 2]> =
-    LazyLock::new(|| [[INSIDER.clone()].into(), Identities::default()]);
+/// The identities of a privileged client and of any other client.
+static IDENTITIES: LazyLock<[Identities; 2]> =
+    LazyLock::new(|| [[PRIVILEGED.clone()].into(), Identities::default()]);
 
 impl Access {
     fn acl(self) -> AclList {
         match self {
-            Self::Everybody => acl::open_unsafe(),
-            Self::Insiders => [Acl {
+            Self::Public => acl::open_unsafe(),
+            Self::Restricted => [Acl {
                 perms: Perms::ALL,
-                who: INSIDER.clone(),
+                who: PRIVILEGED.clone(),
             }]
             .into(),
         }
@@ -39,34 +42,42 @@ impl Access {
 /// One request of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
+    /// Creates a znode.
     Create(&'static str, CreateMode),
-    /// The version that is expected, -1 for any.
+    /// Sets the data if the znode has the given version. The version -1 matches any.
     Set(&'static str, i32),
+    /// Deletes a znode if it has the given version.
     Delete(&'static str, i32),
-    /// setACL, of any version.
+    /// Sets the ACL, regardless of its version.
     Permit(&'static str, Access),
+    /// Checks the version, inside a multi.
     Check(&'static str, i32),
-    /// Whether a watch is set.
+    /// Reads the data, and sets a watch if the flag is true.
     Get(&'static str, bool),
+    /// Reads the stat, and sets a watch if the flag is true.
     Exists(&'static str, bool),
+    /// Lists the children, and sets a watch if the flag is true.
     Children(&'static str, bool),
-    /// addWatch: a watch that stays.
+    /// Adds a persistent watch.
     Watch(&'static str, WatchKind),
-    /// removeWatches of such a watch.
+    /// Removes a persistent watch.
     Unwatch(&'static str, WatchKind),
+    /// Waits until the server has caught up with the leader.
     Sync(&'static str),
+    /// Performs several operations atomically.
     Multi(&'static [Op]),
-    /// ClickHouse Keeper's: a create that is content with a znode that is there ...
+    /// ClickHouse Keeper's createIfNotExists.
     CreateMissing(&'static str),
-    /** ... a delete that is content if it cannot be ... */
+    /// ClickHouse Keeper's tryRemove, with the expected version.
     TryDelete(&'static str, i32),
-    /** ... and the deletion of a znode with all below it, so many at most. */
+    /// ClickHouse Keeper's removeRecursive, with the maximum number of znodes.
     DeleteAll(&'static str, u32),
+    /// Closes the session.
     Close,
 }
 
 impl Op {
-    /// Whether the tree of the client's server answers it.
+    /// Returns whether the client's server handles the operation without the leader.
     pub fn is_read(&self) -> bool {
         matches!(
             self,
@@ -78,7 +89,7 @@ impl Op {
         )
     }
 
-    /// The request as it is sent; `data` is what a create or a set writes.
+    /// Builds the request. `data` is the value that a create or a set writes.
     pub fn request(&self, data: u8) -> Request {
         match *self {
             Self::Create(path, mode) => Request::Create {
@@ -150,65 +161,72 @@ impl Op {
     }
 }
 
-/// What one client does, and how.
+/// The behaviour of one client.
 #[derive(Debug)]
 pub struct Script {
-    /// The server that it is connected to when the scenario begins.
+    /// The server that the client is connected to in the initial state.
     pub server: u8,
+    /// The operations that the client sends, in order.
     pub ops: &'static [Op],
-    /// How many requests it has under way at most.
+    /// The maximum number of requests in flight.
     pub window: u8,
-    /// Whether it comes back when its connection is lost. The others stay away.
+    /// Whether the client reconnects after losing its connection.
     pub returns: bool,
-    /// Whether it has proved to be one of those whom [`Access::Insiders`] lets in.
-    pub is_insider: bool,
+    /// Whether the client may access znodes with [`Access::Restricted`].
+    pub is_privileged: bool,
 }
 
 impl Script {
-    /// Who the client has proved to be.
+    /// Returns the client's authenticated identities.
     pub fn identities(&self) -> &'static Identities {
-        match self.is_insider {
-            true => &PROVED[0],
-            false => &PROVED[1],
+        if self.is_privileged {
+            &IDENTITIES[0]
+        } else {
+            &IDENTITIES[1]
         }
     }
 }
 
-/// What is to be deleted by the leader.
+/// A kind of znode that the leader deletes when it is unused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mortal {
+pub enum ExpiringKind {
+    /// A container znode.
     Container,
-    /// A TTL: longer than the time from one sweep to the next, and shorter than two.
+    /// A TTL znode. Its TTL is between one and two sweep intervals.
     Ttl,
 }
 
-/// Whose the sessions of a scenario are when they are new.
+/// The kind of the sessions that a scenario creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sessions {
-    OfTheEnsemble,
-    /// Of the server that the client has asked, for ever.
+    /// Global sessions, which the whole ensemble tracks.
+    Global,
+    /// Local sessions that are never upgraded.
     Local,
-    /// The same, until they make an ephemeral.
+    /// Local sessions that become global when they create an ephemeral.
     Upgraded,
 }
 
-/// Some clients with their scripts, and the znodes that are there.
+/// A set of clients with their scripts, and the initial znodes.
 #[derive(Debug)]
 pub struct Scenario {
+    /// The name on the command line.
     pub name: &'static str,
+    /// A one-line description.
     pub about: &'static str,
+    /// The script of each client.
     pub clients: &'static [Script],
-    /// The znodes that are there from the start.
+    /// The persistent znodes in the initial state.
     pub znodes: &'static [&'static str],
-    /// Znodes that are there from the start as well, and that the leader deletes when nobody uses them: at
-    /// most as many as there are clients.
-    pub mortals: &'static [(&'static str, Mortal)],
-    /// Znodes that only multis make and delete, all of them or none.
-    pub together: &'static [&'static str],
-    /// Whether the servers' word that a write has its place is delivered, and writes are sent again.
+    /// The container and TTL znodes in the initial state. There can be at most one per client.
+    pub expiring: &'static [(&'static str, ExpiringKind)],
+    /// Znodes that only atomic operations create and delete, so that all or none of them exist.
+    pub atomic: &'static [&'static str],
+    /// Whether acknowledgements and retransmissions of forwarded writes are explored.
     pub streams: bool,
+    /// The kind of the clients' sessions.
     pub sessions: Sessions,
-    /// Whether the replication proposes something of its own before a new leader's service begins, as Zab may.
+    /// Whether the oracle proposes a no-op before a new leader's service starts, as Zab may do.
     pub zab_proposes: bool,
 }
 
@@ -226,27 +244,27 @@ const fn script(server: u8, window: u8, ops: &'static [Op]) -> Script {
         ops,
         window,
         returns: true,
-        is_insider: false,
+        is_privileged: false,
     }
 }
 
-/// A client that does not come back when its connection is lost.
-const fn steady(server: u8, window: u8, ops: &'static [Op]) -> Script {
+/// Returns the script of a client that does not reconnect.
+const fn without_reconnect(server: u8, window: u8, ops: &'static [Op]) -> Script {
     Script {
         returns: false,
         ..script(server, window, ops)
     }
 }
 
-/// The same client, as an insider.
-const fn insider(script: Script) -> Script {
+/// Makes a client privileged.
+const fn privileged(script: Script) -> Script {
     Script {
-        is_insider: true,
+        is_privileged: true,
         ..script
     }
 }
 
-use Access::{Everybody, Insiders};
+use Access::{Public, Restricted};
 use Op::{
     Check, Children, Close, Create, CreateMissing, Delete, DeleteAll, Exists, Get, Multi, Permit,
     Set, Sync, TryDelete, Unwatch, Watch,
@@ -257,42 +275,42 @@ const PERSISTENT: CreateMode = CreateMode::Persistent;
 const EPHEMERAL: CreateMode = CreateMode::Ephemeral;
 const SEQUENTIAL: CreateMode = CreateMode::PersistentSequential;
 
-/// One znode and nobody.
+/// The default scenario, with one znode and no clients.
 pub const EMPTY: Scenario = Scenario {
     name: "",
     about: "",
     clients: &[],
     znodes: &["/a"],
-    mortals: &[],
-    together: &[],
+    expiring: &[],
+    atomic: &[],
     streams: false,
-    sessions: Sessions::OfTheEnsemble,
+    sessions: Sessions::Global,
     zab_proposes: false,
 };
 
-/// Every scenario.
+/// All scenarios.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "registers",
-        about: "writes and reads of one znode, several under way at a time",
+        about: "pipelined writes and reads of one znode",
         clients: &[
             script(2, 2, &[Set("/a", -1), Get("/a", false)]),
-            steady(3, 2, &[Set("/a", -1), Sync("/a"), Get("/a", false)]),
+            without_reconnect(3, 2, &[Set("/a", -1), Sync("/a"), Get("/a", false)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "conditional",
-        about: "two clients set with the same expected version; one deletes",
+        about: "two clients write with the same expected version, and one deletes",
         clients: &[
             script(1, 1, &[Set("/a", 0), Delete("/a", 1)]),
-            steady(2, 1, &[Set("/a", 0), Set("/a", 1)]),
+            without_reconnect(2, 1, &[Set("/a", 0), Set("/a", 1)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "moves",
-        about: "a client that loses its connection while it writes, and one that reads what it wrote",
+        about: "a client loses its connection while it writes and reads its own write",
         clients: &[script(
             2,
             2,
@@ -302,7 +320,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "streams",
-        about: "forwarded writes that are acknowledged and sent again, with a leader that comes back",
+        about: "forwarded writes are acknowledged and retransmitted across leader changes",
         clients: &[script(
             2,
             3,
@@ -313,19 +331,19 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "watches",
-        about: "one client watches a znode that another one changes",
+        about: "one client watches a znode that another client changes",
         clients: &[
             script(2, 1, &[Get("/a", true), Get("/a", false)]),
-            steady(3, 2, &[Set("/a", -1), Delete("/a", -1)]),
+            without_reconnect(3, 2, &[Set("/a", -1), Delete("/a", -1)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "children",
-        about: "one client waits for a znode and for the children of another one",
+        about: "one client watches for a new znode and for the children of its parent",
         clients: &[
             script(2, 2, &[Exists("/a/b", true), Children("/a", true)]),
-            steady(
+            without_reconnect(
                 1,
                 2,
                 &[
@@ -339,16 +357,16 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "ephemerals",
-        about: "a client whose session ends while it makes ephemerals, and one that looks for them",
+        about: "a session ends while it creates ephemerals that another client reads",
         clients: &[
             script(2, 2, &[Create("/a/e", EPHEMERAL), Create("/f", EPHEMERAL)]),
-            steady(3, 1, &[Exists("/f", false), Children("/a", false)]),
+            without_reconnect(3, 1, &[Exists("/f", false), Children("/a", false)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "locks",
-        about: "two clients queue up below one znode; one closes its session",
+        about: "two clients queue for a lock, and one closes its session",
         clients: &[
             script(
                 2,
@@ -359,7 +377,7 @@ pub const ALL: &[Scenario] = &[
                     Close,
                 ],
             ),
-            steady(
+            without_reconnect(
                 3,
                 1,
                 &[
@@ -372,7 +390,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "sequential",
-        about: "sequential znodes that come and go",
+        about: "sequential znodes are created and deleted",
         clients: &[
             script(
                 2,
@@ -383,13 +401,13 @@ pub const ALL: &[Scenario] = &[
                     Create("/a/n-", SEQUENTIAL),
                 ],
             ),
-            steady(1, 1, &[Create("/a/n-", SEQUENTIAL)]),
+            without_reconnect(1, 1, &[Create("/a/n-", SEQUENTIAL)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "multis",
-        about: "multis that make two znodes or none, with a condition that another client may break",
+        about: "multis create or delete two znodes, and another client can make their check fail",
         clients: &[
             script(
                 2,
@@ -403,7 +421,7 @@ pub const ALL: &[Scenario] = &[
                     Exists("/p", false),
                 ],
             ),
-            steady(
+            without_reconnect(
                 3,
                 1,
                 &[
@@ -412,21 +430,21 @@ pub const ALL: &[Scenario] = &[
                 ],
             ),
         ],
-        together: &["/p", "/q"],
+        atomic: &["/p", "/q"],
         ..EMPTY
     },
     Scenario {
         name: "persistent",
-        about: "one client has a watch that stays on a znode that another one changes again and again",
+        about: "one client has a persistent watch on a znode that another client changes repeatedly",
         clients: &[
             script(2, 1, &[Watch("/a", Persistent), Get("/a", false)]),
-            steady(3, 2, &[Set("/a", -1), Create("/a/b", PERSISTENT)]),
+            without_reconnect(3, 2, &[Set("/a", -1), Create("/a/b", PERSISTENT)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "recursive",
-        about: "one client watches all that is below a znode, and stops to do so",
+        about: "one client adds and removes a recursive watch",
         clients: &[
             script(
                 2,
@@ -437,75 +455,82 @@ pub const ALL: &[Scenario] = &[
                     Unwatch("/a", Recursive),
                 ],
             ),
-            steady(3, 2, &[Create("/a/b", PERSISTENT), Set("/a", -1)]),
+            without_reconnect(3, 2, &[Create("/a/b", PERSISTENT), Set("/a", -1)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "containers",
-        about: "a container whose last child goes while another one comes, and one that is new",
+        about: "a container loses its last child while it gains another; a second container is new",
         clients: &[
             script(2, 2, &[Create("/c/x", PERSISTENT), Delete("/c/x", -1)]),
-            steady(3, 1, &[Create("/c/y", PERSISTENT), Exists("/d", false)]),
+            without_reconnect(3, 1, &[Create("/c/y", PERSISTENT), Exists("/d", false)]),
         ],
-        mortals: &[("/c", Mortal::Container), ("/d", Mortal::Container)],
+        expiring: &[
+            ("/c", ExpiringKind::Container),
+            ("/d", ExpiringKind::Container),
+        ],
         ..EMPTY
     },
     Scenario {
         name: "ttl",
-        about: "a znode with a TTL that is set while its time runs out",
+        about: "a TTL znode is updated while it is about to expire",
         clients: &[
             script(2, 1, &[Set("/t", -1), Exists("/t", false)]),
-            steady(3, 1, &[Create("/t/x", PERSISTENT)]),
+            without_reconnect(3, 1, &[Create("/t/x", PERSISTENT)]),
         ],
-        mortals: &[("/t", Mortal::Ttl)],
+        expiring: &[("/t", ExpiringKind::Ttl)],
         ..EMPTY
     },
     Scenario {
         name: "locals",
-        about: "a client whose session is its server's alone writes, and asks for an ephemeral in vain",
+        about: "a client with a local session writes and fails to create an ephemeral",
         clients: &[
             script(
                 2,
                 2,
                 &[Set("/a", -1), Create("/a/e", EPHEMERAL), Set("/a", -1)],
             ),
-            steady(3, 1, &[Set("/a", -1), Children("/a", false)]),
+            without_reconnect(3, 1, &[Set("/a", -1), Children("/a", false)]),
         ],
         sessions: Sessions::Local,
         ..EMPTY
     },
     Scenario {
         name: "upgrades",
-        about: "a client makes an ephemeral: until then its session is its server's alone",
+        about: "a local session becomes global when it creates an ephemeral",
         clients: &[
             script(2, 2, &[Set("/a", -1), Create("/a/e", EPHEMERAL), Close]),
-            steady(3, 1, &[Get("/a", false), Children("/a", false)]),
+            without_reconnect(3, 1, &[Get("/a", false), Children("/a", false)]),
         ],
         sessions: Sessions::Upgraded,
         ..EMPTY
     },
     Scenario {
         name: "secrets",
-        about: "a znode is closed to a client that watches it, and changes",
+        about: "a watcher loses read permission on a znode that then changes",
         clients: &[
             script(2, 1, &[Get("/a", true), Exists("/a", false)]),
-            insider(steady(3, 2, &[Permit("/a", Insiders), Set("/a", -1)])),
+            privileged(without_reconnect(
+                3,
+                2,
+                &[Permit("/a", Restricted), Set("/a", -1)],
+            )),
         ],
         ..EMPTY
     },
     Scenario {
         name: "reopened",
-        about: "a znode that is closed to a client that waits for it changes, is opened, and changes again",
+        about: "a watcher loses and regains read permission while the znode changes",
         clients: &[
             script(2, 1, &[Children("/a", true), Exists("/a", false)]),
-            insider(steady(
+            privileged(without_reconnect(
                 3,
                 2,
                 &[
-                    Permit("/a", Insiders),
+                    Permit("/a", Restricted),
                     Create("/a/b", PERSISTENT),
-                    Permit("/a", Everybody),
+                    Permit("/a", Public),
                     Delete("/a/b", -1),
                 ],
             )),
@@ -514,7 +539,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "pipelined",
-        about: "one client asks for everything without waiting for an answer",
+        about: "one client sends six requests without waiting for responses",
         clients: &[script(
             2,
             6,
@@ -531,7 +556,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "withdrawn",
-        about: "one client deletes and reads, watches and stops to do so, without waiting for an answer",
+        about: "one client pipelines a watch, its removal, a delete and a read",
         clients: &[script(
             2,
             6,
@@ -549,7 +574,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "dependent",
-        about: "multis whose operations need what those before them did, and reads behind them",
+        about: "operations in a multi depend on earlier ones, and reads follow them",
         clients: &[
             script(
                 2,
@@ -561,37 +586,40 @@ pub const ALL: &[Scenario] = &[
                     Exists("/p", false),
                 ],
             ),
-            steady(3, 1, &[Set("/p", -1)]),
+            without_reconnect(3, 1, &[Set("/p", -1)]),
         ],
         ..EMPTY
     },
     Scenario {
         name: "subtrees",
-        about: "a client deletes a znode with all below it, which another one adds to and closes",
+        about: "a client deletes a subtree while another client extends and restricts it",
         clients: &[
             script(2, 1, &[DeleteAll("/a", 3), Exists("/a", false)]),
-            insider(steady(
+            privileged(without_reconnect(
                 3,
                 1,
-                &[Create("/a/d", PERSISTENT), Permit("/a/b", Insiders)],
+                &[Create("/a/d", PERSISTENT), Permit("/a/b", Restricted)],
             )),
         ],
         znodes: &["/a", "/a/b", "/a/b/c"],
-        together: &["/a/b", "/a/b/c"],
+        atomic: &["/a/b", "/a/b/c"],
         ..EMPTY
     },
     Scenario {
         name: "idempotent",
-        about: "two clients see to it that a znode is there, and that it is not",
+        about: "two clients use createIfNotExists and tryRemove on the same znode",
         clients: &[
             script(2, 1, &[CreateMissing("/b"), TryDelete("/b", 0)]),
-            steady(3, 1, &[CreateMissing("/b"), Set("/b", 0)]),
+            without_reconnect(3, 1, &[CreateMissing("/b"), Set("/b", 0)]),
         ],
         ..EMPTY
     },
 ];
 
-/// The scenario with this name, which is there.
+/// Returns the scenario called `name`, at compile time.
+///
+/// # Panics
+/// Panics if there is no such scenario.
 pub const fn named(name: &str) -> &'static Scenario {
     let mut index = 0;
     while !same(ALL[index].name.as_bytes(), name.as_bytes()) {
@@ -614,7 +642,7 @@ const fn same(one: &[u8], two: &[u8]) -> bool {
     true
 }
 
-/// The scenario with this name.
+/// Returns the scenario called `name`, if there is one.
 pub fn find(name: &str) -> Option<&'static Scenario> {
     ALL.iter().find(|scenario| scenario.name == name)
 }

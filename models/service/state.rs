@@ -1,5 +1,5 @@
-//! The state of the model of the service: servers, the log beneath them, clients with their
-//! connections, datagrams between the servers, budgets, and the record.
+//! The state of the service model: servers, the replicated log, clients, the network, budgets and
+//! the request log.
 
 use super::bounds::Bounds;
 use super::oracle::{Copy, Log};
@@ -15,128 +15,150 @@ use znode::SessionId;
 /// One server.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Server {
+    /// The server's copy of the replicated log.
     pub copy: Copy,
-    /// `None` while it is down.
+    /// The production service, or `None` while the server is down.
     pub service: Option<Service>,
-    /// Another one at each start.
+    /// The id of the server's process, which changes at each start.
     pub incarnation: u64,
-    /// Whether it will send writes again that the leader is not known to have.
-    pub sends_again: bool,
+    /// Whether the retransmission timer for forwarded writes is set.
+    pub retransmit_timer: bool,
 }
 
 /// A datagram between the services of two servers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Envelope {
+    /// The sender.
     pub src: ServerId,
+    /// The recipient.
     pub dst: ServerId,
+    /// The content.
     pub message: PeerMsg,
 }
 
-/// A kind of watch, as a client library keeps them.
+/// A kind of watch, as client libraries distinguish them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WatchKind {
+    /// Set by getData, or by exists on an existing znode.
     Data,
-    /// Set by an exists that found nothing.
+    /// Set by exists on a missing znode.
     Exist,
+    /// Set by getChildren.
     Child,
-    /// Set by addWatch: it stays until it is removed.
+    /// Set by addWatch. It stays until it is removed.
     Persistent,
-    /// The same, of all that is below as well.
+    /// Like `Persistent`, but it also covers the znode's descendants.
     Recursive,
 }
 
 impl WatchKind {
-    /// Whether it stays when it has fired.
+    /// Returns whether the watch stays after it fires.
     pub fn stays(self) -> bool {
         matches!(self, Self::Persistent | Self::Recursive)
     }
 }
 
-/// A watch that a client waits for.
+/// A watch that a client has registered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Watch {
+    /// The kind of the watch.
     pub kind: WatchKind,
+    /// The watched path.
     pub path: &'static str,
-    /// The zxid of the answer that confirmed it last, or of the last event of one that stays. The client does not know it; the check does.
+    /// Ghost state: the zxid of the last response that confirmed the watch, or of the last event of
+    /// a persistent watch.
     pub since: Zxid,
 }
 
-/// A request that is not answered yet.
+/// A request that has no response yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Waiting {
+    /// The setWatches request after a reconnect.
     SetWatches,
-    /// The operation of the script with this number.
+    /// An operation of the script.
     Op {
+        /// The index of the operation in the script.
         number: u8,
-        /// Whether it was sent behind another one that was not answered either.
+        /// Whether an earlier request was still pending when this one was sent.
         behind: bool,
     },
 }
 
-/// The connection that a client has.
+/// A client's current connection.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Connection {
+    /// The actor id of the connection.
     pub id: Id,
+    /// The server at the other end.
     pub server: ServerId,
-    /// Whether the server has said that the session is open.
+    /// Whether the client has received the handshake response.
     pub opened: bool,
-    /// What the server has sent and the client has not read yet.
-    pub down: SmallVec<[Interned<ClientOutput>; 4]>,
+    /// The messages that the server has sent and the client has not received yet.
+    pub unread: SmallVec<[Interned<ClientOutput>; 4]>,
+    /// The requests that have no response yet, oldest first.
     pub waiting: SmallVec<[Waiting; 4]>,
-    /// Whether the server has crashed, so that what it has sent may never come.
+    /// Whether the server has crashed, so that its queued messages may be lost.
     pub severed: bool,
 }
 
-/// A connection that its client has given up, with what the server has not read of it yet.
+/// A connection that the client has dropped, but that the server still considers open.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Late {
+    /// The actor id of the connection.
     pub id: Id,
+    /// The server at the other end.
     pub server: ServerId,
+    /// The requests that the server has not received yet, with their xids.
     pub requests: SmallVec<[(i32, Request); 1]>,
 }
 
-/// A client: what its library and its script know.
+/// The state of a client's library and script.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Client {
+    /// The current connection, if any.
     pub connection: Option<Connection>,
+    /// The dropped connections whose end the server has not seen yet.
     pub late: SmallVec<[Late; 1]>,
+    /// The client's session.
     pub session: SessionId,
-    /// Whether it was told that its session is over.
+    /// Whether the client has learned that its session has ended.
     pub ended: bool,
-    /// How many operations of its script it has sent.
+    /// The number of operations that the client has sent.
     pub sent: u8,
-    /// Which of them were answered: a bit for each.
-    pub answered: u8,
-    /// The last zxid that it has seen.
+    /// The operations that have a response, as a bit set.
+    pub completed: u8,
+    /// The last zxid that the client has seen.
     pub seen: Zxid,
-    /// In the order of the type.
+    /// The registered watches, sorted.
     pub watches: Vec<Watch>,
-    /// How often it has connected.
+    /// The number of times that the client has connected.
     pub connects: u8,
-    /// What the check remembers of it, and no client does.
+    /// State that only the invariants and witnesses read.
     pub ghost: Ghost,
 }
 
-/// What the check remembers of a client.
+/// The ghost state of a client.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// The zxid of its last write that was answered with success.
+    /// The zxid of the client's last successful write.
     pub own: Zxid,
-    /// The last read: its number among the client's requests, and the zxid that it saw.
+    /// The xid of the client's last read, and the zxid that it saw.
     pub read: Option<(i32, Zxid)>,
-    /// Whether it has read over another connection than its first.
-    pub read_elsewhere: bool,
-    /// Whether a watch event has come, and whether setWatches brought one.
+    /// Whether the client has completed a read after reconnecting.
+    pub read_after_reconnect: bool,
+    /// Whether the client has received a watch event.
     pub event: bool,
+    /// Whether the client has received an event that setWatches generated.
     pub event_caught_up: bool,
-    /// Whether a watch that stays has told of something over another connection than the first.
-    pub kept_elsewhere: bool,
-    /// Whether something has changed that it watches, and that it may not know of.
-    pub uninformed: bool,
+    /// Whether a persistent watch has fired after a reconnect.
+    pub persistent_after_reconnect: bool,
+    /// Whether an ACL has hidden a change to a watched znode.
+    pub change_hidden: bool,
 }
 
-/// What is left of each budget.
+/// The remaining part of each budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the fields are documented in `Bounds`")]
 pub struct Budget {
     pub elections: u8,
     pub crashes: u8,
@@ -146,39 +168,48 @@ pub struct Budget {
     pub sweeps: u8,
 }
 
-/// A state of the whole: the engine hashes it by the hashes of its parts.
+/// A state of the whole model. Its parts are interned, so its hash is computed from theirs.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct World {
+    /// The servers, ordered by id.
     pub servers: SmallVec<[Interned<Server>; 3]>,
+    /// The replicated log.
     pub log: Interned<Log>,
-    /// In the order of their hashes. Datagrams are never used up: see [`crate::zab::state::World`].
+    /// The datagrams between servers, sorted by hash. Delivery does not remove a datagram, which
+    /// models duplication.
     pub network: SmallVec<[Interned<Envelope>; 12]>,
+    /// The clients, in the order of the scenario.
     pub clients: SmallVec<[Interned<Client>; 2]>,
+    /// The ghost log of requests and results.
     pub record: Interned<RequestLog>,
+    /// The remaining budgets.
     pub budget: Budget,
 }
 
 impl World {
+    /// Returns the state of the server `id`.
     pub fn server(&self, id: ServerId) -> Interned<Server> {
         self.servers[usize::from(id.0) - 1]
     }
 
+    /// Returns the ids of all servers.
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.servers.len() as u8).map(ServerId)
     }
 
-    /// Adds a datagram, unless it is there.
+    /// Adds a datagram to the network, unless it is already there.
     pub fn send(&mut self, envelope: Interned<Envelope>) {
-        let place = self
+        let index = self
             .network
             .binary_search_by_key(&envelope.order(), |e| e.order());
-        if let Err(index) = place {
+        if let Err(index) = index {
             self.network.insert(index, envelope);
         }
     }
 }
 
 impl Budget {
+    /// Returns the initial budgets for `bounds`.
     pub fn of(bounds: &Bounds) -> Self {
         let Bounds {
             elections,

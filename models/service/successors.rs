@@ -1,12 +1,11 @@
-//! What each action leads to in the model of the service.
+//! Computes the successor state for each action of the service model.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". What it must never do: give a client or a server more than a step of the
-//! real world would.
+//! Spec: `spec/5-service.md`.
 
 use super::actions::host;
-use super::client::{Breaches, Hearing, SET_WATCHES, xid};
+use super::client::{Receiver, SET_WATCHES, Violations, xid};
+use super::committed::deletes_unused;
 use super::oracle::{Log, Transaction};
-use super::past::deletes_unused;
 use super::record::{data, deletion, expiry, slot};
 use super::script::Op;
 use super::state::{Client, Connection, Envelope, Late, Waiting, WatchKind, World};
@@ -23,46 +22,50 @@ use types::{Epoch, ServerId};
 use znode::{SessionId, TxnBody};
 
 impl Model {
-    /// The state after an action that is possible.
+    /// Returns the state after an enabled action.
     pub(super) fn act(&self, world: &World, action: Action) -> World {
-        self.act_and_tell(world, action, &mut Breaches::Noted)
+        self.act_and_explain(world, action, &mut Violations::Recorded)
     }
 
-    /// How each invariant is broken that a client hears to be broken in a step.
-    pub(super) fn breaches(&self, world: &World, action: Action) -> Vec<(&'static str, String)> {
-        let mut breaches = Breaches::Told(Vec::new());
-        self.act_and_tell(world, action, &mut breaches);
-        match breaches {
-            Breaches::Told(told) => told,
-            Breaches::Noted => Vec::new(),
+    /// Takes a step and describes each violation that a client detects in it.
+    pub(super) fn violations(&self, world: &World, action: Action) -> Vec<(&'static str, String)> {
+        let mut violations = Violations::Explained(Vec::new());
+        self.act_and_explain(world, action, &mut violations);
+        match violations {
+            Violations::Explained(descriptions) => descriptions,
+            Violations::Recorded => Vec::new(),
         }
     }
 
-    fn act_and_tell(&self, world: &World, action: Action, breaches: &mut Breaches) -> World {
+    fn act_and_explain(&self, world: &World, action: Action, violations: &mut Violations) -> World {
         let mut next = world.clone();
         self.spend(&mut next, &action);
         match action {
             Action::Connect { client, server } => self.connect(&mut next, client, server),
             Action::Send { client, .. } => self.send(&mut next, client),
-            Action::Hear { client, .. } => self.hear(&mut next, client, breaches),
-            Action::Cut { client, late } => self.cut(&mut next, client, late),
-            Action::Break(client) => self.change(&mut next, client, |c| c.connection = None),
-            Action::Arrive { client, index } => self.arrive(&mut next, client, index),
+            Action::Receive { client, .. } => self.receive(&mut next, client, violations),
+            Action::Disconnect { client, late } => self.disconnect(&mut next, client, late),
+            Action::DetectCrash(client) => self.change(&mut next, client, |c| c.connection = None),
+            Action::DeliverLate { client, index } => self.deliver_late(&mut next, client, index),
             Action::Deliver(envelope) => {
                 let Envelope { src, dst, message } = envelope.get();
                 self.input(&mut next, *dst, &Input::Peer(*src, message.clone()));
             }
             Action::Commit(_) => self.commit(&mut next),
-            Action::Tell { server, .. } => {
-                self.tell(&mut next, server);
+            Action::LearnCommit { server, .. } => {
+                self.notify_commit(&mut next, server);
             }
             Action::Elect { server, kept } => self.elect(&mut next, server, kept),
             Action::Follow(server) => self.follow(&mut next, server),
-            Action::Lose(server) => self.input(&mut next, server, &Input::Looks),
-            Action::Snap(server) => {
+            Action::LoseLeader(server) => self.input(&mut next, server, &Input::Looks),
+            Action::InstallSnapshot(server) => {
                 let zxid = next.log.last();
-                if let Some(tree) = self.past(next.log).tree(zxid) {
-                    self.input(&mut next, server, &Input::Snapped(zxid, tree.clone()));
+                if let Some(tree) = self.history(next.log).tree(zxid) {
+                    self.input(
+                        &mut next,
+                        server,
+                        &Input::InstallsSnapshot(zxid, tree.clone()),
+                    );
                 }
             }
             Action::Crash(server) => self.crash(&mut next, server),
@@ -71,7 +74,7 @@ impl Model {
             Action::Sweep => self.sweep(&mut next),
             Action::Retransmit(server) => self.input(&mut next, server, &Input::Retransmits),
         }
-        self.settle(&mut next, breaches);
+        self.settle(&mut next, violations);
         next
     }
 
@@ -82,37 +85,37 @@ impl Model {
                 budget.reconnects -= 1;
             }
             Action::Elect { .. } if world.log.leader.is_some() => budget.elections -= 1,
-            Action::Lose(_) => budget.elections -= 1,
+            Action::LoseLeader(_) => budget.elections -= 1,
             Action::Crash(_) => budget.crashes -= 1,
             Action::Expire(_) => budget.expirations -= 1,
-            Action::Snap(_) => budget.snapshots -= 1,
+            Action::InstallSnapshot(_) => budget.snapshots -= 1,
             Action::Sweep => budget.sweeps -= 1,
             Action::Connect { .. }
             | Action::Elect { .. }
             | Action::Send { .. }
-            | Action::Hear { .. }
-            | Action::Cut { .. }
-            | Action::Break(_)
-            | Action::Arrive { .. }
+            | Action::Receive { .. }
+            | Action::Disconnect { .. }
+            | Action::DetectCrash(_)
+            | Action::DeliverLate { .. }
             | Action::Deliver(_)
             | Action::Commit(_)
-            | Action::Tell { .. }
+            | Action::LearnCommit { .. }
             | Action::Follow(_)
             | Action::Restart(_)
             | Action::Retransmit(_) => {}
         }
     }
 
-    /// Brings a state into the form that stands for all that nobody can tell from it.
-    fn settle(&self, world: &mut World, breaches: &mut Breaches) {
+    /// Reduces a state to the representative of all states that clients cannot distinguish from it.
+    fn settle(&self, world: &mut World, violations: &mut Violations) {
         if self.bounds.unreduced {
             return;
         }
         for client in 0..world.clients.len() {
-            // Of a client that will not come back it does not matter when it reads: it is told the
-            // same, and the sooner it knows the more is asked of what comes after.
-            while !self.may_return(world, client) && has_mail(world.clients[client].get()) {
-                self.hear(world, client, breaches);
+            // A client that cannot reconnect receives the same messages whenever it reads them.
+            // Reading them immediately puts the strongest real-time constraints on later requests.
+            while !self.may_return(world, client) && has_unread(world.clients[client].get()) {
+                self.receive(world, client, violations);
             }
         }
         let mut network = std::mem::take(&mut world.network);
@@ -120,11 +123,11 @@ impl Model {
         world.network = network;
     }
 
-    /// Whether a datagram can never again have an effect.
+    /// Returns whether a datagram can never have an effect again.
     ///
-    /// A stream is known to its origin only while it serves under the same leader; a leader that comes
-    /// later refuses it, and nobody listens. So a Forward matters to a leader that will still take it, and
-    /// as long as its origin would listen to a refusal.
+    /// An origin tracks a stream only while it serves under the same leader. A later leader rejects
+    /// the stream, and the origin ignores that rejection. A Forward therefore matters only while a
+    /// leader would accept it, or while its origin would react to a rejection.
     fn is_obsolete(&self, world: &World, envelope: Interned<Envelope>) -> bool {
         let Envelope { src, dst, message } = envelope.get();
         let awaits = |origin: ServerId, leader: ServerId, stream| {
@@ -140,11 +143,11 @@ impl Model {
                 !awaits(*src, *dst, forward.stream) && (!self.leads(world, *dst) || taken())
             }
             PeerMsg::StreamRejected { stream, .. } => !awaits(*dst, *src, *stream),
-            // Without it a write is sent again, which is nothing new here.
+            // Without the acknowledgement, the write is only retransmitted, which adds no new
+            // state.
             PeerMsg::Accepted { stream, .. } => !self.has_streams() || !awaits(*dst, *src, *stream),
-            // Sessions expire although their clients are heard of: Touch may be lost.
-            // No tree differs but in a mutant.
-            // Who leads next is the oracle's choice.
+            // A Touch can be lost, so the model lets active sessions expire anyway. Digests differ
+            // only in mutants. The oracle chooses the next leader.
             PeerMsg::Touch { .. }
             | PeerMsg::DigestMismatch { .. }
             | PeerMsg::DeclineLeadership { .. }
@@ -160,10 +163,10 @@ impl Model {
     ) {
         let mut state = world.clients[client].get().clone();
         change(&mut state);
-        world.clients[client] = self.clients.keep(state);
+        world.clients[client] = self.clients.intern(state);
     }
 
-    /// A server takes a step.
+    /// Passes an input to a server and applies its outputs to the world.
     pub(super) fn input(&self, world: &mut World, id: ServerId, input: &Input) {
         let LocalStep {
             after,
@@ -182,7 +185,7 @@ impl Model {
             if let Some(client) = world.clients.iter().position(is_theirs) {
                 self.change(world, client, |client| {
                     if let Some(connection) = &mut client.connection {
-                        connection.down.push(*output);
+                        connection.unread.push(*output);
                     }
                 });
             }
@@ -191,7 +194,7 @@ impl Model {
             let log = world.log.get();
             let in_flight = after.copy.history.after(log.last()).cloned().collect();
             if in_flight != log.in_flight {
-                world.log = self.logs.keep(Log {
+                world.log = self.logs.intern(Log {
                     in_flight,
                     ..log.clone()
                 });
@@ -199,21 +202,21 @@ impl Model {
         }
     }
 
-    /// The oldest proposal of the leader is committed, and it knows.
+    /// Commits the leader's oldest proposal and notifies the leader.
     pub(super) fn commit(&self, world: &mut World) {
         let mut log = world.log.get().clone();
         if let (Some(leader), Some(entry)) = (log.leader, log.in_flight.pop_front()) {
             log.committed.push_back(entry.clone());
-            world.log = self.logs.keep(log);
-            self.input(world, leader, &Input::Told(entry));
+            world.log = self.logs.intern(log);
+            self.input(world, leader, &Input::Committed(entry));
         }
     }
 
-    /// A server is told of the next commit, if there is one.
-    pub(super) fn tell(&self, world: &mut World, server: ServerId) -> bool {
-        let next = self.next_told(world, server).cloned();
+    /// Notifies a server of the next commit. Returns whether there was one.
+    pub(super) fn notify_commit(&self, world: &mut World, server: ServerId) -> bool {
+        let next = self.next_commit(world, server).cloned();
         if let Some(entry) = next.clone() {
-            self.input(world, server, &Input::Told(entry));
+            self.input(world, server, &Input::Committed(entry));
         }
         next.is_some()
     }
@@ -239,7 +242,7 @@ impl Model {
             id,
             server,
             opened: false,
-            down: SmallVec::new(),
+            unread: SmallVec::new(),
             waiting: sets_watches
                 .then_some(Waiting::SetWatches)
                 .into_iter()
@@ -252,9 +255,10 @@ impl Model {
             last_zxid_seen: seen,
             timeout_ms: 1,
             session,
-            password: match session == SessionId::default() {
-                true => vec![0; 16].into(),
-                false => secret::password(&[0; secret::SECRET_BYTES], session),
+            password: if session == SessionId::default() {
+                vec![0; 16].into()
+            } else {
+                secret::password(&[0; secret::SECRET_BYTES], session)
             },
             read_only: None,
         };
@@ -270,11 +274,11 @@ impl Model {
             persistent: of_kind(WatchKind::Persistent),
             recursive: of_kind(WatchKind::Recursive),
         });
-        world.clients[client] = self.clients.keep(state);
+        world.clients[client] = self.clients.intern(state);
         let input = ClientInput::Connect {
             request,
             from: ADDRESS,
-            proved: self.scenario().clients[client]
+            auth_ids: self.scenario().clients[client]
                 .identities()
                 .iter()
                 .cloned()
@@ -291,7 +295,7 @@ impl Model {
         self.input(world, server, &Input::Client(id, input));
     }
 
-    /// The next request of a client's script is on its way: its number and what it asks for.
+    /// Records that the client sends its next request, and returns the request with its index.
     fn next_request(&self, world: &mut World, client: usize) -> (u8, Request) {
         let number = world.clients[client].sent;
         let ops = self.ops(client);
@@ -304,7 +308,7 @@ impl Model {
         if counts {
             let mut record = world.record.get().clone();
             record.sent(slot(client, number));
-            world.record = self.records.keep(record);
+            world.record = self.records.intern(record);
         }
         self.change(world, client, |client| client.sent += 1);
         (number, op.request(data(client, number)))
@@ -325,27 +329,27 @@ impl Model {
         }
     }
 
-    pub(super) fn hear(&self, world: &mut World, client: usize, breaches: &mut Breaches) {
+    pub(super) fn receive(&self, world: &mut World, client: usize, violations: &mut Violations) {
         let mut state = world.clients[client].get().clone();
         let mut record = world.record.get().clone();
         let Some(connection) = &mut state.connection else {
             return;
         };
-        let output = connection.down.remove(0);
-        let mut hearing = Hearing {
+        let output = connection.unread.remove(0);
+        let mut receiver = Receiver {
             scenario: self.scenario(),
             number: client,
             client: &mut state,
-            past: self.past(world.log),
+            history: self.history(world.log),
             record: &mut record,
-            breaches,
+            violations,
         };
-        hearing.hear(output.get());
-        world.clients[client] = self.clients.keep(state);
-        world.record = self.records.keep(record);
+        receiver.receive(output.get());
+        world.clients[client] = self.clients.intern(state);
+        world.record = self.records.intern(record);
     }
 
-    fn cut(&self, world: &mut World, client: usize, late: u8) {
+    fn disconnect(&self, world: &mut World, client: usize, late: u8) {
         let requests = (0..late).map(|_| {
             let (number, request) = self.next_request(world, client);
             (xid(number), request)
@@ -369,14 +373,15 @@ impl Model {
         });
     }
 
-    pub(super) fn arrive(&self, world: &mut World, client: usize, index: usize) {
+    pub(super) fn deliver_late(&self, world: &mut World, client: usize, index: usize) {
         let mut arrived = None;
         self.change(world, client, |client| {
             let late = &mut client.late[index];
             let (server, id) = (late.server, late.id);
-            let request = match late.requests.is_empty() {
-                true => None,
-                false => Some(late.requests.remove(0)),
+            let request = if late.requests.is_empty() {
+                None
+            } else {
+                Some(late.requests.remove(0))
             };
             if request.is_none() {
                 client.late.remove(index);
@@ -400,7 +405,7 @@ impl Model {
         log.epoch = Epoch(log.epoch.0 + 1);
         log.leader = Some(server);
         log.initial = log.last();
-        world.log = self.logs.keep(log.clone());
+        world.log = self.logs.intern(log.clone());
         self.input(world, server, &Input::Leads(log));
     }
 
@@ -411,7 +416,7 @@ impl Model {
                 leader: None,
                 ..world.log.get().clone()
             };
-            world.log = self.logs.keep(log);
+            world.log = self.logs.intern(log);
         }
         for client in 0..world.clients.len() {
             self.change(world, client, |client| {
@@ -428,7 +433,7 @@ impl Model {
     fn expire(&self, world: &mut World, client: usize) {
         let session = world.clients[client].session;
         if let Some(server) = host(world, session) {
-            return self.input(world, server, &Input::LocalSilence(session));
+            return self.input(world, server, &Input::LocalSessionTimeout(session));
         }
         let Some(leader) = world.log.leader else {
             return;
@@ -436,7 +441,7 @@ impl Model {
         let service = world.server(leader).get().service.as_ref();
         let sessions = service.map(|service| service.tree().sessions().keys().copied());
         let others = sessions.into_iter().flatten().filter(|s| *s != session);
-        let input = Input::Silence(session, others.collect());
+        let input = Input::SessionTimeout(session, others.collect());
         self.input(world, leader, &input);
         let ends = |entry: &Transaction| {
             let closes = matches!(entry.txn.body, TxnBody::CloseSession { .. });
@@ -445,7 +450,7 @@ impl Model {
         if world.log.in_flight.iter().any(ends) {
             let mut record = world.record.get().clone();
             record.sent(expiry(client));
-            world.record = self.records.keep(record);
+            world.record = self.records.intern(record);
         }
     }
 
@@ -453,34 +458,35 @@ impl Model {
         let Some(leader) = world.log.leader else {
             return;
         };
-        // Time passes for everybody.
+        // The clocks of all servers advance together.
         let time = self.now_ms(world);
         for server in world.ids().collect::<Vec<_>>() {
-            let input = match server == leader {
-                true => Input::Sweeps(time),
-                false => Input::Clock(time),
+            let input = if server == leader {
+                Input::Sweeps(time)
+            } else {
+                Input::Clock(time)
             };
             self.input(world, server, &input);
         }
         let mut record = world.record.get().clone();
-        for (index, (path, _)) in self.scenario().mortals.iter().enumerate() {
+        for (index, (path, _)) in self.scenario().expiring.iter().enumerate() {
             let mut in_flight = world.log.in_flight.iter();
             if in_flight.any(|entry| deletes_unused(entry) == Some(path)) {
                 record.sent(deletion(index));
             }
         }
-        world.record = self.records.keep(record);
+        world.record = self.records.intern(record);
     }
 
-    /// The time. It passes with sweeps only, so that it multiplies no states.
+    /// Returns the current time. Time advances only with sweeps, so it adds no states.
     fn now_ms(&self, world: &World) -> i64 {
         let sweeps = self.bounds.sweeps - world.budget.sweeps;
         i64::from(sweeps) * SWEEP_MS
     }
 }
 
-/// Whether something that its server has sent waits for a client to read it.
-pub(super) fn has_mail(client: &Client) -> bool {
+/// Returns whether the client has a message from its server that it has not received yet.
+pub(super) fn has_unread(client: &Client) -> bool {
     let connection = client.connection.as_ref();
-    connection.is_some_and(|connection| !connection.down.is_empty())
+    connection.is_some_and(|connection| !connection.unread.is_empty())
 }

@@ -2,11 +2,11 @@
 
 use super::rng::Rng;
 use super::swarm::{Goals, Kind, Swarm, Walked, kinds};
+use crate::service::Mutant;
 use crate::service::bounds::Bounds;
 use crate::service::state::World;
 use crate::service::{Action, Model, script};
 use service::PeerMsg;
-use service::variant::Variant;
 use smallvec::smallvec;
 
 kinds! {
@@ -36,7 +36,7 @@ kinds! {
 
 /// A variant of the service.
 pub struct Clients {
-    pub variant: Variant,
+    pub variant: Mutant,
     /// Those that are asked, by id.
     pub invariants: Vec<&'static str>,
 }
@@ -83,10 +83,10 @@ impl Walked for Model {
         let name = match action {
             Action::Connect { .. } => Name::Connect,
             Action::Send { .. } => Name::Send,
-            Action::Hear { .. } => Name::Hear,
-            Action::Cut { .. } => Name::Cut,
-            Action::Break(_) => Name::Break,
-            Action::Arrive { .. } => Name::Arrive,
+            Action::Receive { .. } => Name::Hear,
+            Action::Disconnect { .. } => Name::Cut,
+            Action::DetectCrash(_) => Name::Break,
+            Action::DeliverLate { .. } => Name::Arrive,
             Action::Deliver(envelope) => match envelope.message {
                 PeerMsg::Forward(_) => Name::Forward,
                 PeerMsg::Accepted { .. } => Name::Accepted,
@@ -98,11 +98,11 @@ impl Walked for Model {
                 PeerMsg::Zab(_) => Name::Zab,
             },
             Action::Commit(_) => Name::Commit,
-            Action::Tell { .. } => Name::Tell,
+            Action::LearnCommit { .. } => Name::Tell,
             Action::Elect { .. } => Name::Elect,
             Action::Follow(_) => Name::Follow,
-            Action::Lose(_) => Name::Lose,
-            Action::Snap(_) => Name::Snap,
+            Action::LoseLeader(_) => Name::Lose,
+            Action::InstallSnapshot(_) => Name::Snap,
             Action::Crash(_) => Name::Crash,
             Action::Restart(_) => Name::Restart,
             Action::Expire(_) => Name::Expire,
@@ -117,18 +117,18 @@ impl Walked for Model {
             Action::Deliver(envelope) => [envelope.dst.0, envelope.src.0],
             Action::Connect { server, .. }
             | Action::Send { server, .. }
-            | Action::Tell { server, .. }
+            | Action::LearnCommit { server, .. }
             | Action::Elect { server, .. }
             | Action::Follow(server)
-            | Action::Lose(server)
-            | Action::Snap(server)
+            | Action::LoseLeader(server)
+            | Action::InstallSnapshot(server)
             | Action::Crash(server)
             | Action::Restart(server)
             | Action::Retransmit(server) => [server.0, 0],
-            Action::Hear { .. }
-            | Action::Cut { .. }
-            | Action::Break(_)
-            | Action::Arrive { .. }
+            Action::Receive { .. }
+            | Action::Disconnect { .. }
+            | Action::DetectCrash(_)
+            | Action::DeliverLate { .. }
             | Action::Commit(_)
             | Action::Expire(_)
             | Action::Sweep => [0, 0],
@@ -140,16 +140,16 @@ impl Walked for Model {
             Action::Deliver(envelope) => envelope.number(),
             Action::Connect { .. }
             | Action::Send { .. }
-            | Action::Hear { .. }
-            | Action::Cut { .. }
-            | Action::Break(_)
-            | Action::Arrive { .. }
+            | Action::Receive { .. }
+            | Action::Disconnect { .. }
+            | Action::DetectCrash(_)
+            | Action::DeliverLate { .. }
             | Action::Commit(_)
-            | Action::Tell { .. }
+            | Action::LearnCommit { .. }
             | Action::Elect { .. }
             | Action::Follow(_)
-            | Action::Lose(_)
-            | Action::Snap(_)
+            | Action::LoseLeader(_)
+            | Action::InstallSnapshot(_)
             | Action::Crash(_)
             | Action::Restart(_)
             | Action::Expire(_)
@@ -172,7 +172,7 @@ impl Walked for Model {
         let answered = world
             .clients
             .iter()
-            .map(|client| client.answered.count_ones());
+            .map(|client| client.completed.count_ones());
         smallvec![
             u64::from(world.log.epoch.0),
             world.log.committed.len() as u64,

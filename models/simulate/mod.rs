@@ -205,7 +205,7 @@ fn find(
     if model == service::NAME {
         let broken = service::mutants::ALL
             .iter()
-            .map(|m| (m.name, m.case().variant));
+            .map(|m| (m.name, m.case().mutant));
         let ids = service::invariants::ALL
             .iter()
             .map(|invariant| invariant.id);

@@ -76,7 +76,7 @@ fn hashed_and_exact_state_counts_agree() {
         let scenario = service::script::named(scenario);
         let mut bounds = service::bounds::Bounds::new(scenario).with(elections, 0, reconnects, 0);
         bounds.operations = 1;
-        let compared = exact::compare(service::faithful(bounds), LIMITS);
+        let compared = exact::compare(service::unmodified(bounds), LIMITS);
         assert!(compared.agree(), "{}", compared.line());
     }
 }

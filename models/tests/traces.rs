@@ -154,7 +154,7 @@ fn service_explanations_agree_with_the_predicates() {
     let ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
     for mutant in service::mutants::ALL {
         let case = mutant.case();
-        let model = service::Model::new(case.bounds, case.variant, &ids, false);
+        let model = service::Model::new(case.bounds, case.mutant, &ids, false);
         let limits = Limits {
             stop_at_first: false,
             max_states: Some(4_000),
@@ -372,7 +372,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
         spec.bounds.iter().map(run)
     });
     let of_service = service::BOUNDS.iter();
-    let of_service = of_service.map(|bounds| service::faithful(*bounds).run(short()));
+    let of_service = of_service.map(|bounds| service::unmodified(*bounds).run(short()));
     let others = protocols::ALL.iter().flat_map(|kind| kind.runs(None));
     let others = others.map(|run| run.run(short()));
     let runs: Vec<Run> = of_protocol.chain(of_service).chain(others).collect();
@@ -615,7 +615,7 @@ fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
 fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
     let zab = catalogue::find("zab").expect("it is there");
     assert_shows_idle_steps(zab.unmodified(zab.bounds[0]));
-    assert_shows_idle_steps(service::faithful(service::BOUNDS[0]));
+    assert_shows_idle_steps(service::unmodified(service::BOUNDS[0]));
 }
 
 #[test]

@@ -1,13 +1,19 @@
-//! The journal of a replica: every input of the actor, with a digest of what the actor did.
+//! The file format of the journal, which records every input of a server's replica actor.
 //!
-//! Spec: `spec/6-server.md`, "Journal". Here are the records and their bytes; `server::journal` writes
-//! them, and `check replay` reads them. What this must never do: change a byte of the format without a
-//! new [`VERSION`], or say of two different steps that they are the same.
+//! The actor is deterministic, so `check replay` can reproduce a server's run from its journal.
+//! Each record includes a digest of the actor's outputs, with which replay detects any divergence.
 //!
-//! A file is [`MAGIC`], [`VERSION`] (`u32`), and frames; integers are big-endian. A frame is the length of
-//! its content (`u64`), the complement of that, the Adler-32 of the content (`u32`), and the content. The
-//! content of the first frame is a [`Header`]; that of each other one is a record: the time (`u64`, nanoseconds
-//! since the Unix epoch), the two numbers of its [`ChainDigests`] (`u64` each), and the [`Input`].
+//! # Format
+//!
+//! Integers are big-endian. A file consists of [`MAGIC`], [`VERSION`] (`u32`) and a sequence of
+//! frames. Any change to the format requires a new version.
+//!
+//! A frame consists of the content length (`u64`), its bitwise complement, the Adler-32 checksum of
+//! the content (`u32`) and the content. The first frame contains the [`Header`]. Every other frame
+//! contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
+//! [`ChainDigests`] (`u64` each) and the [`Input`].
+//!
+//! Spec: `spec/6-server.md`.
 
 use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Serialize};
@@ -18,26 +24,28 @@ use std::time::Duration;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, Message, Storage, Zab};
 
-/// What every file begins with.
+/// The first bytes of every journal file.
 pub const MAGIC: [u8; 8] = *b"KRJOURNL";
-/// The version of the format, after [`MAGIC`].
+/// The format version, which follows [`MAGIC`].
 pub const VERSION: u32 = 11;
-/// The bytes before the content of a frame.
+/// Size of the length, its complement and the checksum that precede a frame's content.
 pub const FRAME_HEADER_BYTES: usize = 20;
-/// The bytes before the input in the content of a record.
+/// Size of the time and digests that precede the input in a record.
 const RECORD_HEADER_BYTES: usize = 24;
 
-/// Whose journal this is: all that it takes to make the same actor.
+/// The configuration that is needed to recreate the actor that wrote a journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Header {
-    /// The version of the program that wrote it.
+    /// The version of the program that wrote the journal.
     pub program: String,
+    /// The configuration of the replication protocol.
     pub zab: zab::Config,
+    /// The configuration of the service.
     pub service: Config,
 }
 
 impl Header {
-    /// The header of this program's journal of a replica.
+    /// Returns the header for a journal of `replica`.
     pub fn of(replica: &Replica) -> Self {
         Self {
             program: env!("CARGO_PKG_VERSION").to_owned(),
@@ -46,35 +54,35 @@ impl Header {
         }
     }
 
-    /// The actor.
+    /// Creates an actor with the recorded configuration.
     pub fn replica(&self) -> Replica {
         Replica::new(Zab::new(self.zab.clone()), self.service.clone())
     }
 
-    /// The server whose inputs these are.
+    /// Returns the id of the server that wrote the journal.
     pub fn server(&self) -> ServerId {
         self.service.sid
     }
 }
 
-/// Digests of a record and of everything before it in its file.
+/// Running digests over a record and all earlier records in its file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainDigests {
-    /// Of the times and the inputs.
+    /// The digest of the times and inputs.
     pub inputs: u64,
-    /// Of what the actor did.
+    /// The digest of the actor's outputs.
     pub actions: u64,
 }
 
 impl ChainDigests {
-    /// The digest of the inputs after one more. `bytes` are the input's, as in the record.
+    /// Adds an input to the digests. `at` is its time and `bytes` is its encoding in the record.
     #[must_use]
     pub fn after_input(self, at: u64, bytes: &[u8]) -> Self {
         let inputs = digest(self.inputs ^ at.rotate_left(32), bytes);
         Self { inputs, ..self }
     }
 
-    /// The digest of the actions after those of one more step. `scratch` is room to work in.
+    /// Adds the outputs of one step to the digests. `scratch` is a reusable buffer.
     #[must_use]
     pub fn after_actions(self, out: &Out<Replica>, scratch: &mut Vec<u8>) -> Self {
         scratch.clear();
@@ -88,8 +96,8 @@ impl ChainDigests {
     }
 }
 
-/// What the actor did, as it is digested. Long histories are digested by where they begin and end: a
-/// leader says them again and again while they are on their way.
+/// An output of the actor, in the form that is digested. Only the bounds of a history are digested,
+/// because a leader retransmits long histories many times during synchronization.
 #[derive(Serialize)]
 enum Action<'a> {
     Send(u64, &'a PeerMsg),
@@ -100,7 +108,7 @@ enum Action<'a> {
     Save(Epoch, Epoch, Zxid, Zxid, Zxid),
 }
 
-/// A step between two histories, in short.
+/// The bounds of a DIFF, TRUNC or SNAP, without its transactions.
 #[derive(Serialize)]
 enum Outline {
     Diff(Zxid, usize, Option<Zxid>),
@@ -138,10 +146,10 @@ impl<'a> Action<'a> {
                 message => Self::Send(number(*to), message),
             },
             Command::Send(to, Msg::ToClient(output)) => Self::Answer(number(*to), output),
-            Command::Send(_, Msg::Warning(_) | Msg::Reaction(_)) => return None, // For the log alone.
+            Command::Send(_, Msg::Warning(_) | Msg::Reaction(_)) => return None, // Only logged.
             Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_)) => {
                 return None;
-            } // Inputs: the actor says none.
+            } // These are inputs, which the actor never sends.
             Command::SetTimer(timer, range) => Self::SetTimer(*timer, range.start, range.end),
             Command::CancelTimer(timer) => Self::CancelTimer(*timer),
             Command::Save(storage) => Self::Save(
@@ -156,8 +164,9 @@ impl<'a> Action<'a> {
     }
 }
 
-/// A digest that is the same on every machine and in every run. It is no signature: it shows mistakes
-/// and careless changes, not forgeries.
+/// Computes a digest that is identical on every machine and in every run.
+///
+/// The digest is not cryptographic. It detects accidental changes, but not forgeries.
 pub fn digest(seed: u64, bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let fold = |state: u64, word: u64| {
@@ -174,7 +183,7 @@ pub fn digest(seed: u64, bytes: &[u8]) -> u64 {
     fold(fold(state, u64::from_le_bytes(last)), FACTOR)
 }
 
-/// Begins a file.
+/// Appends the magic bytes, the version and the header frame to `file`.
 pub fn push_start(file: &mut Vec<u8>, header: &Header) {
     file.extend(MAGIC);
     file.extend(VERSION.to_be_bytes());
@@ -183,13 +192,13 @@ pub fn push_start(file: &mut Vec<u8>, header: &Header) {
     end_frame(file, start);
 }
 
-/// A record that is being written: the input is there, what the actor did is not.
-#[must_use = "a record ends when the actor has run"]
+/// A record that contains its input but still lacks its digests.
+#[must_use = "call end_record after the actor has run"]
 pub struct OpenRecord {
     start: usize,
 }
 
-/// Begins a record.
+/// Appends the start of a record. `at` is the time in nanoseconds since the Unix epoch.
 pub fn begin_record(file: &mut Vec<u8>, at: u64, input: &Input) -> OpenRecord {
     let start = begin_frame(file);
     file.extend(at.to_be_bytes());
@@ -198,7 +207,8 @@ pub fn begin_record(file: &mut Vec<u8>, at: u64, input: &Input) -> OpenRecord {
     OpenRecord { start }
 }
 
-/// Ends a record, which must be the last thing in `file`. Returns the seal for the one after it.
+/// Completes the record at the end of `file` with the actor's outputs. `before` holds the digests
+/// of the previous record. Returns the digests of this record.
 pub fn end_record(
     file: &mut [u8],
     record: OpenRecord,
@@ -232,10 +242,10 @@ fn end_frame(file: &mut [u8], start: usize) {
 
 fn encode(value: &impl Serialize, bytes: &mut Vec<u8>) {
     postcard::serialize_with_flavor(value, Append(bytes))
-        .expect("what the journal holds can be encoded, and memory grows");
+        .expect("journal values are serializable, and appending to a Vec cannot fail");
 }
 
-/// Encodes to the end of a vector.
+/// A postcard output that appends to a vector.
 struct Append<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Append<'_> {
@@ -256,18 +266,23 @@ impl Flavor for Append<'_> {
     }
 }
 
-/// What is found at a place of a file where a frame may begin.
+/// The result of reading a frame.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// Its content, and what comes after it.
-    Complete { content: &'a [u8], rest: &'a [u8] },
-    /// The file ends before the frame does: its writer was interrupted.
+    /// A valid frame.
+    Complete {
+        /// The content of the frame.
+        content: &'a [u8],
+        /// The bytes after the frame.
+        rest: &'a [u8],
+    },
+    /// The file ends inside the frame, because the writer was interrupted.
     Torn,
-    /// What is there was written, and is not any more what was written.
+    /// The frame changed after it was written. The value describes the failed check.
     Corrupt(&'static str),
 }
 
-/// Reads the frame at the beginning of `bytes`, which are not empty.
+/// Reads the frame at the start of `bytes`, which must not be empty.
 pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
     let Some((head, rest)) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>() else {
         return Frame::Torn;
@@ -275,7 +290,7 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
     let (length, rest_of_head) = head.split_at(8);
     let (complement, checksum) = rest_of_head.split_at(8);
     if length.iter().zip(complement).any(|(a, b)| *a != !b) {
-        return Frame::Corrupt("the length of the record is not what was written");
+        return Frame::Corrupt("the length field of the record is corrupt");
     }
     let length = u64::from_be_bytes(length.try_into().expect("8 bytes"));
     let Some((content, rest)) = usize::try_from(length)
@@ -290,24 +305,31 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
     Frame::Complete { content, rest }
 }
 
-/// Reads the content of the first frame.
+/// Decodes the content of the first frame.
+///
+/// # Errors
+/// Returns an error if the content is not a valid header.
 pub fn read_header(content: &[u8]) -> Result<Header, postcard::Error> {
     postcard::from_bytes(content)
 }
 
-/// A record as it was read.
+/// A decoded record.
 #[derive(Debug)]
 pub struct Record<'a> {
-    /// Nanoseconds since the Unix epoch, by the clock of the server.
+    /// The time on the server's clock, in nanoseconds since the Unix epoch.
     pub at: u64,
-    /// What the writer says of this step.
+    /// The digests that the writer recorded for this step.
     pub digests: ChainDigests,
-    /// The bytes of the input.
+    /// The encoded input.
     pub bytes: &'a [u8],
+    /// The decoded input.
     pub input: Input,
 }
 
-/// Reads the content of a frame after the first.
+/// Decodes the content of any frame after the first.
+///
+/// # Errors
+/// Returns an error if the content is too short or is not a valid input.
 pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
     let (head, bytes) = content
         .split_at_checked(RECORD_HEADER_BYTES)
@@ -341,24 +363,24 @@ mod tests {
         ))
     }
 
-    /// A journal of a start and of a timer, and where its frames begin.
+    /// Returns a journal with a start and a timeout, and the offsets of its frames.
     fn journal() -> (Vec<u8>, Vec<usize>) {
         let header = header();
         let replica = header.replica();
         let (mut file, mut state, mut scratch) = (Vec::new(), None, Vec::new());
         push_start(&mut file, &header);
-        let mut places = vec![MAGIC.len() + 4];
+        let mut offsets = vec![MAGIC.len() + 4];
         let mut digests = ChainDigests::default();
         let timer = Timer::Zab(zab::Timer::Heartbeat);
         for input in [Input::Start(Box::default()), Input::Timeout(timer)] {
-            places.push(file.len());
+            offsets.push(file.len());
             let record = begin_record(&mut file, 17, &input);
             let mut out = Out::new();
             input.run(&replica, &mut state, &mut out);
             assert!(!out.is_empty());
             digests = end_record(&mut file, record, digests, &out, &mut scratch);
         }
-        (file, places)
+        (file, offsets)
     }
 
     fn content(bytes: &[u8]) -> &[u8] {
@@ -369,25 +391,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_what_is_read() {
-        let (file, places) = journal();
-        let read = read_header(content(&file[places[0]..])).unwrap();
+    fn records_round_trip() {
+        let (file, offsets) = journal();
+        let read = read_header(content(&file[offsets[0]..])).unwrap();
         assert_eq!(format!("{read:?}"), format!("{:?}", header()));
         assert_eq!(read.server(), ServerId(2));
-        let start = read_record(content(&file[places[1]..])).unwrap();
+        let start = read_record(content(&file[offsets[1]..])).unwrap();
         assert_eq!((start.at, start.input), (17, Input::Start(Box::default())));
         assert_eq!(
             ChainDigests::default().after_input(17, start.bytes).inputs,
             start.digests.inputs
         );
-        let second = read_record(content(&file[places[2]..])).unwrap();
+        let second = read_record(content(&file[offsets[2]..])).unwrap();
         assert_eq!(
             start.digests.after_input(17, second.bytes).inputs,
             second.digests.inputs
         );
     }
 
-    /// The seal of a step in which a server has saved this.
+    /// Returns the digests of a step that saves `storage`.
     fn seal_of(storage: Storage<ZooKeeper>) -> ChainDigests {
         let (mut file, mut out) = (Vec::new(), Out::new());
         out.save(storage);
@@ -402,58 +424,58 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_that_saves_another_epoch_is_noticed() {
+    fn digest_depends_on_the_saved_epochs() {
         let (accepted_epoch, current_epoch) = (types::Epoch(5), types::Epoch(5));
         let none = seal_of(Storage::default());
         let promised = seal_of(Storage {
             accepted_epoch,
             ..Storage::default()
         });
-        let taken_over = seal_of(Storage {
+        let adopted = seal_of(Storage {
             current_epoch,
             ..Storage::default()
         });
         assert_ne!(none.actions, promised.actions);
-        assert_ne!(none.actions, taken_over.actions);
-        assert_ne!(promised.actions, taken_over.actions);
+        assert_ne!(none.actions, adopted.actions);
+        assert_ne!(promised.actions, adopted.actions);
     }
 
     #[test]
-    fn the_bytes_of_a_journal_and_its_digests_are_the_same_in_every_run() {
+    fn encoding_is_stable() {
         let (file, _) = journal();
         assert_eq!(digest(0, &file), PINNED);
     }
 
-    /// If this changes, old journals cannot be read any more: a new [`VERSION`] is due.
+    /// If this changes, old journals are no longer readable. Increase [`VERSION`].
     const PINNED: u64 = 8_548_904_336_090_635_943;
 
     #[test]
-    fn a_file_that_ends_early_is_torn_and_not_damaged() {
-        let (file, places) = journal();
-        for end in places[2] + 1..file.len() {
-            assert_eq!(read_frame(&file[places[2]..end]), Frame::Torn);
+    fn truncated_frame_is_torn_not_corrupt() {
+        let (file, offsets) = journal();
+        for end in offsets[2] + 1..file.len() {
+            assert_eq!(read_frame(&file[offsets[2]..end]), Frame::Torn);
         }
     }
 
     proptest! {
         #[test]
-        fn a_flipped_bit_is_noticed(at: prop::sample::Index, bit in 0..8u32) {
-            let (mut file, places) = journal();
-            let frame = places[1]..places[2];
+        fn flipped_bit_is_detected(at: prop::sample::Index, bit in 0..8u32) {
+            let (mut file, offsets) = journal();
+            let frame = offsets[1]..offsets[2];
             let at = frame.start + at.index(frame.len());
             file[at] ^= 1u8 << bit;
             prop_assert!(matches!(read_frame(&file[frame.start..]), Frame::Corrupt(_)));
         }
 
         #[test]
-        fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read_frame(&bytes);
             let _ = read_header(&bytes);
             let _ = read_record(&bytes);
         }
 
         #[test]
-        fn equal_digests_are_of_equal_bytes(a in prop::collection::vec(any::<u8>(), 0..40), b in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn different_bytes_have_different_digests(a in prop::collection::vec(any::<u8>(), 0..40), b in prop::collection::vec(any::<u8>(), 0..40)) {
             prop_assert_eq!(a == b, digest(1, &a) == digest(1, &b));
             prop_assert_ne!(digest(1, &a), digest(2, &a));
         }

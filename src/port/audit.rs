@@ -79,7 +79,7 @@ impl AuditTrail {
     /// Records a new identity or a write request.
     pub fn on_input(&mut self, input: &ClientInput) {
         match input {
-            ClientInput::Auth { proved, .. } => self.add(proved),
+            ClientInput::Auth { auth_ids, .. } => self.add(auth_ids),
             ClientInput::Request { xid, request } => {
                 let changes = changes(request);
                 if !changes.is_empty() {

@@ -45,7 +45,7 @@ pub(super) enum Admission {
     /// The result of an authentication request, or the rejection of a request from a client that
     /// had to authenticate first. An error closes the connection.
     Authentication {
-        proved: Vec<AuthId>,
+        auth_ids: Vec<AuthId>,
         result: Result<Response, ErrorCode>,
     },
 }
@@ -78,7 +78,7 @@ impl<'a> Authenticator<'a> {
                 EnsembleMatch::Other
             });
         }
-        let (proved, result) = match request {
+        let (auth_ids, result) = match request {
             Request::Auth { scheme, auth } => self.on_auth(&scheme, &auth),
             Request::Sasl { token } => self.on_sasl(&token),
             request if self.is_authenticated() => return Admission::Request(request),
@@ -90,8 +90,8 @@ impl<'a> Authenticator<'a> {
             }
         };
         self.schemes
-            .extend(proved.iter().map(|id| id.scheme.clone()));
-        Admission::Authentication { proved, result }
+            .extend(auth_ids.iter().map(|id| id.scheme.clone()));
+        Admission::Authentication { auth_ids, result }
     }
 
     fn is_authenticated(&self) -> bool {
@@ -100,7 +100,7 @@ impl<'a> Authenticator<'a> {
     }
 
     fn on_auth(&self, scheme: &str, auth: &Data) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
-        let proved = match scheme {
+        let auth_ids = match scheme {
             "digest" if !auth.is_null() && !self.security.no_digest => {
                 let id = AuthId::digest(auth);
                 let is_super = self.security.super_digest.as_ref() == Some(&id.id);
@@ -115,7 +115,7 @@ impl<'a> Authenticator<'a> {
                 return (Vec::new(), Err(ErrorCode::AuthFailed));
             }
         };
-        (proved, Ok(Response::Empty))
+        (auth_ids, Ok(Response::Empty))
     }
 
     fn on_sasl(&mut self, token: &[u8]) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
@@ -180,14 +180,14 @@ mod tests {
         Request::Sasl { token }
     }
 
-    fn success(proved: &[AuthId]) -> Admission {
-        let (proved, result) = (proved.to_vec(), Ok(Response::Empty));
-        Admission::Authentication { proved, result }
+    fn success(auth_ids: &[AuthId]) -> Admission {
+        let (auth_ids, result) = (auth_ids.to_vec(), Ok(Response::Empty));
+        Admission::Authentication { auth_ids, result }
     }
 
     fn failure(error: ErrorCode) -> Admission {
         Admission::Authentication {
-            proved: Vec::new(),
+            auth_ids: Vec::new(),
             result: Err(error),
         }
     }
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(rejected_with(&security), failure(ErrorCode::AuthFailed));
         security.allow_sasl_failed = true;
         let stays = Admission::Authentication {
-            proved: Vec::new(),
+            auth_ids: Vec::new(),
             result: Ok(Response::Sasl(Data::NULL)),
         };
         assert_eq!(rejected_with(&security), stays);

@@ -83,7 +83,7 @@ pub(super) async fn serve(
         Err(_) => return warn_limited!(port, from, "TLS", "TLS handshake timed out"),
     };
     let shown = stream.get_ref().1.peer_certificates();
-    let proved = match shown.and_then(<[_]>::first).map(tls::subject) {
+    let auth_ids = match shown.and_then(<[_]>::first).map(tls::subject) {
         Some(Some(subject)) => identities(port, subject),
         Some(None) => {
             port.stats.lock().connects.auth_failures += 1;
@@ -98,7 +98,7 @@ pub(super) async fn serve(
     };
     let (read, write) = tokio::io::split(stream);
     // Boxing keeps the large TLS state out of the futures of plaintext connections.
-    Box::pin(serve_stream(port, id, from, Some(proved), read, write)).await;
+    Box::pin(serve_stream(port, id, from, Some(auth_ids), read, write)).await;
 }
 
 /// Returns the identities that a certificate subject grants.
@@ -109,13 +109,13 @@ fn identities(port: &ClientPort, subject: String) -> Vec<AuthId> {
     superuser.into_iter().chain([id]).collect()
 }
 
-/// Serves an established stream. `proved` holds the identities from the TLS handshake, and is
+/// Serves an established stream. `auth_ids` holds the identities from the TLS handshake, and is
 /// `None` for a plaintext connection.
 async fn serve_stream(
     port: &ClientPort,
     id: ConnectionId,
     from: SocketAddr,
-    proved: Option<Vec<AuthId>>,
+    auth_ids: Option<Vec<AuthId>>,
     read: impl AsyncRead + Unpin,
     mut write: impl AsyncWrite + Unpin,
 ) {
@@ -155,9 +155,9 @@ async fn serve_stream(
         return;
     }
     let is_recorded = port.config.audit;
-    let is_secure = proved.is_some();
-    let proved = proved.unwrap_or_default();
-    let trail = is_recorded.then(|| AuditTrail::new(from.ip(), &proved));
+    let is_secure = auth_ids.is_some();
+    let auth_ids = auth_ids.unwrap_or_default();
+    let trail = is_recorded.then(|| AuditTrail::new(from.ip(), &auth_ids));
     let handle = Arc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
     port.sessionless.lock().remove(&id);
     port.connections.lock().insert(id, Arc::clone(&handle));
@@ -168,7 +168,7 @@ async fn serve_stream(
         handle: &handle,
     };
     let end = tokio::select! {
-        end = connection.read(frames, first, proved) => end,
+        end = connection.read(frames, first, auth_ids) => end,
         end = connection.write(write) => end,
         () = handle.flooded.notified() => Ok(()),
     };
@@ -211,7 +211,7 @@ impl Connection<'_> {
         &self,
         mut frames: Frames<impl AsyncRead + Unpin>,
         first: [u8; 4],
-        mut proved: Vec<AuthId>,
+        mut auth_ids: Vec<AuthId>,
     ) -> io::Result<()> {
         let length = i32::from_be_bytes(first);
         let length = usize::try_from(length)
@@ -245,15 +245,16 @@ impl Connection<'_> {
             return Err(invalid(problem));
         }
         let from: IpAddr = self.from.ip().to_canonical();
-        let mut authenticator = Authenticator::new(&self.port.config.security, self.from, &proved);
+        let mut authenticator =
+            Authenticator::new(&self.port.config.security, self.from, &auth_ids);
         if self.port.config.service.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
-            proved.push(AuthId::new("super", requests::SKIP_ACL));
+            auth_ids.push(AuthId::new("super", requests::SKIP_ACL));
         }
         let inputs = vec![ClientInput::Connect {
             request,
             from,
-            proved,
+            auth_ids,
         }];
         self.submit(InputBatch { inputs, size });
         match self.read_requests(&mut frames, &mut authenticator).await? {
@@ -333,7 +334,7 @@ impl Connection<'_> {
         batch.size += LENGTH_PREFIX_BYTES + message.len();
         let (xid, request) = jute::decode_request_in(self.port.config.service.dialect(), message)
             .map_err(|error| stop(format!("malformed request: {error}")))?;
-        let (proved, result) = match authenticator.admit(request) {
+        let (auth_ids, result) = match authenticator.admit(request) {
             Admission::Request(request) => {
                 batch.inputs.push(ClientInput::Request { xid, request });
                 return Ok(());
@@ -351,12 +352,12 @@ impl Connection<'_> {
                 }
                 (Vec::new(), Ok(Response::Empty))
             }
-            Admission::Authentication { proved, result } => (proved, result),
+            Admission::Authentication { auth_ids, result } => (auth_ids, result),
         };
         let is_rejected = result.is_err();
         let proof = ClientInput::Auth {
             xid,
-            proved,
+            auth_ids,
             result,
         };
         if is_rejected {

@@ -428,7 +428,7 @@ mod tests {
         for (user, password) in [("jürgen", "pässword"), ("山", "川")] {
             let step = respond(&response(&with("username", Some(user)), password)).unwrap();
             assert!(
-                matches!(step, TokenOutcome::Authenticated { user: proved, .. } if proved == user)
+                matches!(step, TokenOutcome::Authenticated { user: auth_ids, .. } if auth_ids == user)
             );
         }
     }

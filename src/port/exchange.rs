@@ -97,7 +97,7 @@ impl ClientPort {
             let (mut messages, mut size) = (Vec::with_capacity(inputs.len()), 0);
             while size < MAX_VIEW_BATCH_BYTES
                 && let Some(ClientInput::Request { xid, request }) = inputs.get(messages.len())
-                && let Some(message) = session_view.answer(*xid, request).map(Outgoing::of)
+                && let Some(message) = session_view.respond(*xid, request).map(Outgoing::of)
             {
                 size += message.size();
                 messages.push(message);
@@ -246,11 +246,11 @@ mod tests {
             password: vec![0; 16].into(),
             read_only: None,
         };
-        let (from, proved) = ([10, 0, 0, 1].into(), Vec::new());
+        let (from, auth_ids) = ([10, 0, 0, 1].into(), Vec::new());
         let connect = ClientInput::Connect {
             request,
             from,
-            proved,
+            auth_ids,
         };
         service.on_client(env, ID.into(), connect);
         for zxid in (1..).map(|counter| Zxid::new(Epoch(1), counter)) {

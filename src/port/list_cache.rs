@@ -41,7 +41,7 @@ impl ListCache {
             }
             return (message, bare);
         }
-        let reply = read.answer();
+        let reply = read.respond();
         let message = jute::encode_reply(&reply);
         let result = reply.result.and(bare.result);
         (message, Reply { result, ..bare })

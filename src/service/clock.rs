@@ -1,15 +1,17 @@
-//! Time in the service: what transactions are stamped with, and how long znodes have gone unchanged.
+//! Transaction timestamps, and the idle time of container and TTL znodes.
 //!
-//! Spec: `spec/5-service.md`, "Time". What it must never do: read a clock; take the stamps of two servers for
-//! those of one clock; or say that a znode has gone unchanged for longer than it has.
+//! The service reads no clock. The runtime supplies the time as an input.
 //!
-//! The time of day may be wrong on any server, may jump, and may be corrected. So it is written into
-//! transactions, for people to read, and nothing is decided by it. How long a container or a znode with a TTL has gone
-//! unchanged each server measures itself, by a clock that nobody sets, from the moment in which it applied
-//! the change; so whoever comes to lead knows it. What happened before a server started it knows by the stamps alone: of the
-//! difference of two stamps what is more than a day counts. Also where one leader has given both: its clock may have been corrected in between.
+//! The wall clock of any server can be wrong, jump or be corrected. Transactions therefore carry
+//! wall-clock timestamps only as information for people. Each server measures how long a container
+//! or TTL znode has been unchanged with its own monotonic clock, starting when it applies the
+//! change. Any server that becomes leader thus has a measurement that is never too long.
 //!
-//! Departs from ZooKeeper: D80 in `spec/deviations.toml`.
+//! For changes from before its start, a server has only timestamps. It counts only the part of
+//! their difference that exceeds one day. This applies even if one leader wrote both timestamps,
+//! because its clock may have been corrected in between.
+//!
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -17,31 +19,32 @@ use types::Zxid;
 use types::persistent::OrdMap;
 use znode::{Lifetime, Node, Tree, Txn, TxnBody};
 
-/// By how much a clock may be wrong before its stamps mislead those who go by them later.
+/// Maximum wall-clock error that is tolerated when two timestamps are compared.
 const TOLERANCE_MS: i64 = 24 * 60 * 60 * 1000;
 
-/// What the clocks of the runtime say.
+/// A reading of the runtime's clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Time {
-    /// The time of day, in milliseconds since the Unix epoch. It never goes back while a server runs.
+    /// Wall-clock time in milliseconds since the Unix epoch. It never decreases while a server
+    /// runs.
     pub stamp_ms: i64,
-    /// Milliseconds by a clock that nobody sets, from any beginning.
+    /// Monotonic time in milliseconds since an arbitrary origin.
     pub elapsed_ms: i64,
 }
 
-/// What a server knows of time.
+/// The current time on one server, and the time of the last change to each container and TTL znode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Clock {
     stamp_ms: i64,
-    /// The age of this clock. Only differences matter.
+    /// Monotonic time. Only differences are meaningful.
     now_ms: i64,
-    /// What [`Time::elapsed_ms`] was at last.
+    /// The most recent [`Time::elapsed_ms`].
     elapsed_ms: Option<i64>,
-    /// The last transaction that was on the disk when the server started.
+    /// The last transaction that was on disk when the server started.
     recovered: Zxid,
-    /// The last stamp that was there.
+    /// The last timestamp that was on disk when the server started.
     last_stamp: Option<i64>,
-    /// Since when each container and each znode with a TTL is as it is.
+    /// The last change of each container and TTL znode.
     unchanged: OrdMap<Arc<str>, Since>,
 }
 
@@ -52,17 +55,18 @@ struct Since {
 }
 
 impl Clock {
-    /// What transactions are stamped with now.
+    /// Returns the timestamp for new transactions, in milliseconds since the Unix epoch.
     pub fn stamp_ms(&self) -> i64 {
         self.stamp_ms
     }
 
-    /// A time that only the times of the same server are to be compared with.
+    /// Returns the monotonic time in milliseconds. Values from different servers are not
+    /// comparable.
     pub fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// Time has passed.
+    /// Advances the clock to a new reading.
     pub fn on_time(&mut self, time: Time) {
         self.stamp_ms = self.stamp_ms.max(time.stamp_ms);
         let before = self.elapsed_ms.unwrap_or(time.elapsed_ms);
@@ -70,15 +74,16 @@ impl Clock {
         self.elapsed_ms = Some(time.elapsed_ms.max(before));
     }
 
-    /// The server starts with this tree, and has transactions up to `recovered` on its disk, the last of them with a time at `last_stamp`.
+    /// Initializes the idle times at startup. `recovered` is the last transaction on disk, and
+    /// `last_stamp` is the last timestamp on disk.
     pub fn start(&mut self, tree: &Tree, recovered: Zxid, last_stamp: Option<i64>) {
         (self.recovered, self.last_stamp) = (recovered, last_stamp);
         for (path, node) in mortals(tree) {
-            self.note(path, &node, self.before_start(&node));
+            self.record_change(path, &node, self.before_start(&node));
         }
     }
 
-    /// The tree is replaced by another one.
+    /// Updates the idle times after a snapshot has replaced the tree.
     pub fn restore(&mut self, tree: &Tree) {
         let before = std::mem::take(&mut self.unchanged);
         for (path, node) in mortals(tree) {
@@ -86,26 +91,26 @@ impl Clock {
                 Some(since) if since.mzxid == node.mzxid => {
                     self.unchanged.insert(path.into(), *since);
                 }
-                Some(_) | None => self.note(path, &node, 0),
+                Some(_) | None => self.record_change(path, &node, 0),
             }
         }
     }
 
-    /// A transaction was applied, which led to this tree.
+    /// Updates the idle times after `txn` has been applied. `tree` includes the transaction.
     pub fn on_applied(&mut self, txn: &Txn, tree: &Tree) {
-        self.follow(&txn.body, tree);
+        self.track_changes(&txn.body, tree);
     }
 
-    /// For how long the znode at `path` has gone unchanged, in milliseconds: never more than it has.
+    /// Returns a lower bound on the milliseconds since the znode at `path` last changed.
     pub fn unchanged_ms(&self, path: &str, node: &Node<'_>) -> i64 {
         match self.unchanged.get(path) {
             Some(since) if since.mzxid == node.mzxid => self.now_ms - since.now_ms,
-            // It is about to be changed: the transaction is not committed yet.
+            // The znode has a change that is proposed but not yet committed.
             Some(_) | None => 0,
         }
     }
 
-    /// For how long a znode had gone unchanged when the server started, as far as that is certain.
+    /// Returns a lower bound on how long a znode had been unchanged when the server started.
     fn before_start(&self, node: &Node<'_>) -> i64 {
         let Some(last) = self.last_stamp.filter(|_| node.mzxid <= self.recovered) else {
             return 0;
@@ -114,23 +119,27 @@ impl Clock {
         stamped.saturating_sub(TOLERANCE_MS).max(0)
     }
 
-    fn follow(&mut self, body: &TxnBody, tree: &Tree) {
+    fn track_changes(&mut self, body: &TxnBody, tree: &Tree) {
         match body {
             TxnBody::Create { path, .. }
             | TxnBody::SetData { path, .. }
             | TxnBody::Delete { path } => {
-                let makes_mortal =
-                    matches!(body, TxnBody::Create { lifetime, .. } if is_end(*lifetime));
-                // Most trees have none, and then a write costs no look-up here.
-                if !makes_mortal && self.unchanged.is_empty() {
+                let creates_expiring = matches!(body, TxnBody::Create { lifetime, .. } if is_deleted_when_unused(*lifetime));
+                // Most trees have no container or TTL znodes. Skip the lookup for them.
+                if !creates_expiring && self.unchanged.is_empty() {
                     return;
                 }
-                match tree.node(path).filter(|node| is_end(node.lifetime())) {
-                    Some(node) => self.note(path, &node, self.before_start(&node)),
+                match tree
+                    .node(path)
+                    .filter(|node| is_deleted_when_unused(node.lifetime()))
+                {
+                    Some(node) => self.record_change(path, &node, self.before_start(&node)),
                     None => drop(self.unchanged.remove(&**path)),
                 }
             }
-            TxnBody::Multi(bodies) => bodies.iter().for_each(|body| self.follow(body, tree)),
+            TxnBody::Multi(bodies) => bodies
+                .iter()
+                .for_each(|body| self.track_changes(body, tree)),
             TxnBody::Reconfigure { .. }
             | TxnBody::Activate
             | TxnBody::SetAcl { .. }
@@ -142,7 +151,7 @@ impl Clock {
         }
     }
 
-    fn note(&mut self, path: &str, node: &Node<'_>, before_ms: i64) {
+    fn record_change(&mut self, path: &str, node: &Node<'_>, before_ms: i64) {
         let since = Since {
             mzxid: node.mzxid,
             now_ms: self.now_ms - before_ms,
@@ -156,7 +165,7 @@ fn mortals(tree: &Tree) -> impl Iterator<Item = (&str, Node<'_>)> {
         .filter_map(|path| Some((path, tree.node(path)?)))
 }
 
-/// Whether such a znode ends by itself.
-fn is_end(lifetime: Lifetime) -> bool {
+/// Returns whether the leader deletes a znode with this lifetime once it is unused.
+fn is_deleted_when_unused(lifetime: Lifetime) -> bool {
     matches!(lifetime, Lifetime::Container | Lifetime::Ttl(_))
 }

@@ -1,73 +1,79 @@
-//! Whether this server's tree is what the others have: the digests of the tree, compared.
+//! Detects diverged trees by comparing digests.
 //!
-//! Spec: `spec/5-service.md`, "Digests". What it must never do: let a tree be shown to clients that is known to differ from
-//! what most servers have, or blame a server for what it has applied before it started.
+//! The leader writes the digest of the resulting tree into each transaction. Every server compares
+//! it with its own digest after applying the transaction.
 //!
-//! The leader writes into each transaction the digest of the tree after it, and every server compares it with its own when it
-//! has applied the transaction. One that differs stops serving, and says so to the leader with each session
-//! tick. A leader from which most of the servers differ that it has brought up to date is the one that is wrong: it stops
-//! serving, and leaves leading to the others as long as it differs. A server serves again when its tree is as the next leader
-//! says, or when it leads itself.
+//! * A learner whose digest differs stops serving and reports the mismatch to the leader at each
+//!   session tick.
+//! * If most synchronized servers report a mismatch, the leader's tree is the wrong one. The leader
+//!   stops serving and declines leadership while its tree differs.
+//! * A server resumes serving when its digest matches that of a later leader, or when it becomes
+//!   leader in a later epoch.
 //!
-//! Departs from ZooKeeper: D81 in `spec/deviations.toml`.
+//! Transactions that were on disk at startup are not compared here. Recovery has checked them.
+//!
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D81 in `spec/deviations.toml`.
 
 use crate::reconfig::EnsembleStatus;
 use crate::replication::Replication;
-use crate::{Effect, Env, PeerMsg, Rank, Service};
+use crate::{Effect, Env, PeerMsg, Service, ServingRole};
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use znode::Txn;
 
-/// After how many transactions a digest is kept to be shown, and how many are: ZooKeeper's numbers, so that whoever compares servers finds the
-/// same transactions at all of them.
-const SHOWN_EVERY: u64 = 128;
-const SHOWN: usize = 1024;
+/// A digest is logged for every zxid that is a multiple of this. ZooKeeper uses the same interval,
+/// so operators can compare the logs of all servers.
+const LOG_INTERVAL_TXNS: u64 = 128;
+/// Maximum number of logged digests, as in ZooKeeper.
+const MAX_LOGGED_DIGESTS: usize = 1024;
 
-/// What a server knows of digests.
+/// The state of digest checking on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Digests {
-    /// The last transaction that was on the disk when the server started: these were judged then.
+    /// The last transaction that was on disk at startup. Recovery checked the digests up to here.
     pub(crate) recovered: Zxid,
-    /// How many comparisons have failed.
+    /// Number of failed comparisons.
     mismatches: u64,
-    /// Since when this server's tree differs, if it does.
+    /// The first mismatch, while this server's tree differs.
     differs: Option<Mismatch>,
-    /// Whether it was this server that was wrong, as a leader: then it must not lead.
+    /// Whether most servers disagreed with this server while it led. If so, it must not lead.
     outvoted: bool,
-    /// Who led then.
+    /// The leader to which the mismatch is reported.
     leader: Option<ServerId>,
-    /// Digests of the tree after some of the transactions, for whoever wants to compare servers.
-    shown: Vector<(Zxid, u64)>,
+    /// Recent digests, with which operators can compare servers.
+    logged: Vector<(Zxid, u64)>,
 }
 
-/// After a transaction a server's tree is not what others have.
+/// A difference between this server's tree and that of other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Mismatch {
+    /// The transaction after which the difference was detected.
     pub zxid: Zxid,
-    /// The digest of the server's tree.
+    /// The digest of this server's tree.
     pub own: u64,
-    /// The leader's; `None` if this is the leader, and most of the others differ from it.
+    /// The leader's digest, or `None` if this server is the leader and most others differ from it.
     pub leader_digest: Option<u64>,
 }
 
 impl Digests {
-    /// Keeps the digest after a transaction, if it is one of those that are shown.
-    pub(crate) fn keep(&mut self, zxid: Zxid, own: u64) {
-        if zxid.0.is_multiple_of(SHOWN_EVERY) {
-            self.shown.push_back((zxid, own));
-            if self.shown.len() > SHOWN {
-                self.shown.pop_front();
+    /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
+    pub(crate) fn log(&mut self, zxid: Zxid, own: u64) {
+        if zxid.0.is_multiple_of(LOG_INTERVAL_TXNS) {
+            self.logged.push_back((zxid, own));
+            if self.logged.len() > MAX_LOGGED_DIGESTS {
+                self.logged.pop_front();
             }
         }
     }
 
-    /// A transaction was applied, and the tree has this digest.
+    /// Compares `own`, the digest of the tree after `txn`, with the digest that the leader wrote.
     pub(crate) fn compare(&mut self, zxid: Zxid, txn: &Txn, own: u64) {
         let Some(digest) = txn.digest.filter(|_| zxid > self.recovered) else {
             return;
         };
-        // What it has said itself as a leader proves nothing; nor does what an earlier leader said.
+        // A match with a digest that this server wrote as leader proves nothing. The same holds for
+        // digests from earlier leaders.
         let is_earlier = |mismatch: Mismatch| mismatch.zxid.epoch() < zxid.epoch();
         if digest == own {
             let still =
@@ -86,38 +92,39 @@ impl Digests {
         }
     }
 
-    /// The tree was replaced by the leader's.
+    /// Resets the state after the leader's snapshot has replaced the tree.
     pub(crate) fn restore(&mut self) {
         self.differs = None;
         self.outvoted = false;
-        self.shown = Vector::new();
+        self.logged = Vector::new();
     }
 }
 
 impl Service {
-    /// Whether others are to lead: this server has led with a tree that is not what most have, and still has it; or it was asked to
-    /// make room.
+    /// Returns whether this server must decline leadership. That is the case during a leadership
+    /// transfer, and while it has a tree that most servers rejected when it led.
     pub fn must_not_lead(&self) -> bool {
-        self.digests.outvoted || self.is_aside()
+        self.digests.outvoted || self.is_declining()
     }
 
-    /// Since when this server's tree is not what most servers have, if it is not.
+    /// Returns the mismatch if this server's tree currently differs from that of other servers.
     pub fn mismatch(&self) -> Option<Mismatch> {
         self.digests.differs
     }
 
-    /// The digests of the tree after every 128th transaction since the start, or since another server's tree was taken over.
+    /// Returns the digests at every 128th zxid since startup or since the last installed snapshot.
     pub fn digests(&self) -> &Vector<(Zxid, u64)> {
-        &self.digests.shown
+        &self.digests.logged
     }
 
-    /// How many comparisons of digests have failed since the start.
+    /// Returns the number of failed digest comparisons since startup.
     pub fn mismatches(&self) -> u64 {
         self.digests.mismatches
     }
 
-    /// Says to the leader, again and again, that this server's tree differs.
-    pub(crate) fn tell_of_mismatch(&self, env: &mut Env) {
+    /// Reports a mismatch to the leader. This repeats at each session tick, because messages can be
+    /// lost.
+    pub(crate) fn report_mismatch(&self, env: &mut Env) {
         if let (Some(Mismatch { zxid, .. }), Some(leader)) =
             (self.digests.differs, self.digests.leader)
         {
@@ -126,22 +133,25 @@ impl Service {
         }
     }
 
-    /// Another server's tree differs from this leader's.
-    pub(crate) fn on_differs(&mut self, from: ServerId, zxid: Zxid) {
-        if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
-            leading.on_differs(from, zxid);
+    /// Handles a learner's report that its tree differs from the leader's.
+    pub(crate) fn on_digest_mismatch(&mut self, from: ServerId, zxid: Zxid) {
+        if let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
+        {
+            leading.on_digest_mismatch(from, zxid);
         }
     }
 
-    /// Under whom clients may be served: nobody, while this server's tree is not to be shown.
+    /// Returns the leader under which clients may be served, or `None` if there is no leader or
+    /// this server's tree has diverged.
     pub(crate) fn leader_to_serve(
         &mut self,
         me: ServerId,
-        below: &impl Replication,
+        replication: &impl Replication,
     ) -> Option<ServerId> {
-        let leader = below.leader()?;
-        if let Some(Rank::Leader(leading)) = self.period.as_ref().map(|period| &period.rank)
-            && leading.is_outvoted(|| below.ensemble())
+        let leader = replication.leader()?;
+        if let Some(ServingRole::Leader(leading)) = self.period.as_ref().map(|period| &period.role)
+            && leading.is_outvoted(|| replication.ensemble())
         {
             self.digests.mismatches += 1;
             self.digests.outvoted = true;
@@ -155,8 +165,8 @@ impl Service {
             return Some(leader);
         };
         self.digests.leader = (leader != me).then_some(leader);
-        // Whoever leads in a later epoch says what the tree is, until most others differ from it.
-        if leader == me && below.epoch() > mismatch.zxid.epoch() {
+        // The leader of a later epoch defines the correct tree, unless most servers differ from it.
+        if leader == me && replication.epoch() > mismatch.zxid.epoch() {
             self.digests.differs = None;
             return Some(leader);
         }
@@ -164,7 +174,7 @@ impl Service {
     }
 }
 
-/// Those that differ from a leader.
+/// The learners that have reported a mismatch to the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Differing(ServerSet);
 
@@ -173,7 +183,7 @@ impl Differing {
         self.0 = self.0.union(&ServerSet::of(server));
     }
 
-    /// Whether they are more than the half of those that are up to date.
+    /// Returns whether more than half of the synchronized servers have reported a mismatch.
     pub(crate) fn are_most(&self, ensemble: impl FnOnce() -> EnsembleStatus) -> bool {
         if self.0.is_empty() {
             return false;

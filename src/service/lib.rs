@@ -1,13 +1,30 @@
-//! The service: sessions, watches and requests over the replicated tree. Deterministic.
+//! ZooKeeper's sessions, requests and watches as a deterministic state machine on top of Zab.
 //!
-//! Spec: `spec/5-service.md`. [`Service`] knows nothing of Zab: it is told when it serves clients and
-//! what is committed, and says what to propose. [`replica`] joins the two. What it must never do: read
-//! a clock, iterate over anything without an order, or answer a write that is not committed.
+//! [`Service`] holds the data tree and the client connections of one server. It does not depend on
+//! how transactions are replicated. Its caller reports when it may serve clients and which
+//! transactions are committed, and collects its proposals. [`Replica`] combines the service with
+//! Zab into the actor that a server runs.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | [`sessions`] | connections, handshakes, session timeouts and passwords |
+//! | [`requests`] | reads, and the path of a write from the client to the commit |
+//! | [`watches`] | watches and the events that they fire |
+//! | `keeper` | ClickHouse Keeper's extensions |
+//! | [`leader`] | work that only the leader does |
+//! | [`replication`] | the interface to the replicated log |
+//!
+//! The service has no hidden inputs: no clock, I/O, randomness or hash map iteration. The model
+//! checker can therefore run the same code as the server. A client gets the response to a write
+//! only after the write is committed.
+//!
+//! Spec: `spec/5-service.md`.
 
-#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // No I/O, clock, thread or chance, in no corner of it.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)] // Keeps the crate deterministic.
 
 pub mod clock;
 pub mod digest;
+pub mod hooks;
 pub mod leader;
 pub mod message;
 pub mod quorum;
@@ -17,28 +34,27 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
-pub mod variant;
 pub mod watches;
 
 mod keeper;
 
 pub use crate::replica::input::Input;
 pub use crate::requests::long_read::LongRead;
-pub use message::{ClientInput, ClientOutput, Msg, PeerMsg};
+pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
 pub use replica::{Replica, ZooKeeper};
 pub use stats::Stats;
 
 use crate::clock::{Clock, Time};
 use crate::digest::Digests;
-use crate::leader::transfer::Aside;
-use crate::leader::{Leading, Receipt};
+use crate::hooks::{Condition, Hooks};
+use crate::leader::transfer::Declining;
+use crate::leader::{LeaderState, Receipt};
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Forward, Outbox, StreamId};
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
-use crate::variant::Variant;
 use crate::watches::Watches;
 use members::Members;
 use serde::{Deserialize, Serialize};
@@ -47,76 +63,86 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::{History, Snapshot};
+use zab::{History, Snapshot, mutant};
 use znode::acl::Schemes;
-use znode::{ErrorCode, Outcome, SessionId, Tree, Txn};
+use znode::{SessionId, Tree, Txn};
 
-/// How many sessions one Touch names: it fits in a datagram.
-const TOUCHES: usize = 128;
+/// Maximum number of sessions in one Touch message, chosen to fit in a datagram.
+const MAX_TOUCHED_SESSIONS: usize = 128;
 
-/// What a server knows of itself, and the durations and bounds of its service.
+/// The configuration of the service on one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
-    /// This server.
+    /// The id of this server.
     pub sid: ServerId,
-    /// Random, and new at each start: it tells this start from every other one. Session ids are made of it.
+    /// A random number that is generated at each start. It identifies this process and is part of
+    /// the session ids that it generates.
     pub incarnation: u64,
-    /// How often the time of the sessions is counted.
+    /// The interval at which session timeouts are checked.
     pub session_tick: Duration,
-    /// How long a write waits before it is sent to the leader again. The server's event loop knows better: it goes by how long answers take.
+    /// The delay before a forwarded write is retransmitted. The server's event loop overrides it
+    /// with a delay based on measured response times.
     pub retransmit: Duration,
+    /// The shortest session timeout that a client can get (`minSessionTimeout`).
     pub min_session_timeout_ms: i32,
+    /// The longest session timeout that a client can get (`maxSessionTimeout`).
     pub max_session_timeout_ms: i32,
-    /// Random, and new at each start: what the secret of an ensemble that has none is made of.
+    /// Random bytes that are generated at each start. If this server leads an ensemble that has no
+    /// secret yet, they become the secret.
     pub entropy: [u8; secret::SECRET_BYTES],
-    /// The schemes that access control lists may name beside those that every server knows.
+    /// The optional authentication schemes that ACLs may use, in addition to the built-in ones.
     pub schemes: Schemes,
-    /// Whether a server without a leader serves reads to those that ask for no more.
+    /// Whether a server without a leader serves clients that accept read-only mode.
     pub read_only_mode: bool,
-    /// After how many transactions a snapshot is handed to Zab.
+    /// The number of transactions between snapshots (`snapCount`).
     pub snap_count: u64,
     /// Whether znodes may have a TTL (`extendedTypesEnabled`).
     pub extended_types: bool,
-    /// How often the leader looks for containers and TTL znodes that nobody uses, in milliseconds
+    /// The interval at which the leader looks for unused container and TTL znodes
     /// (`znode.container.checkIntervalMs`).
     pub container_check_ms: i64,
-    /// How many of them it deletes in a minute (`znode.container.maxPerMinute`).
+    /// The maximum number of such znodes deleted per minute (`znode.container.maxPerMinute`).
     pub containers_per_minute: u32,
-    /// After how many milliseconds a container without a first child goes; 0 is never
+    /// The age at which a container that never had a child is deleted, or 0 to keep it
     /// (`znode.container.maxNeverUsedIntervalMs`).
     pub container_never_used_ms: i64,
-    /// Whether hard quotas are enforced, and soft ones warned of (`enforceQuota`).
+    /// Whether exceeding a hard quota fails, and exceeding a soft quota logs a warning
+    /// (`enforceQuota`).
     pub enforce_quota: bool,
-    /// Whether each read waits until a quorum has confirmed that nothing newer was acknowledged
+    /// Whether each read is preceded by a sync, so that it sees every acknowledged write
     /// (`readsThroughQuorum`).
     pub reads_through_quorum: bool,
-    /// Whether a new session is one of this server alone (`localSessionsEnabled`).
+    /// Whether new sessions are local to this server (`localSessionsEnabled`).
     pub local_sessions: bool,
-    /// Whether it becomes one of the ensemble when it makes an ephemeral (`localSessionsUpgradingEnabled`).
+    /// Whether a local session becomes global when it creates an ephemeral
+    /// (`localSessionsUpgradingEnabled`).
     pub local_sessions_upgrading: bool,
     /// Whether clients are served while this server leads (`leaderServes`).
     pub leader_serves: bool,
-    /// The members of the ensemble by the configuration; `None` if this server stands alone.
+    /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
-    /// Whether clients may replace them (`reconfigEnabled`).
+    /// Whether clients may change the membership (`reconfigEnabled`).
     pub reconfig: bool,
-    /// Whether an ensemble must have two voters, because one that has fewer is none (`standaloneEnabled`).
+    /// Whether a single voter means standalone mode. If so, a reconfiguration must keep at least
+    /// two voters (`standaloneEnabled`).
     pub standalone: bool,
-    /// Whether the leader writes digests of the tree, and the others compare them (`digest.enabled`).
+    /// Whether the leader writes digests of the tree, and the others compare them
+    /// (`digest.enabled`).
     pub digests: bool,
-    /// After how many bytes of transactions one is, even if they are fewer; 0 is no limit.
+    /// The size in bytes of the transactions that trigger a snapshot before `snap_count` is
+    /// reached, or 0 for no configured limit.
     pub snap_size: u64,
-    /// Whether clients may ask for what ClickHouse Keeper has beside ZooKeeper's requests (`keeper.operations`).
+    /// Whether ClickHouse Keeper's extra operations are enabled (`keeper.operations`).
     pub keeper_operations: bool,
-    /// The service as it should be, or what `check mutants` breaks in it. Never written down: what is,
-    /// is faithful.
+    /// The mutant that the model checker has injected. It is `None` in a server, and is not
+    /// serialized.
     #[serde(skip)]
-    pub variant: Variant,
+    pub hooks: Option<&'static dyn Hooks>,
 }
 
 impl Config {
-    /// ZooKeeper's defaults for a tickTime: session timeouts of 2 to 20 ticks, a snapshot every
-    /// 100,000 transactions or 4 GB.
+    /// Returns ZooKeeper's defaults for a tickTime: session timeouts of 2 to 20 ticks, and a
+    /// snapshot every 100,000 transactions or 4 GiB.
     pub fn new(sid: ServerId, incarnation: u64, tick_time: Duration) -> Self {
         let ticks = |count: u32| {
             let duration = tick_time.saturating_mul(count).as_millis();
@@ -148,93 +174,97 @@ impl Config {
             digests: true,
             snap_size: 4 << 30,
             keeper_operations: false,
-            variant: Variant::Unmodified,
+            hooks: None,
         }
     }
 }
 
-/// What the service wants done.
+/// An action that the service requests from its runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
+    /// Send to a client connection.
     ToClient(Id, ClientOutput),
+    /// Send to another server.
     ToPeer(ServerId, PeerMsg),
-    /// Words for the log of the process.
-    Warn(String),
+    /// Log a warning.
+    Warn(Warning),
     /// Call [`Service::on_retransmit_timeout`] after [`Config::retransmit`].
     SetRetransmitTimer,
 }
 
-/// The surroundings of a step of the service.
+/// The context of one step of the service: its configuration and the effects so far.
 pub struct Env<'a> {
+    /// The configuration of the service.
     pub config: &'a Config,
     /// The effects of the step, in order.
     pub out: Vec<Effect>,
 }
 
 impl<'a> Env<'a> {
-    /// A step without effects so far.
+    /// Creates the context for a new step.
     pub fn new(config: &'a Config) -> Self {
         let out = Vec::new();
         Self { config, out }
     }
 
-    fn tell_client(&mut self, connection: Id, output: ClientOutput) {
+    fn send_to_client(&mut self, connection: Id, output: ClientOutput) {
         self.out.push(Effect::ToClient(connection, output));
     }
 
-    fn tell_peer(&mut self, peer: ServerId, message: PeerMsg) {
+    fn send_to_peer(&mut self, peer: ServerId, message: PeerMsg) {
         self.out.push(Effect::ToPeer(peer, message));
     }
 }
 
-/// The service of one server.
+/// The state of the service on one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Service {
     tree: Tree,
     /// The last transaction that the tree includes.
     applied: Zxid,
-    /// How many periods of serving there were.
+    /// The number of serving periods since startup.
     periods: u64,
-    period: Option<Period>,
+    period: Option<ServingPeriod>,
     connections: OrdMap<Id, Connection>,
     /// The connection of each session that is open here.
     sessions: OrdMap<SessionId, Id>,
-    /// The sessions that are this server's alone.
+    /// The sessions that are local to this server.
     local: LocalSessions,
-    /// The connections that wait for their session, by the cxid of the transaction.
-    openings: OrdMap<i32, Id>,
+    /// The connections with a pending handshake, by the cxid of its transaction.
+    pending_connects: OrdMap<i32, Id>,
     watches: Watches,
-    /// How many sessions were asked for here since the start.
-    sessions_made: u64,
-    /// How many openings there were, round and round: see [`Self::next_ticket`].
-    tickets: i32,
+    /// The number of session ids generated since startup.
+    session_counter: u64,
+    /// A wrapping counter of handshakes, from which their cxids are derived.
+    handshakes: i32,
     clock: Clock,
     digests: Digests,
-    /// The sessions whose clients were heard of since the last session tick, and in the one before:
-    /// a Touch may be lost.
+    /// The sessions with client activity since the last session tick, and during the tick before
+    /// it. Each is reported twice, because a Touch message can be lost.
     touched: OrdSet<SessionId>,
     touched_before: OrdSet<SessionId>,
-    /// How many session ticks there was no leader, up to the bound of [`read_only`]; 0 without that mode.
+    /// The number of session ticks without a leader, up to the delay of read-only mode. It stays 0
+    /// if that mode is disabled.
     leaderless: u8,
-    /// Whether it leaves leading to others, because somebody has asked for it.
-    aside: Option<Aside>,
+    /// Set while this server declines leadership because of a leadership transfer.
+    declining: Option<Declining>,
 }
 
-/// A time in which a server serves clients, under one leader and without a break.
+/// An uninterrupted period in which a server serves clients under one leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Period {
+struct ServingPeriod {
     stream: StreamId,
-    rank: Rank,
+    role: ServingRole,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Rank {
+enum ServingRole {
     Learner { leader: ServerId, outbox: Outbox },
-    Leader(Box<Leading>),
+    Leader(Box<LeaderState>),
 }
 
 impl Service {
-    /// The service of a server that starts with a tree.
+    /// Creates a service with a tree that includes the transactions up to `applied`.
     pub fn new(tree: Tree, applied: Zxid) -> Self {
         Self {
             tree,
@@ -244,24 +274,24 @@ impl Service {
             connections: OrdMap::new(),
             sessions: OrdMap::new(),
             local: LocalSessions::default(),
-            openings: OrdMap::new(),
+            pending_connects: OrdMap::new(),
             watches: Watches::default(),
-            sessions_made: 0,
-            tickets: 0,
+            session_counter: 0,
+            handshakes: 0,
             clock: Clock::default(),
             digests: Digests::default(),
             touched: OrdSet::new(),
             touched_before: OrdSet::new(),
             leaderless: 0,
-            aside: None,
+            declining: None,
         }
     }
 
-    /// The service of a server that starts with a history: with the tree of its snapshot.
+    /// Creates a service from the snapshot of a recovered history.
     pub fn recover(history: &History<ZooKeeper>) -> Self {
         let Snapshot { zxid, state } = history.snapshot();
         let mut service = Self::new(state.clone(), *zxid);
-        // What nobody has asked for has no time.
+        // Transactions that no client requested can have the timestamp 0.
         let mut times = history.entries().iter().rev().map(|entry| entry.txn.time);
         let last_stamp = times.find(|time| *time > 0);
         service.clock.start(state, history.last_zxid(), last_stamp);
@@ -269,74 +299,77 @@ impl Service {
         service
     }
 
-    /// The tree after [`Self::applied`].
+    /// Returns the tree, which includes the transactions up to [`Self::applied`].
     pub fn tree(&self) -> &Tree {
         &self.tree
     }
 
-    /// The sessions that are this server's alone.
+    /// Returns the sessions that are local to this server.
     pub fn local_sessions(&self) -> &LocalSessions {
         &self.local
     }
 
-    /// The last transaction that the tree includes.
+    /// Returns the zxid of the last applied transaction.
     pub fn applied(&self) -> Zxid {
         self.applied
     }
 
-    /// The leader of the present period of serving; `None` while clients are not served.
+    /// Returns the leader of the current serving period, or `None` if the server is not serving.
+    /// `me` is this server's id.
     pub fn leader(&self, me: ServerId) -> Option<ServerId> {
-        self.period.as_ref().map(|period| match &period.rank {
-            Rank::Learner { leader, .. } => *leader,
-            Rank::Leader(_) => me,
+        self.period.as_ref().map(|period| match &period.role {
+            ServingRole::Learner { leader, .. } => *leader,
+            ServingRole::Leader(_) => me,
         })
     }
 
-    /// The stream in which this server's writes reach the leader; `None` while clients are not served.
+    /// Returns the stream that carries this server's writes to the leader, or `None` if the server
+    /// is not serving.
     pub fn stream(&self) -> Option<StreamId> {
         self.period.as_ref().map(|period| period.stream)
     }
 
-    /// The writes that are on their way to the leader, if this server follows one: see [`Outbox::under_way`].
+    /// On a learner, returns its stream and the half-open range of sequence numbers that it has
+    /// forwarded without an acknowledgement.
     pub fn forwarded_in_flight(&self) -> Option<(StreamId, u64, u64)> {
-        match &self.period.as_ref()?.rank {
-            Rank::Learner { outbox, .. } => {
-                let (first, end) = outbox.under_way();
+        match &self.period.as_ref()?.role {
+            ServingRole::Learner { outbox, .. } => {
+                let (first, end) = outbox.in_flight();
                 Some((outbox.stream(), first, end))
             }
-            Rank::Leader(_) => None,
+            ServingRole::Leader(_) => None,
         }
     }
 
-    /// The last transaction that was proposed, if this is the leader's service.
+    /// On the leader, returns the zxid of the last proposed transaction.
     pub fn proposed(&self) -> Option<Zxid> {
-        match &self.period.as_ref()?.rank {
-            Rank::Leader(leading) => Some(leading.proposed()),
-            Rank::Learner { .. } => None,
+        match &self.period.as_ref()?.role {
+            ServingRole::Leader(leading) => Some(leading.proposed()),
+            ServingRole::Learner { .. } => None,
         }
     }
 
-    /// Whether clients are sent to other servers: there is nobody to serve them under, or this server
-    /// leads and is told to do no more than that.
-    fn sends_clients_away(&self, config: &Config) -> bool {
+    /// Returns whether new clients are rejected, because the server is not serving or because it
+    /// leads and `leaderServes` is off.
+    fn rejects_clients(&self, config: &Config) -> bool {
         match &self.period {
             None => true,
-            Some(period) => !config.leader_serves && matches!(period.rank, Rank::Leader(_)),
+            Some(period) => !config.leader_serves && matches!(period.role, ServingRole::Leader(_)),
         }
     }
 
-    /// From now on clients are served under `leader`. `epoch` is the current epoch.
+    /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
     pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
         self.end(env);
-        self.end_aside_before(epoch);
+        self.stop_declining_before(epoch);
         let stream = self.next_stream(env.config);
         let outbox = Outbox::new(stream, epoch);
-        let rank = Rank::Learner { leader, outbox };
-        self.period = Some(Period { stream, rank });
+        let role = ServingRole::Learner { leader, outbox };
+        self.period = Some(ServingPeriod { stream, role });
     }
 
-    /// From now on clients are served, and this server leads. `epoch` is the current epoch, and
-    /// `in_flight` what the history holds after [`Self::applied`].
+    /// Starts a serving period as the leader. `epoch` is the current epoch, and `in_flight` holds
+    /// the history after [`Self::applied`].
     pub fn begin_leading<'a>(
         &mut self,
         env: &mut Env,
@@ -344,63 +377,58 @@ impl Service {
         in_flight: impl Iterator<Item = (Zxid, &'a Txn)>,
     ) {
         self.end(env);
-        self.end_aside_before(epoch);
+        self.stop_declining_before(epoch);
         let mut tree = self.tree.clone();
         let mut proposed = self.applied;
         for (zxid, txn) in in_flight {
-            // The clients of these have gone: nobody is answered.
+            // The connections that sent these writes are closed, so the outcome is not needed.
             let _ = tree.apply(zxid, txn);
             proposed = zxid;
         }
-        let mut leading = Leading::new(epoch, tree, proposed, &self.clock);
+        let mut leading = LeaderState::new(epoch, tree, proposed, &self.clock);
         if env.config.members.is_some() {
-            leading.show_members();
+            leading.publish_members();
         }
-        leading.end_owners_without_session();
+        leading.delete_orphaned_ephemerals();
         for (&session, &timeout_ms) in self.tree.sessions() {
-            if env.config.variant == Variant::OldSessionsUntracked {
-                break;
-            }
-            leading.watch_over(env.config, session, timeout_ms);
+            leading.track_session(env.config, session, timeout_ms);
         }
+        mutant!(env.config.hooks, leader_started(&mut leading));
         let stream = self.next_stream(env.config);
-        let rank = Rank::Leader(Box::new(leading));
-        self.period = Some(Period { stream, rank });
+        let role = ServingRole::Leader(Box::new(leading));
+        self.period = Some(ServingPeriod { stream, role });
     }
 
-    /// Clients are not served any more: every connection is closed. The sessions live on, but for local ones.
+    /// Ends the serving period and closes every client connection. Global sessions stay open, but
+    /// local sessions end.
     pub fn end(&mut self, env: &mut Env) {
-        if env.config.variant == Variant::InDoubtWriteFails {
-            for id in self.connections.keys().copied().collect::<Vec<_>>() {
-                self.dismiss(env, id, ErrorCode::SessionMoved);
-            }
-        }
+        // Pending writes get no response, because they may or may not be committed later.
+        mutant!(env.config.hooks, period_ending(self, env));
         self.period = None;
         self.leaderless = 0;
         for &connection in self.connections.keys() {
-            env.tell_client(connection, ClientOutput::Close);
+            env.send_to_client(connection, ClientOutput::Close);
         }
         self.connections.clear();
         self.sessions.clear();
         self.local = LocalSessions::default();
-        self.openings.clear();
+        self.pending_connects.clear();
         self.touched.clear();
         self.touched_before.clear();
         self.watches = Watches::default();
     }
 
-    /// The tree is replaced by a later one.
+    /// Replaces the tree with a later snapshot and ends the serving period.
     pub fn restore(&mut self, env: &mut Env, tree: Tree, applied: Zxid) {
-        // Nobody can say any more who is to be told of what happened in between.
-        if env.config.variant != Variant::RestoreKeepsConnections {
-            self.end(env);
-        }
+        mutant!(env.config.hooks, applied = restored_zxid(self.applied));
         self.tree = tree;
+        self.applied = applied;
         self.clock.restore(&self.tree);
         self.digests.restore();
-        if env.config.variant != Variant::RestoreKeepsZxid {
-            self.applied = applied;
-        }
+        mutant!(env.config.hooks, return restored());
+        // The watch events for the skipped transactions cannot be computed. Clients must reconnect, so
+        // that setWatches finds the changes that they missed.
+        self.end(env);
     }
 
     fn next_stream(&mut self, config: &Config) -> StreamId {
@@ -411,43 +439,48 @@ impl Service {
         }
     }
 
-    /// The next transaction to propose, if this is the leader's service and a write waits. It gets
-    /// `zxid`, and must be proposed.
+    /// On the leader, returns the next transaction if a write is ready. The caller must propose it
+    /// with `zxid`.
     pub fn next_proposal(
         &mut self,
         env: &mut Env,
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
     ) -> Option<Txn> {
-        let Rank::Leader(leading) = &mut self.period.as_mut()?.rank else {
+        let ServingRole::Leader(leading) = &mut self.period.as_mut()?.role else {
             return None;
         };
-        if env.config.variant == Variant::ValidateAgainstCommitted {
-            leading.judge_by(&self.tree);
-        }
+        mutant!(
+            env.config.hooks,
+            before_prepare(&mut leading.tree, &self.tree)
+        );
         leading.on_committed(self.applied);
         let (txn, warnings) =
             leading.next_proposal(env.config, zxid, ensemble, &self.tree, &self.clock)?;
         env.out.extend(warnings.into_iter().map(Effect::Warn));
-        self.announce_resignation(env, zxid);
+        self.announce_transfer(env, zxid);
         Some(txn)
     }
 
-    /// Everything up to this is on the disk of this server.
+    /// Records that all transactions up to `saved` are durable on this server.
     pub fn on_saved(&mut self, saved: Zxid) {
-        if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
+        if let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
+        {
             leading.on_saved(saved);
         }
     }
 
-    /// Zab has added a transaction of its own to what this leader's service has proposed.
-    pub fn take_in(&mut self, zxid: Zxid, txn: &Txn) {
-        if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
-            leading.take_in(zxid, txn);
+    /// On the leader, records a transaction that Zab proposed by itself.
+    pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
+        if let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
+        {
+            leading.record_proposal(zxid, txn);
         }
     }
 
-    /// Hands a write to the leader.
+    /// Queues a write on the leader, or forwards it to the leader.
     fn submit(&mut self, env: &mut Env, id: Id, cxid: i32, write: Write) {
         let (Some(period), Some(connection)) = (&mut self.period, self.connections.get(&id)) else {
             return; // The connection has been closed.
@@ -460,127 +493,139 @@ impl Service {
             auth: connection.auth.clone(),
             write,
         });
-        match &mut period.rank {
-            Rank::Leader(leading) => {
+        match &mut period.role {
+            ServingRole::Leader(leading) => {
                 leading.submit(env.config.sid, env.config.incarnation, submission);
             }
-            Rank::Learner { leader, outbox } => {
-                if outbox.is_empty() && env.config.variant != Variant::NoForwardRetransmit {
+            ServingRole::Learner { leader, outbox } => {
+                let is_first = outbox.is_empty();
+                mutant!(
+                    env.config.hooks,
+                    is_first = condition(Condition::OutboxIsEmpty)
+                );
+                if is_first {
                     env.out.push(Effect::SetRetransmitTimer);
                 }
                 if let Some(message) = outbox.push(submission) {
-                    env.tell_peer(*leader, PeerMsg::Forward(message));
+                    env.send_to_peer(*leader, PeerMsg::Forward(message));
                 }
-                if env.config.variant == Variant::ReplyWhenForwarded {
-                    self.answer_first(env, id, self.applied, cxid, Ok(Outcome::Deleted));
-                }
+                mutant!(env.config.hooks, write_forwarded(self, env, id, cxid));
             }
         }
     }
 
-    /// Takes what the service of another server says; what its Zab says is not for here.
+    /// Handles a message from the service on another server. Zab's messages are ignored.
     pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
         match message {
             PeerMsg::Forward(message) => self.on_forward(env, from, message),
             PeerMsg::Accepted { stream, through } => self.on_accepted(env, from, stream, through),
-            PeerMsg::StreamRejected { stream } => self.on_refused(env, from, stream),
+            PeerMsg::StreamRejected { stream } => self.on_stream_rejected(env, from, stream),
             PeerMsg::Touch {
                 sessions,
                 ticks_ago,
             } => self.on_touch(sessions, ticks_ago),
-            PeerMsg::DigestMismatch { zxid } => self.on_differs(from, zxid),
-            PeerMsg::DeclineLeadership { epoch } => self.on_stand_aside(from, epoch),
+            PeerMsg::DigestMismatch { zxid } => self.on_digest_mismatch(from, zxid),
+            PeerMsg::DeclineLeadership { epoch } => self.on_decline_leadership(from, epoch),
             PeerMsg::Zab(_) => {}
         }
     }
 
-    /// Writes of another server's clients.
+    /// Handles writes that another server has forwarded.
     fn on_forward(&mut self, env: &mut Env, from: ServerId, message: Forward) {
-        let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank)
+        let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
         else {
-            return; // The sender will hear from Zab who leads.
+            return; // The sender will learn about the current leader through Zab.
         };
         let stream = message.stream;
-        let answer = match leading.on_forward(env.config, from, message) {
+        let response = match leading.on_forward(env.config, from, message) {
             Receipt::Accepted { through } => PeerMsg::Accepted { stream, through },
-            Receipt::Refused => PeerMsg::StreamRejected { stream },
+            Receipt::Rejected => PeerMsg::StreamRejected { stream },
         };
-        env.tell_peer(from, answer);
+        env.send_to_peer(from, response);
     }
 
-    /// The leader has given every write of the stream up to `through` its place.
+    /// Handles the leader's acknowledgement of the stream's writes up to `through`.
     fn on_accepted(&mut self, env: &mut Env, from: ServerId, stream: StreamId, through: u64) {
-        if let Some(Rank::Learner { leader, outbox }) =
-            self.period.as_mut().map(|period| &mut period.rank)
+        if let Some(ServingRole::Learner { leader, outbox }) =
+            self.period.as_mut().map(|period| &mut period.role)
             && (*leader, outbox.stream()) == (from, stream)
             && let Some(message) = outbox.on_accepted(through)
         {
-            env.tell_peer(from, PeerMsg::Forward(message));
+            env.send_to_peer(from, PeerMsg::Forward(message));
         }
     }
 
-    /// The leader has lost what it knew of this stream, or has taken what an earlier start had sent for a later one. Which
-    /// writes have a place nobody can say now: the period ends, and the clients come back.
-    fn on_refused(&mut self, env: &mut Env, from: ServerId, stream: StreamId) {
-        if let Some(Rank::Learner { leader, outbox }) =
-            self.period.as_ref().map(|period| &period.rank)
+    /// Handles the leader's rejection of a stream. Either the leader has lost its state for the
+    /// stream, or it mistook a stream from an earlier incarnation for a newer one. The outcome of
+    /// the forwarded writes is unknown, so the serving period ends and the clients reconnect.
+    fn on_stream_rejected(&mut self, env: &mut Env, from: ServerId, stream: StreamId) {
+        if let Some(ServingRole::Learner { leader, outbox }) =
+            self.period.as_ref().map(|period| &period.role)
             && (*leader, outbox.stream()) == (from, stream)
         {
             self.end(env);
         }
     }
 
-    /// The clients of these sessions were heard of at another server.
+    /// On the leader, records that these sessions were active on another server `ticks_ago` session
+    /// ticks ago.
     pub fn on_touch(&mut self, sessions: Vec<SessionId>, ticks_ago: u32) {
-        if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
+        if let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
+        {
             for session in sessions {
                 leading.expiry.touch(session, ticks_ago);
             }
         }
     }
 
-    /// Some writes may have been lost on their way.
+    /// Retransmits forwarded writes that the leader has not acknowledged.
     pub fn on_retransmit_timeout(&mut self, env: &mut Env) {
-        if let Some(Rank::Learner { leader, outbox }) =
-            self.period.as_ref().map(|period| &period.rank)
+        if let Some(ServingRole::Learner { leader, outbox }) =
+            self.period.as_ref().map(|period| &period.role)
             && let Some(message) = outbox.retransmission()
         {
-            env.tell_peer(*leader, PeerMsg::Forward(message));
+            env.send_to_peer(*leader, PeerMsg::Forward(message));
             env.out.push(Effect::SetRetransmitTimer);
         }
     }
 
-    /// The runtime has looked at its clocks.
+    /// Records a new reading of the runtime's clocks.
     pub fn on_clock(&mut self, time: Time) {
         self.clock.on_time(time);
     }
 
-    /// The leader looks for containers and TTL znodes that nobody uses.
+    /// On the leader, queues the deletion of unused container and TTL znodes.
     pub fn sweep(&mut self, config: &Config) {
-        if let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank) {
+        if let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
+        {
             leading.sweep(config, &self.clock, &self.tree);
         }
     }
 
-    /// A session tick has passed: the leader counts it, the others tell the leader which clients they
-    /// have heard of.
+    /// Handles a session tick. The leader expires sessions, and a learner reports its active
+    /// sessions to the leader.
     pub fn on_session_timeout(&mut self, env: &mut Env) {
         self.on_local_tick(env);
-        self.on_tick_aside();
-        self.tell_of_mismatch(env);
+        self.on_transfer_tick();
+        self.report_mismatch(env);
         let touched = std::mem::take(&mut self.touched);
         let before = std::mem::replace(&mut self.touched_before, touched.clone());
-        match self.period.as_mut().map(|period| &mut period.rank) {
-            Some(Rank::Leader(leading)) => leading.on_tick(env.config, &self.clock, &self.tree),
-            Some(Rank::Learner { leader, .. }) => {
+        match self.period.as_mut().map(|period| &mut period.role) {
+            Some(ServingRole::Leader(leading)) => {
+                leading.on_tick(env.config, &self.clock, &self.tree)
+            }
+            Some(ServingRole::Learner { leader, .. }) => {
                 let again = before
                     .into_iter()
                     .filter(|session| !touched.contains(session));
                 let again: Vec<SessionId> = again.collect();
                 for (ticks_ago, sessions) in [(0, touched.into_iter().collect()), (1, again)] {
-                    for sessions in sessions.chunks(TOUCHES) {
+                    for sessions in sessions.chunks(MAX_TOUCHED_SESSIONS) {
                         let sessions = sessions.to_vec();
-                        env.tell_peer(
+                        env.send_to_peer(
                             *leader,
                             PeerMsg::Touch {
                                 sessions,

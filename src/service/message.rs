@@ -1,7 +1,8 @@
-//! What reaches the replica actor and what leaves it.
+//! The messages that the replica actor receives and sends.
 //!
-//! Spec: the message table of `spec/5-service.md`. Only [`PeerMsg`] crosses the network between
-//! servers, which may lose, duplicate, delay and reorder it.
+//! Only [`PeerMsg`] travels between servers. The network may lose, duplicate, delay and reorder it.
+//!
+//! Spec: `spec/5-service.md`.
 
 use crate::clock::Time;
 use crate::replica::ZooKeeper;
@@ -16,47 +17,86 @@ use types::{Epoch, Zxid};
 use zab::StepOutcome;
 use znode::{AuthId, ErrorCode, SessionId};
 
-/// A message of the replica actor. Only [`Msg::Peer`] ever crosses the network between servers.
+/// A message to or from the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Msg {
-    /// From another server, or to one.
+    /// To or from another server.
     Peer(PeerMsg),
-    /// From the runtime: that many of the oldest saves that were pending are durable now.
+    /// From the runtime: the given number of pending saves, oldest first, have become durable.
     Saved(usize),
-    /// From the runtime, before whatever may depend on it: what its clocks say.
+    /// From the runtime: a reading of its clocks. It precedes any input that depends on the time.
     Clock(Time),
-    /// From the runtime: the servers that hear this one and that it hears.
+    /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
-    /// To the runtime: words for the log of the process.
-    Warning(String),
-    /// To the runtime, for the log of the process: Zab has ignored the input, or given up its role.
+    /// To the runtime: a warning to log.
+    Warning(Warning),
+    /// To the runtime, for logging: Zab ignored the input or returned to leader election.
     Reaction(StepOutcome),
     /// To a client connection. The recipient's actor id is the connection's.
     ToClient(ClientOutput),
 }
 
+/// A warning for the server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Warning {
+    /// A fixed phrase that names the kind of problem.
+    pub message: &'static str,
+    /// The details of this occurrence.
+    pub detail: String,
+}
+
+impl Warning {
+    pub(crate) fn new(message: &'static str, detail: impl Display) -> Self {
+        let detail = detail.to_string();
+        Self { message, detail }
+    }
+}
+
+impl Display for Warning {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.message, self.detail)
+    }
+}
+
 /// A message between two servers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PeerMsg {
-    /// The replication protocol's own.
+    /// A message of the replication protocol.
     Zab(zab::Message<ZooKeeper>),
-    /// To the leader: writes of the sender's clients.
+    /// To the leader: writes from the sender's clients.
     Forward(Forward),
-    /// From the leader: every write of the stream up to this number has its place.
-    Accepted { stream: StreamId, through: u64 },
-    /// From the leader: it leads anew since the stream began, or another one has taken its place.
-    StreamRejected { stream: StreamId },
-    /// To the leader: since this transaction the sender's tree has another digest than the leader's.
-    DigestMismatch { zxid: Zxid },
-    /// To the leader: the clients of these sessions were heard of, so many session ticks ago.
+    /// From the leader: a cumulative acknowledgement of forwarded writes.
+    Accepted {
+        /// The stream that is acknowledged.
+        stream: StreamId,
+        /// The sequence number of the last write that the leader has queued.
+        through: u64,
+    },
+    /// From the leader: the stream began before this leadership, or a newer stream replaced it.
+    StreamRejected {
+        /// The stream that is rejected.
+        stream: StreamId,
+    },
+    /// To the leader: the digest of the sender's tree differs from the leader's.
+    DigestMismatch {
+        /// The first transaction after which the digests differed.
+        zxid: Zxid,
+    },
+    /// To the leader: sessions with recent client activity, whose timeouts must restart.
     Touch {
+        /// The active sessions.
         sessions: Vec<SessionId>,
+        /// The number of session ticks since the activity.
         ticks_ago: u32,
     },
-    /// From the leader of this epoch: it gives up in a moment, and somebody else than the recipient is to lead.
-    DeclineLeadership { epoch: Epoch },
+    /// From the leader: it is about to transfer leadership, and the recipient must not be a
+    /// candidate.
+    DeclineLeadership {
+        /// The epoch of the leader that steps down.
+        epoch: Epoch,
+    },
 }
 
 impl Display for PeerMsg {
@@ -78,46 +118,59 @@ impl Display for PeerMsg {
     }
 }
 
-/// What a client connection brings.
+/// An input from a client connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ClientInput {
-    /// The first message of a connection.
+    /// The handshake, which is the first message of a connection.
     Connect {
+        /// The client's handshake message.
         request: ConnectRequest,
+        /// The client's IP address.
         from: IpAddr,
-        /// Who the client is by its certificate.
-        proved: Vec<AuthId>,
+        /// The identities from the client's TLS certificate.
+        auth_ids: Vec<AuthId>,
     },
+    /// A request other than authentication.
     Request {
+        /// The id that the client gave the request.
         xid: i32,
+        /// The decoded request.
         request: Request,
     },
-    /// The client has said who it is, by auth or by SASL, or it asks for something and has not said
-    /// what it must. The runtime has checked it: secrets and their like do not come here. After an error the connection is
-    /// closed.
+    /// The result of an auth or SASL request, or the rejection of a request from a client that has
+    /// not authenticated as required.
+    ///
+    /// The runtime verifies credentials, so they never reach the actor. After an error, the service
+    /// closes the connection.
     Auth {
+        /// The id that the client gave the request.
         xid: i32,
-        /// What the client has proved to be with this.
-        proved: Vec<AuthId>,
-        /// What it is answered.
+        /// The identities that this request has established.
+        auth_ids: Vec<AuthId>,
+        /// The response to send to the client.
         result: Result<Response, ErrorCode>,
     },
-    /// The connection is gone. Its session lives on until it expires.
+    /// The connection was closed. Its session stays open until it expires.
     Disconnected,
 }
 
-/// What a client connection is told.
+/// An output to a client connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum ClientOutput {
+    /// The response to the handshake.
     Connected(ConnectResponse),
+    /// The response to a request.
     Reply {
+        /// The session that sent the request.
         session: SessionId,
+        /// The response with its header.
         reply: Reply,
     },
-    /// The reply to this, which takes long to make. What is told after it waits for it.
+    /// A response that the runtime must build. Later outputs on the connection wait for it.
     LongRead(Box<LongRead>),
+    /// A watch event.
     Event(WatchEvent),
-    /// Close the connection after what was sent before.
+    /// Close the connection after all earlier outputs are sent.
     Close,
 }
 
@@ -126,20 +179,24 @@ mod tests {
     use super::*;
     use znode::TxnBody;
 
-    /// Reads an empty multi after a million that it is in.
+    /// Decodes an empty multi that is nested in a million other multis.
     fn read_nested<T: Serialize + for<'de> Deserialize<'de>>(empty: &T) -> postcard::Result<T> {
         let empty = postcard::to_stdvec(empty)?;
-        assert_eq!(empty.len(), 2, "its number, and that of its operations");
+        assert_eq!(
+            empty.len(),
+            2,
+            "one byte for the variant and one for the length"
+        );
         let of_one = [empty[0], 1].repeat(1_000_000);
         postcard::from_bytes(&[of_one, empty].concat())
     }
 
     #[test]
-    fn multis_in_multis_are_an_error_and_no_end_of_the_stack() {
+    fn nested_multis_are_rejected_without_stack_overflow() {
         assert!(read_nested(&TxnBody::Multi(Vec::new())).is_err());
         assert!(read_nested(&Request::Multi(Vec::new())).is_err());
         assert!(read_nested(&Request::MultiRead(Vec::new())).is_err());
-        // And one alone is read after that.
+        // The failures above do not affect the decoding of a valid multi.
         let one = TxnBody::Multi(vec![TxnBody::Activate]);
         let bytes = postcard::to_stdvec(&one).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok(one));

@@ -1,6 +1,6 @@
-//! What a server knows of the quorum: figures behind the four-letter word `quor`.
+//! One server's view of the quorum, which the four-letter command `quor` reports.
 //!
-//! Spec: `spec/6-server.md`, "Four-letter words". What it must never do: format, which is the driver's.
+//! Spec: `spec/6-server.md`.
 
 use crate::Replica;
 use crate::digest::Mismatch;
@@ -10,52 +10,67 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskState, Divergence, Role};
 
-/// What one server knows at one moment of who decides, and how far each has come.
+/// One server's current view of the membership and of replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
+    /// The id of this server.
     pub sid: ServerId,
+    /// The role of this server.
     pub role: ServerRole,
-    /// The latest epoch that was promised, and the one whose leader's history this server has taken over.
+    /// The latest epoch that this server has accepted from a prospective leader.
     pub accepted_epoch: Epoch,
+    /// The epoch of the last leader whose history this server has adopted.
     pub current_epoch: Epoch,
-    /// The end of the history, what of it is durable, and what is known to be committed.
+    /// The last transaction in the history.
     pub last: Zxid,
+    /// The last transaction that is durable on this server.
     pub durable: Zxid,
+    /// The last transaction that this server knows to be committed.
     pub committed: Zxid,
-    /// Servers that are kept out because they have another history.
+    /// The servers that are rejected because their history has diverged.
     pub diverged: BTreeMap<ServerId, Divergence>,
-    /// Whether this server's disk remembers everything: otherwise it counts in no quorum yet.
+    /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
     pub disk_state: DiskState,
-    /// What is applied, and the digest of the tree after that.
+    /// The last transaction that is applied to the tree.
     pub applied: Zxid,
+    /// The digest of the tree.
     pub digest: u64,
-    /// Since when that is not what others have.
+    /// The mismatch, if the tree differs from that of other servers.
     pub mismatch: Option<Mismatch>,
-    /// Who votes, and who is to vote instead.
+    /// The active membership.
     pub membership: Membership,
+    /// The proposed membership, during a reconfiguration.
     pub next_membership: Option<Membership>,
 }
 
-/// A server's part in the ensemble.
+/// A server's role in the ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerRole {
-    /// It votes for a candidate, and knows of others that do, itself among them.
+    /// The server takes part in leader election.
     Looking {
+        /// The server that it votes for.
         candidate: ServerId,
+        /// The servers known to vote for that candidate, including this one.
         supporters: ServerSet,
     },
-    /// It follows, and is up to date with an established leader or not yet.
-    Following { leader: ServerId, serving: bool },
-    /// It leads, and a quorum has what it began with or not yet.
+    /// The server is a follower or an observer.
+    Following {
+        /// The server that it follows.
+        leader: ServerId,
+        /// Whether it has caught up with an established leader.
+        serving: bool,
+    },
+    /// The server is a leader or a prospective leader.
     Leading {
+        /// Whether a quorum has acknowledged its initial history.
         established: bool,
-        /// Those that follow it and are heard of, with what each has acknowledged in this epoch.
+        /// The learners in contact with it, each with its last acknowledged zxid in this epoch.
         active: BTreeMap<ServerId, Option<Zxid>>,
     },
 }
 
 impl QuorumStatus {
-    /// Whether a quorum works together, as far as this server knows.
+    /// Returns whether this server belongs to a working quorum, as far as it knows.
     pub fn has_quorum(&self) -> bool {
         match self.role {
             ServerRole::Looking { .. } => false,
@@ -66,7 +81,7 @@ impl QuorumStatus {
 }
 
 impl Replica {
-    /// What a server knows of the quorum.
+    /// Returns this server's view of the quorum.
     pub fn quorum(&self, state: &State) -> QuorumStatus {
         let zab = state.zab();
         let voter_config = self.zab().voter_config(zab);

@@ -1,13 +1,13 @@
-//! Other members for the ensemble: how a request for them is judged, and what a history says of them.
+//! Validates reconfiguration requests, and reads the membership from a tree or a history.
 //!
-//! Spec: `spec/9-reconfiguration.md`, "The request"; the checks and their order are ZooKeeper's. What it must
-//! never do: let a list through by which it cannot be said what a quorum is, or for which there is no quorum
-//! that is up to date.
+//! The checks and their order follow ZooKeeper. A new membership is accepted only if it defines its
+//! quorums and one of them is already synchronized with the leader.
 //!
-//! Departs from ZooKeeper: D45 and D64 in `spec/deviations.toml`.
+//! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
+//! `spec/deviations.toml`.
 
 use crate::replica::ZooKeeper;
-use crate::requests::prepare::{self, Asker};
+use crate::requests::prepare::{self, Requester};
 use jute::Reconfiguration;
 use members::{Members, MembersError, PeerAddress};
 use std::collections::BTreeMap;
@@ -16,31 +16,31 @@ use types::{ServerId, Zxid};
 use zab::{Change, History};
 use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 
-/// What the leader's Zab knows of the ensemble.
+/// The status of the ensemble according to the leader's replication layer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EnsembleStatus {
-    /// Whether members are being replaced.
+    /// Whether a reconfiguration is in progress.
     pub is_changing: bool,
-    /// The leader and the servers that it has brought up to date.
+    /// The leader and the servers that are synchronized with it.
     pub synchronized: ServerSet,
 }
 
-/// Why members are not replaced.
+/// The reason why a reconfiguration was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub(crate) struct Rejection {
     pub code: ErrorCode,
-    /// What is wrong with the request, for the log, if the code does not say it all.
+    /// Details for the log, if the error code is not specific enough.
     pub problem: Option<MembersError>,
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for Rejection {
     fn from(code: ErrorCode) -> Self {
         let problem = None;
         Self { code, problem }
     }
 }
 
-impl From<MembersError> for Refusal {
+impl From<MembersError> for Rejection {
     fn from(problem: MembersError) -> Self {
         Self {
             code: ErrorCode::BadArguments,
@@ -49,59 +49,63 @@ impl From<MembersError> for Refusal {
     }
 }
 
-/// The transaction, at `zxid`, that proposes the members that are asked for. `tree` is what all earlier proposals
-/// will have made.
-pub fn prepare(
+/// Validates a reconfiguration and returns the transaction that proposes it at `zxid`. `tree`
+/// includes all earlier proposals.
+pub(crate) fn prepare(
     tree: &Tree,
     zxid: Zxid,
-    asker: Asker,
+    requester: Requester,
     ensemble: EnsembleStatus,
-    asked: &Reconfiguration,
-) -> Result<TxnBody, Refusal> {
-    if !asker.config.reconfig {
+    requested: &Reconfiguration,
+) -> Result<TxnBody, Rejection> {
+    if !requester.config.reconfig {
         return Err(ErrorCode::ReconfigDisabled.into());
     }
-    let Some(configured) = &asker.config.members else {
-        return Err(ErrorCode::Unimplemented.into()); // This server stands alone.
+    let Some(configured) = &requester.config.members else {
+        return Err(ErrorCode::Unimplemented.into()); // The server is standalone.
     };
     if ensemble.is_changing {
         return Err(ErrorCode::ReconfigInProgress.into());
     }
     let now = agreed(tree).unwrap_or_else(|| configured.clone());
     let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    // That of the files has been shown by a transaction, and has its zxid.
+    // A membership from the configuration file has no version. It uses the zxid of the transaction
+    // that wrote it to the znode.
     let version = now.version().unwrap_or(node.mzxid);
-    if asked.version != -1 && Zxid(asked.version as u64) != version {
+    if requested.version != -1 && Zxid(requested.version as u64) != version {
         return Err(ErrorCode::BadVersion.into());
     }
-    let next = match asked.members.is_empty() {
-        true => now.change(&list(&asked.leaving), &list(&asked.joining)),
-        false => Members::parse(&asked.members),
+    let next = if requested.members.is_empty() {
+        now.change(&list(&requested.leaving), &list(&requested.joining))
+    } else {
+        Members::parse(&requested.members)
     };
     if next.as_ref().is_err_and(|error| error.is_bound) {
-        prepare::permit(&node, Perms::WRITE, asker)?; // ZooKeeper would have found nothing wrong so far.
+        // ZooKeeper would accept this membership, so its next check is the permission.
+        prepare::permit(&node, Perms::WRITE, requester)?;
     }
     let next = next?;
     let voters = next.membership().voters;
-    if asker.config.standalone && voters.len() < 2 {
+    if requester.config.standalone && voters.len() < 2 {
         let problem = "fewer than two servers would vote".to_owned();
-        let remedy = "keep two participants, or set standaloneEnabled=false";
-        return Err(MembersError::new(problem, remedy).into());
+        let hint = "keep two participants, or set standaloneEnabled=false";
+        return Err(MembersError::new(problem, hint).into());
     }
     if !next.membership().is_quorum(&ensemble.synchronized) {
         return Err(ErrorCode::NewConfigNoQuorum.into());
     }
-    prepare::permit(&node, Perms::WRITE, asker)?;
+    prepare::permit(&node, Perms::WRITE, requester)?;
     let data = next.proposed_at(zxid).to_string().into_bytes().into();
     Ok(TxnBody::Reconfigure { data })
 }
 
-/// The members that an ensemble has agreed on, in a tree; `None` if they are still those of the configuration.
+/// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
+/// configured membership still applies.
 pub fn agreed(tree: &Tree) -> Option<Members> {
     read(&tree.node(CONFIG)?.data)
 }
 
-/// What a transaction does to the membership.
+/// Returns the membership change that a transaction makes, if any.
 pub fn change(body: &TxnBody) -> Option<Change> {
     match body {
         TxnBody::Activate => Some(Change::Activate),
@@ -109,7 +113,7 @@ pub fn change(body: &TxnBody) -> Option<Change> {
     }
 }
 
-/// The members with their addresses, as a history tells: those that decide, and those that are to replace them.
+/// Returns the addresses of the active members and of any proposed members, according to `history`.
 pub fn servers(
     configured: Option<&Members>,
     history: &History<ZooKeeper>,
@@ -129,7 +133,7 @@ pub fn servers(
     both.flat_map(|members| members.servers().clone()).collect()
 }
 
-/// The members that a transaction proposes.
+/// Returns the membership that a transaction proposes.
 fn listed(body: &TxnBody) -> Option<Members> {
     match body {
         TxnBody::Reconfigure { data } => read(data),
@@ -147,7 +151,8 @@ fn listed(body: &TxnBody) -> Option<Members> {
     }
 }
 
-/// A list that was agreed on. What ZooKeeper has written is none: there a configuration file decides.
+/// Parses a membership that a reconfiguration wrote. Returns `None` for data written by ZooKeeper,
+/// which takes its membership from a configuration file.
 fn read(data: &[u8]) -> Option<Members> {
     let members = Members::parse(std::str::from_utf8(data).ok()?).ok()?;
     members.version().is_some().then_some(members)

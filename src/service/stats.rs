@@ -1,58 +1,65 @@
-//! What a server tells of itself: the figures behind the four-letter words.
-//!
-//! What it must never do: format, which is the driver's.
+//! Statistics that a server reports through four-letter commands and metrics.
 
 use crate::sessions::connection::SessionStage;
 use crate::watches::Watches;
-use crate::{Rank, Service};
+use crate::{Service, ServingRole};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use types::{ServerId, Zxid};
 use znode::SessionId;
 
-/// Figures of one server at one moment.
+/// The current statistics of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stats {
+    /// The server's mode.
     pub mode: Mode,
     /// The last transaction that was applied.
     pub applied: Zxid,
+    /// The number of znodes.
     pub znodes: usize,
+    /// The number of watches on this server.
     pub watches: usize,
+    /// The number of ephemeral znodes.
     pub ephemerals: usize,
-    /// Client connections of this server.
+    /// The number of client connections to this server.
     pub connections: usize,
-    /// The sessions of the whole ensemble, as this server knows them.
+    /// The number of global sessions.
     pub sessions: usize,
-    /// The sessions that are this server's alone.
+    /// The number of sessions that are local to this server.
     pub local_sessions: usize,
-    /// The requests that clients of this server wait for.
+    /// The number of requests on this server that have no response yet.
     pub outstanding: usize,
-    /// The writes that the leader has queued and not proposed yet.
+    /// The number of writes that the leader has queued but not yet proposed.
     pub waiting_proposals: usize,
-    /// The bytes of all paths and data.
+    /// The total size in bytes of all paths and data.
     pub data_size: u64,
-    /// How often the tree was not what the leader says.
+    /// The number of failed digest comparisons.
     pub digest_mismatches: u64,
     /// The followers and observers that the leader has synchronized; empty for other servers.
     pub synced_learners: Vec<ServerId>,
-    /// The participants among `synced_learners`.
+    /// The number of voters among `synced_learners`.
     pub synced_followers: usize,
 }
 
-/// What a server is doing, as ZooKeeper's words for it.
+/// The mode of a server, as ZooKeeper reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
+    /// The server does not serve clients.
     Looking,
+    /// The server votes and follows a leader.
     Follower,
+    /// The server leads the ensemble.
     Leader,
+    /// The server follows a leader without voting.
     Observer,
+    /// The server runs without an ensemble.
     Standalone,
-    /// Without a leader, and serving reads.
+    /// The server has no leader and serves only reads.
     ReadOnly,
 }
 
 impl Mode {
-    /// The word that `srvr` and `mntr` show. A server that is looking for a leader serves nobody.
+    /// Returns the name that `srvr` and `mntr` show.
     pub fn name(self) -> &'static str {
         match self {
             Self::Looking => "looking",
@@ -65,59 +72,62 @@ impl Mode {
     }
 }
 
-/// One client connection.
+/// The statistics of one client connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionStats {
+    /// The actor id of the connection.
     pub id: Id,
+    /// The client's IP address.
     pub address: IpAddr,
-    /// `None` while the session is being opened.
+    /// The session, or `None` during the handshake.
     pub session: Option<SessionId>,
-    /// The requests that wait for an answer.
+    /// The number of requests that have no response yet.
     pub outstanding: usize,
 }
 
 impl Service {
-    /// How many writes of this server's clients the leader is not known to have given a place.
+    /// Returns the number of forwarded writes that the leader has not acknowledged.
     pub fn unaccepted(&self) -> usize {
-        match self.period.as_ref().map(|period| &period.rank) {
-            Some(Rank::Learner { outbox, .. }) => outbox.len(),
-            Some(Rank::Leader(_)) | None => 0,
+        match self.period.as_ref().map(|period| &period.role) {
+            Some(ServingRole::Learner { outbox, .. }) => outbox.len(),
+            Some(ServingRole::Leader(_)) | None => 0,
         }
     }
 
-    /// How many openings of sessions are noted as under way.
+    /// Returns the number of handshakes that wait for their transaction.
     pub fn pending_session_count(&self) -> usize {
-        self.openings.len()
+        self.pending_connects.len()
     }
 
-    /// How many sessions this leader has notes of: who has them, or what time they have left. 0 for other servers.
+    /// Returns the number of sessions whose owner or timeout this leader tracks, or 0 on other
+    /// servers.
     pub fn tracked_sessions(&self) -> usize {
-        match self.period.as_ref().map(|period| &period.rank) {
-            Some(Rank::Leader(leading)) => leading.tracked_sessions(),
-            Some(Rank::Learner { .. }) | None => 0,
+        match self.period.as_ref().map(|period| &period.role) {
+            Some(ServingRole::Leader(leading)) => leading.tracked_sessions(),
+            Some(ServingRole::Learner { .. }) | None => 0,
         }
     }
 
-    /// How many watches are set here.
+    /// Returns the number of watches on this server.
     pub fn watch_count(&self) -> usize {
         self.watches.len()
     }
 
-    /// The watches that are set here.
+    /// Returns the watches on this server.
     pub fn watches(&self) -> &Watches {
         &self.watches
     }
 
-    /// The figures of this service; what only Zab knows is passed.
+    /// Returns the statistics of this server. The arguments come from the replication layer.
     pub fn stats(
         &self,
         mode: Mode,
         synced_learners: Vec<ServerId>,
         synced_followers: usize,
     ) -> Stats {
-        let waiting_proposals = match self.period.as_ref().map(|period| &period.rank) {
-            Some(Rank::Leader(leading)) => leading.waiting(),
-            Some(Rank::Learner { .. }) | None => 0,
+        let waiting_proposals = match self.period.as_ref().map(|period| &period.role) {
+            Some(ServingRole::Leader(leading)) => leading.waiting(),
+            Some(ServingRole::Learner { .. }) | None => 0,
         };
         Stats {
             mode,
@@ -137,7 +147,7 @@ impl Service {
         }
     }
 
-    /// The client connections, by id.
+    /// Returns the statistics of each client connection, ordered by id.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionStats> + '_ {
         self.connections
             .iter()

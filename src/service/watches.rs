@@ -1,10 +1,12 @@
-//! Watches: who is to be told of the next change of which znode, or of every change.
+//! Watches, which notify a client when a znode changes.
 //!
-//! Spec: `spec/5-service.md`, "Watches". What it must never do: tell a connection of one change
-//! twice, keep a one-shot watch that has fired, or lose a persistent one. The watches live on the server
-//! that holds the connection, and die with it: the client sets them again with setWatches.
+//! A connection gets at most one event for each change, even if several of its watches match. A
+//! one-time watch is removed when it fires, and a persistent watch stays.
 //!
-//! Departs from ZooKeeper: D98 in `spec/deviations.toml`.
+//! Watches are not replicated. They exist only on the server that holds the connection, and end
+//! with the connection. After reconnecting, the client restores them with setWatches.
+//!
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D98 in `spec/deviations.toml`.
 
 use jute::{EventType, WatchEvent};
 use stateright::actor::Id;
@@ -13,27 +15,30 @@ use types::Zxid;
 use types::persistent::OrdSet;
 use znode::{TreeEvent, TreeEventKind, path};
 
-/// The zxid of an event that setWatches finds: no transaction is known (-1 on the wire).
+/// The zxid of an event that setWatches generates, whose transaction is unknown. It is -1 on the
+/// wire.
 pub const NO_ZXID: Zxid = Zxid(u64::MAX);
 
-/// Which changes a watch waits for, and whether it stays.
+/// The kind of a watch, which defines the changes that fire it and whether it is persistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WatchKind {
-    /// Set by getData and exists: the znode is created or deleted, or its data changes. Fires once.
+    /// Set by getData and exists. Fires once, when the znode is created or deleted or its data
+    /// changes.
     Data,
-    /// Set by getChildren: the znode is deleted, or gets or loses a child. Fires once.
+    /// Set by getChildren. Fires once, when the znode is deleted or gains or loses a child.
     Children,
-    /// Set by ClickHouse Keeper's list with data: the same, or the data of a child changes. Fires once.
+    /// Set by ClickHouse Keeper's listing with data. Fires once, like `Children` or when a child's
+    /// data changes.
     Contents,
-    /// Set by addWatch: all that the other two wait for, every time.
+    /// Set by addWatch. Fires on every change that would fire `Data` or `Children`.
     Persistent,
-    /// Set by addWatch: the creation, the deletion and the data of the znode and of all below it, every
-    /// time.
+    /// Set by addWatch. Fires on every creation, deletion and data change of the znode or a
+    /// descendant.
     Recursive,
 }
 
 impl WatchKind {
-    /// The kind that addWatch names by a number; `None` if it names none.
+    /// Decodes the mode of an addWatch request. Returns `None` for an unknown mode.
     pub fn of_mode(mode: i32) -> Option<Self> {
         match mode {
             0 => Some(Self::Persistent),
@@ -42,7 +47,8 @@ impl WatchKind {
         }
     }
 
-    /// The kinds that checkWatches and removeWatches name by a number; `None` if it names none.
+    /// Decodes the watcher type of checkWatches or removeWatches. Returns `None` for an unknown
+    /// type.
     pub fn of_type(kind: i32) -> Option<&'static [Self]> {
         match kind {
             1 => Some(&[Self::Children, Self::Contents]),
@@ -64,7 +70,7 @@ impl WatchKind {
         matches!(self, Self::Persistent | Self::Recursive)
     }
 
-    /// Whether such a watch on a znode waits for a change of that znode.
+    /// Returns whether this change to the watched znode fires the watch.
     fn waits_for(self, change: TreeEventKind) -> bool {
         match change {
             TreeEventKind::Created | TreeEventKind::DataChanged => {
@@ -77,14 +83,16 @@ impl WatchKind {
     }
 }
 
-/// All the watches that a server holds: the same ones twice, in two orders. A watch takes about 200 bytes beside its path.
+/// All watches on one server, indexed by path and by connection. Each watch uses about 200 bytes
+/// plus its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Watches {
     by_path: OrdSet<(Arc<str>, Watcher)>,
     by_connection: OrdSet<(Id, Arc<str>, WatchKind)>,
-    /// How many of them are recursive: without any, what is above a changed znode need not be looked at.
+    /// The number of recursive watches. If it is 0, a change needs no lookup of the znode's
+    /// ancestors.
     recursive: usize,
-    /// How many of them wait for the data of children.
+    /// The number of watches of the kind [`WatchKind::Contents`].
     contents: usize,
 }
 
@@ -96,7 +104,7 @@ struct Watcher {
 }
 
 impl Watches {
-    /// Sets a watch. One that is there already stays as it is.
+    /// Adds a watch, unless the connection already has the same one.
     pub fn add(&mut self, kind: WatchKind, path: &str, connection: Id) {
         let known = self.of(path).next().map(|(path, _)| path.clone());
         let path = known.unwrap_or_else(|| path.into());
@@ -108,7 +116,7 @@ impl Watches {
         }
     }
 
-    /// The watches on a path.
+    /// Returns the watches on `path`.
     fn of<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a (Arc<str>, Watcher)> {
         let first = Watcher {
             connection: Id::from(0),
@@ -118,13 +126,13 @@ impl Watches {
         from_there.take_while(move |(at, _)| **at == *path)
     }
 
-    /// Whether a connection has a watch of the kind on the path.
+    /// Returns whether the connection has a watch of this kind on `path`.
     pub fn has(&self, kind: WatchKind, path: &str, connection: Id) -> bool {
         let watch = (path.into(), Watcher { connection, kind });
         self.by_path.contains(&watch)
     }
 
-    /// Takes a watch away. Says whether there was one.
+    /// Removes a watch and returns whether it existed.
     pub fn remove(&mut self, kind: WatchKind, path: &str, connection: Id) -> bool {
         let path: Arc<str> = path.into();
         let watch = (path.clone(), Watcher { connection, kind });
@@ -137,7 +145,7 @@ impl Watches {
         there
     }
 
-    /// Forgets every watch of a connection.
+    /// Removes all watches of a connection.
     pub fn remove_connection(&mut self, connection: Id) {
         let first = (connection, "".into(), WatchKind::Data);
         let from_there = self.by_connection.range(first..);
@@ -147,46 +155,46 @@ impl Watches {
         }
     }
 
-    /// Each path that is watched, with a connection that watches it. One that has several kinds of watches there comes several times.
+    /// Returns the path and connection of every watch. A pair appears once for each kind of watch.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Id)> {
         let watches = self.by_path.iter();
         watches.map(|(path, watcher)| (&**path, watcher.connection))
     }
 
-    /// Whether somebody waits for the data of a znode's children.
+    /// Returns whether any watch has the kind [`WatchKind::Contents`].
     pub fn wait_for_contents(&self) -> bool {
         self.contents > 0
     }
 
-    /// How many watches are set.
+    /// Returns the number of watches.
     pub fn len(&self) -> usize {
         self.by_path.len()
     }
 
-    /// Whether no watch is set.
+    /// Returns whether there are no watches.
     pub fn is_empty(&self) -> bool {
         self.by_path.is_empty()
     }
 
-    /// The tree changed: whoever watches for that and may know of it is to be told, each once, however many of
-    /// its watches wait for it. The watches of the others stay as they are.
+    /// Fires the watches that match a change, and returns one event per connection. Connections for
+    /// which `may_read` is false get no event and keep their watches.
     pub fn on_event(
         &mut self,
         event: &TreeEvent,
         zxid: Zxid,
-        may_know: impl Fn(Id) -> bool,
+        may_read: impl Fn(Id) -> bool,
     ) -> Vec<(Id, WatchEvent)> {
         if self.by_path.is_empty() {
             return Vec::new();
         }
-        let mut told = self.watchers_of(event, &may_know);
-        let is_of_children = matches!(
+        let mut notified = self.watchers_of(event, &may_read);
+        let is_child_event = matches!(
             event.kind,
             TreeEventKind::ChildrenChanged | TreeEventKind::ChildSet
         );
-        if self.recursive > 0 && !is_of_children {
+        if self.recursive > 0 && !is_child_event {
             let above = self.recursive_above(&event.path).into_iter();
-            told.extend(above.filter(|connection| may_know(*connection)));
+            notified.extend(above.filter(|connection| may_read(*connection)));
         }
         let kind = match event.kind {
             TreeEventKind::Created => EventType::Created,
@@ -194,19 +202,19 @@ impl Watches {
             TreeEventKind::DataChanged => EventType::DataChanged,
             TreeEventKind::ChildrenChanged | TreeEventKind::ChildSet => EventType::ChildrenChanged,
         };
-        let tell = |connection: Id| {
+        let send_events = |connection: Id| {
             let path = event.path.clone();
             (connection, WatchEvent { kind, path, zxid })
         };
-        told.into_iter().map(tell).collect()
+        notified.into_iter().map(send_events).collect()
     }
 
-    /// Who watches the znode itself for such a change, and may know of it. Watches that fire once are gone with
-    /// this.
-    fn watchers_of(&mut self, event: &TreeEvent, may_know: impl Fn(Id) -> bool) -> OrdSet<Id> {
+    /// Fires the matching watches on the changed znode itself and returns their connections.
+    /// One-time watches are removed.
+    fn watchers_of(&mut self, event: &TreeEvent, may_read: impl Fn(Id) -> bool) -> OrdSet<Id> {
         let watchers = self.of(&event.path).map(|(_, watcher)| *watcher);
         let waits =
-            |watcher: &Watcher| watcher.kind.waits_for(event.kind) && may_know(watcher.connection);
+            |watcher: &Watcher| watcher.kind.waits_for(event.kind) && may_read(watcher.connection);
         let fired: Vec<Watcher> = watchers.filter(waits).collect();
         for Watcher { connection, kind } in fired.iter().filter(|watcher| !watcher.kind.stays()) {
             self.remove(*kind, &event.path, *connection);
@@ -214,7 +222,7 @@ impl Watches {
         fired.iter().map(|watcher| watcher.connection).collect()
     }
 
-    /// Who watches everything below a znode that is above `path`.
+    /// Returns the connections with a recursive watch on an ancestor of `path`.
     fn recursive_above(&self, path: &str) -> OrdSet<Id> {
         let above = std::iter::successors(path::parent(path), |path| path::parent(path));
         let watchers = above.flat_map(|path| self.of(path));
@@ -259,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_znode_is_told_once_to_a_connection_that_watches_data_and_children() {
+    fn deletion_sends_one_event_for_data_and_child_watches() {
         let mut watches = Watches::default();
         watches.add(WatchKind::Data, "/a/b", client(1));
         watches.add(WatchKind::Children, "/a/b", client(1));
@@ -276,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn data_watches_and_child_watches_wait_for_different_changes() {
+    fn data_and_child_watches_fire_on_different_changes() {
         let mut watches = Watches::default();
         watches.add(WatchKind::Data, "/a", client(1));
         watches.add(WatchKind::Children, "/a", client(2));
@@ -292,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_for_contents_tells_once_of_the_children_or_their_data() {
+    fn contents_watch_fires_once_on_children_or_their_data() {
         for change in [
             TreeEventKind::ChildSet,
             TreeEventKind::ChildrenChanged,
@@ -301,17 +309,20 @@ mod tests {
             let mut watches = Watches::default();
             watches.add(WatchKind::Contents, "/a", client(1));
             assert_eq!(happen(&mut watches, TreeEventKind::DataChanged, "/a"), []);
-            let told = match change {
+            let notified = match change {
                 TreeEventKind::Deleted => EventType::Deleted,
                 _ => EventType::ChildrenChanged,
             };
-            assert_eq!(happen(&mut watches, change, "/a"), [event(1, told, "/a")]);
+            assert_eq!(
+                happen(&mut watches, change, "/a"),
+                [event(1, notified, "/a")]
+            );
             assert_eq!(watches, Watches::default());
         }
     }
 
     #[test]
-    fn the_watches_of_a_connection_die_with_it() {
+    fn closing_a_connection_removes_its_watches() {
         let mut watches = Watches::default();
         watches.add(WatchKind::Data, "/a", client(1));
         watches.add(WatchKind::Children, "/a", client(1));
@@ -328,20 +339,23 @@ mod tests {
     fn a_persistent_watch_fires_every_time_for_the_znode_and_its_children() {
         let mut watches = Watches::default();
         watches.add(WatchKind::Persistent, "/a", client(1));
-        for (change, told) in [
+        for (change, notified) in [
             (TreeEventKind::Created, EventType::Created),
             (TreeEventKind::DataChanged, EventType::DataChanged),
             (TreeEventKind::ChildrenChanged, EventType::ChildrenChanged),
             (TreeEventKind::Deleted, EventType::Deleted),
             (TreeEventKind::Created, EventType::Created),
         ] {
-            assert_eq!(happen(&mut watches, change, "/a"), [event(1, told, "/a")]);
+            assert_eq!(
+                happen(&mut watches, change, "/a"),
+                [event(1, notified, "/a")]
+            );
         }
         assert_eq!(happen(&mut watches, TreeEventKind::Created, "/a/b"), []);
     }
 
     #[test]
-    fn a_recursive_watch_fires_for_all_below_and_never_for_children() {
+    fn recursive_watch_fires_for_descendants_without_child_events() {
         for above in ["/", "/a", "/a/b"] {
             let mut watches = Watches::default();
             watches.add(WatchKind::Recursive, above, client(1));
@@ -351,8 +365,8 @@ mod tests {
                     [event(1, EventType::Created, "/a/b")]
                 );
                 for path in ["/", "/a", "/a/b"] {
-                    let told = happen(&mut watches, TreeEventKind::ChildrenChanged, path);
-                    assert_eq!(told, [], "{above} {path}");
+                    let notified = happen(&mut watches, TreeEventKind::ChildrenChanged, path);
+                    assert_eq!(notified, [], "{above} {path}");
                 }
             }
         }
@@ -363,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_told_once_however_many_watches_wait_for_it_and_the_others_stay() {
+    fn overlapping_watches_send_one_event_and_persistent_ones_stay() {
         let mut watches = Watches::default();
         for kind in [
             WatchKind::Data,
@@ -374,16 +388,16 @@ mod tests {
             watches.add(kind, "/a", client(1));
         }
         watches.add(WatchKind::Recursive, "/", client(1));
-        let told = [event(1, EventType::Deleted, "/a")];
-        assert_eq!(happen(&mut watches, TreeEventKind::Deleted, "/a"), told);
+        let notified = [event(1, EventType::Deleted, "/a")];
+        assert_eq!(happen(&mut watches, TreeEventKind::Deleted, "/a"), notified);
         assert_eq!(watches.len(), 3);
         assert!(!watches.has(WatchKind::Data, "/a", client(1)));
         assert!(watches.has(WatchKind::Persistent, "/a", client(1)));
-        assert_eq!(happen(&mut watches, TreeEventKind::Deleted, "/a"), told);
+        assert_eq!(happen(&mut watches, TreeEventKind::Deleted, "/a"), notified);
     }
 
     #[test]
-    fn a_watch_that_is_removed_fires_no_more_and_leaves_the_others() {
+    fn removing_a_watch_keeps_the_others() {
         let mut watches = Watches::default();
         watches.add(WatchKind::Persistent, "/a", client(1));
         watches.add(WatchKind::Recursive, "/a", client(1));

@@ -120,10 +120,7 @@ impl fmt::Display for QuotaViolation {
             ..
         } = self;
         let kind = if self.is_hard { "hard" } else { "soft" };
-        write!(
-            f,
-            "quota exceeded: {path} has {there} {what}; its {kind} limit is {limit}"
-        )
+        write!(f, "{path} has {there} {what}; its {kind} limit is {limit}")
     }
 }
 
@@ -337,8 +334,8 @@ mod tests {
         assert_eq!(
             reported("count=2,bytes=5=;byteHardLimit=3"),
             [
-                "quota exceeded: /a has 3 znodes; its soft limit is 2",
-                "quota exceeded: /a has 6 bytes; its hard limit is 3",
+                "/a has 3 znodes; its soft limit is 2",
+                "/a has 6 bytes; its hard limit is 3",
             ]
         );
         let nothing = Growth { count: 0, bytes: 0 };

@@ -15,7 +15,7 @@ use znode::{AuthId, ErrorCode, SessionId, acl};
 const PATIENCE_MS: u64 = 1000;
 
 /// A connection that asks for a session, and has proved this.
-pub fn greet(world: &mut World, sid: u8, id: Id, proved: Vec<AuthId>) {
+pub fn greet(world: &mut World, sid: u8, id: Id, auth_ids: Vec<AuthId>) {
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -25,7 +25,7 @@ pub fn greet(world: &mut World, sid: u8, id: Id, proved: Vec<AuthId>) {
         read_only: None,
     };
     let input = ClientInput::Connect {
-        proved,
+        auth_ids,
         request,
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
@@ -146,7 +146,7 @@ impl Client {
             read_only: None,
         };
         let input = ClientInput::Connect {
-            proved: Vec::new(),
+            auth_ids: Vec::new(),
             request,
             from: IpAddr::V4(Ipv4Addr::LOCALHOST),
         };

@@ -25,7 +25,7 @@ impl World {
         let message = match output {
             ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
             ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
-            ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.answer())),
+            ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
             ClientOutput::Event(event) => Some(jute::encode_event(&event)),
             ClientOutput::Close => None,
         };
@@ -228,7 +228,7 @@ impl World {
                     request,
                     from: IpAddr::V4(Ipv4Addr::LOCALHOST),
                     // The administrator client is the superuser.
-                    proved: (client == CLIENTS)
+                    auth_ids: (client == CLIENTS)
                         .then(AuthId::superuser)
                         .into_iter()
                         .collect(),

@@ -102,13 +102,13 @@ pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
             password: Bytes::from_static(&[0; 16]),
             read_only: None,
         };
-        let (from, proved) = (Ipv4Addr::LOCALHOST.into(), Vec::new());
+        let (from, auth_ids) = (Ipv4Addr::LOCALHOST.into(), Vec::new());
         ensemble.submit(
             client,
             ClientInput::Connect {
                 request,
                 from,
-                proved,
+                auth_ids,
             },
         );
     }

@@ -11,9 +11,10 @@ pub fn line(id: ServerId, state: Option<&State<ZooKeeper>>, disk: &Storage<ZooKe
     };
     let role = state.role();
     let (said, durable) = (stored(state.storage()), stored(disk));
-    let on_disk = match said == durable {
-        true => String::new(),
-        false => format!("; on disk {durable}"),
+    let on_disk = if said == durable {
+        String::new()
+    } else {
+        format!("; on disk {durable}")
     };
     format!(
         "s{id} {role}; {said}; committed {}{on_disk}",

@@ -331,12 +331,11 @@ impl Run {
         let of_journals = self.servers.values().flat_map(|s| &s.journal.notes);
         of_journals.chain(&self.notes).for_each(|text| note(text));
         for ((from, to), count) in &self.unsent {
-            let why = match self.servers.contains_key(from) {
-                true => {
-                    "whose journal does not say that it sent them: is a part of it missing, or was it \
+            let why = if self.servers.contains_key(from) {
+                "whose journal does not say that it sent them: is a part of it missing, or was it \
                      copied before the others?"
-                }
-                false => "whose journal was not given",
+            } else {
+                "whose journal was not given"
             };
             note(&format!(
                 "server {to} has received {count} messages of server {from}, {why}"

@@ -171,9 +171,10 @@ impl Observer {
             self.servers.insert(server, Watched { state, ..before });
             return false;
         }
-        let seen_disk = match end(&before.disk) == end(disk) {
-            true => disk.with_history(before.seen_disk.history),
-            false => disk.with_history(self.window.view(&disk.history)),
+        let seen_disk = if end(&before.disk) == end(disk) {
+            disk.with_history(before.seen_disk.history)
+        } else {
+            disk.with_history(self.window.view(&disk.history))
         };
         let seen = state.map(|state| {
             let known = before.state.as_ref().zip(before.seen.as_ref());

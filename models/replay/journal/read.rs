@@ -69,9 +69,10 @@ struct File {
 /// The folders that hold journals: this one, or else those in it and one below. If there are none, this one.
 pub fn find(dir: &Path) -> Vec<PathBuf> {
     let found = find_within(dir, 2);
-    match found.is_empty() {
-        true => vec![dir.to_owned()],
-        false => found,
+    if found.is_empty() {
+        vec![dir.to_owned()]
+    } else {
+        found
     }
 }
 

@@ -170,8 +170,9 @@ fn in_words(out: &Out<Replica>) -> String {
         Command::ChooseRandom(..) => "makes a choice".to_owned(),
     });
     let actions: Vec<_> = actions.collect();
-    match actions.is_empty() {
-        true => "does nothing".to_owned(),
-        false => actions.join(", "),
+    if actions.is_empty() {
+        "does nothing".to_owned()
+    } else {
+        actions.join(", ")
     }
 }

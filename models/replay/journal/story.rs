@@ -372,13 +372,14 @@ impl Story {
                 gone.push((stretch.server, stretch.from));
                 stretch.to = end;
             }
-            match is_down && end - stretch.from < TOGETHER {
+            if is_down && end - stretch.from < TOGETHER {
                 // Its journal ends where the others do.
-                true => self.events.retain(|event| {
+                self.events.retain(|event| {
                     event.about != About::Part(stretch.server, Part::Down)
                         || event.at != stretch.from
-                }),
-                false => self.past.push(stretch),
+                })
+            } else {
+                self.past.push(stretch)
             }
         }
         // Of who is gone in a moment that goes without saying.
@@ -411,9 +412,10 @@ impl Story {
             counted(self.sessions, "session"),
         );
         let (first_day, last_day) = (date(begin), date(end));
-        let until = match first_day == last_day {
-            true => clock(end),
-            false => format!("{last_day} {}", clock(end)),
+        let until = if first_day == last_day {
+            clock(end)
+        } else {
+            format!("{last_day} {}", clock(end))
         };
         let since = clock(begin);
         let led = match self.gaps.iter().max_by_key(|(from, to)| to - from) {

@@ -107,9 +107,12 @@ fn who_delivers_the_same_later_breaks_nothing() {
 
 #[test]
 fn a_transaction_that_differs_far_in_the_past_breaks_the_order_of_deliveries() {
-    let other = all().map(|known| match known.zxid == zxid(7) {
-        true => entry(7, 1),
-        false => known,
+    let other = all().map(|known| {
+        if known.zxid == zxid(7) {
+            entry(7, 1)
+        } else {
+            known
+        }
     });
     let broken = falls(other);
     for id in [

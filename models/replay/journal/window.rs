@@ -167,9 +167,10 @@ impl Window {
                 txn: Digest::default(),
             });
         }
-        match zxid > history.start() {
-            true => history.after(Zxid(zxid.0 - 1)).next().map(seen),
-            false => self.known(zxid).cloned(),
+        if zxid > history.start() {
+            history.after(Zxid(zxid.0 - 1)).next().map(seen)
+        } else {
+            self.known(zxid).cloned()
         }
     }
 

@@ -482,6 +482,6 @@ fn connect() -> ClientInput {
             read_only: None,
         },
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        proved: Vec::new(),
+        auth_ids: Vec::new(),
     }
 }

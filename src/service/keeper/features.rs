@@ -1,36 +1,41 @@
-//! What ClickHouse Keeper's clients ask first: which of its operations this server has.
+//! Feature discovery for ClickHouse Keeper's clients.
 //!
-//! Spec: `spec/5-service.md`, "ClickHouse Keeper's operations". It says so in znodes that are in no tree: each server answers for itself.
-//! What it must never do: show them to who does not ask for them by name, or promise what the server does not do.
+//! These clients read `/keeper/api_version` and `/keeper/feature_flags` to learn which operations
+//! the server supports. Each server generates these znodes from its own configuration. They are not
+//! in the tree, and do not appear in listings of the root.
+//!
+//! Spec: `spec/5-service.md`.
 
 use crate::Config;
 use crate::requests::classify::Read;
 use jute::Response;
 use znode::{Data, ErrorCode, Stat};
 
-/// The znode that the others are below.
+/// The parent of the generated znodes.
 const PARENT: &str = "/keeper";
 
-/// Those below it.
+/// The names of its children.
 const NAMES: [&str; 2] = ["api_version", "feature_flags"];
 
-/// What clients know that came before the flags: lists of one kind, multiRead, checkNotExists.
+/// The API version for clients that predate feature flags. Version 3 means filtered listings,
+/// multiRead and checkNotExists.
 const API_VERSION: &[u8] = b"3";
 
-/// Every flag that a server of this version can promise, by ClickHouse's numbers: 0 to 11 are the operations and multiRead, watches in
-/// it, persistent watches, and create2. 13 are containers.
+/// The flags that are always set, in ClickHouse's numbering. Flags 0 to 11 cover the extra
+/// operations, multiRead, watches in a multiRead, persistent watches and create2. Flag 13 is
+/// containers.
 const ALWAYS: [u8; 13] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 13];
-/// Znodes with a TTL.
+/// The flag for TTL znodes.
 const TTL: u8 = 12;
 
-/// What a server promises.
+/// The feature flags that a server advertises.
 #[derive(Clone, Copy, Debug)]
 pub struct Features {
     flags: [u8; 2],
 }
 
 impl Features {
-    /// Those of a server; `None` if it has only what ZooKeeper has.
+    /// Returns the flags for a configuration, or `None` if Keeper's operations are disabled.
     pub fn of(config: &Config) -> Option<Self> {
         if !config.keeper_operations {
             return None;
@@ -43,8 +48,8 @@ impl Features {
         Some(Self { flags })
     }
 
-    /// The answer to a read of one of the znodes that say so; `None` if it reads another one.
-    pub fn answer(&self, read: &Read) -> Option<Result<Response, ErrorCode>> {
+    /// Returns the response if `read` targets a generated znode, and `None` otherwise.
+    pub fn respond(&self, read: &Read) -> Option<Result<Response, ErrorCode>> {
         let (Read::Exists { path, .. }
         | Read::GetData { path, .. }
         | Read::GetChildren { path, .. }) = read

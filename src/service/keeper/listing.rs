@@ -1,14 +1,15 @@
-//! ClickHouse Keeper's lists: children of one kind, with their stats and data, and all that is below a znode.
+//! ClickHouse Keeper's listings: filtered by kind, with stats and data, or recursive.
 //!
-//! Spec: `spec/5-service.md`, "ClickHouse Keeper's operations". What it must never do: say more of a znode than its name to who may not
-//! read it, or make an answer that has no end.
+//! A client learns at most the name of a znode that it may not read. Responses have a size limit.
+//!
+//! Spec: `spec/5-service.md`.
 
-use crate::requests::response::{LARGEST, permit};
+use crate::requests::response::{MAX_RESPONSE_BYTES, permit};
 use crate::requests::visible;
 use jute::{KeeperList, Kinds, Listed, Response};
 use znode::{ErrorCode, Identities, Node, Perms, Tree, acl, path};
 
-/// The answer to a list.
+/// Returns the response to a listing of `path`.
 pub(crate) fn list(
     tree: &Tree,
     auth: &Identities,
@@ -29,17 +30,19 @@ pub(crate) fn list(
         data: Vec::new(),
     };
     if kinds != Kinds::All || with_stats || with_data {
-        let mut room = LARGEST;
+        let mut remaining_bytes = MAX_RESPONSE_BYTES;
         for name in std::mem::take(&mut listed.names) {
             let path = path::join(path, &name);
             let child = visible::node(tree, &path).ok_or(ErrorCode::NoNode)?;
-            // Its name is no secret, but what kind it is would be one.
+            // The parent's ACL allows the client to see the child's name, but not its kind.
             permit(child.acl, Perms::READ, auth)?;
             if !is_one_of(kinds, &child) {
                 continue;
             }
             let size = name.len() + usize::from(with_data) * child.data.len();
-            room = room.checked_sub(size).ok_or(ErrorCode::MarshallingError)?;
+            remaining_bytes = remaining_bytes
+                .checked_sub(size)
+                .ok_or(ErrorCode::MarshallingError)?;
             listed.names.push(name);
             if with_stats {
                 listed.stats.push(visible::stat(tree, &path, &child));
@@ -63,10 +66,11 @@ fn is_one_of(kinds: Kinds, node: &Node<'_>) -> bool {
     }
 }
 
-/// The paths below a znode, level by level. What the client may not read is left out, with all that is below it.
+/// Lists the descendants of `top` in breadth-first order. A znode that the client may not read is
+/// omitted with its subtree.
 fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Response, ErrorCode> {
     let mut paths: Vec<String> = Vec::new();
-    let (mut looked_at, mut room) = (0, LARGEST);
+    let (mut looked_at, mut remaining_bytes) = (0, MAX_RESPONSE_BYTES);
     let mut above = top.to_owned();
     loop {
         for name in visible::children(tree, &above).unwrap_or_default() {
@@ -78,8 +82,8 @@ fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Resp
             if paths.len() == limit {
                 return Ok(Response::Children(paths));
             }
-            let left = room.checked_sub(path.len());
-            room = left.ok_or(ErrorCode::MarshallingError)?;
+            let left = remaining_bytes.checked_sub(path.len());
+            remaining_bytes = left.ok_or(ErrorCode::MarshallingError)?;
             paths.push(path);
         }
         let Some(next) = paths.get(looked_at) else {
@@ -98,8 +102,8 @@ mod tests {
     use znode::{Data, SessionId, TreeBuilder};
 
     #[test]
-    fn a_list_is_refused_if_its_names_and_data_are_more_than_64_mib() {
-        let half = LARGEST / 2;
+    fn listing_larger_than_64_mib_is_rejected() {
+        let half = MAX_RESPONSE_BYTES / 2;
         let (name, data) = ("a".repeat(half), Data::from(vec![0; half]));
         let full = Node {
             data: (&data).into(),
@@ -117,17 +121,21 @@ mod tests {
             builder.node(path, node).expect("it has a parent");
         }
         let tree = builder.finish().expect("a tree");
-        let fits = |asked| list(&tree, &[].into(), "/", asked).map(drop);
+        let fits = |requested| list(&tree, &[].into(), "/", requested).map(drop);
         let of_kind = |kinds, data| KeeperList::WithStatsAndData {
             kinds,
             stats: true,
             data,
         };
         let too_long = Err(ErrorCode::MarshallingError);
-        assert_eq!(fits(of_kind(Kinds::Persistent, true)), Ok(()), "just so");
+        assert_eq!(
+            fits(of_kind(Kinds::Persistent, true)),
+            Ok(()),
+            "exactly at the limit"
+        );
         assert_eq!(fits(of_kind(Kinds::All, true)), too_long);
         assert_eq!(fits(of_kind(Kinds::All, false)), Ok(()));
-        // The path of the third has the name of the first in it.
+        // The third path contains the long name of the first znode.
         assert_eq!(fits(KeeperList::Recursive { limit: 2 }), Ok(()));
         assert_eq!(fits(KeeperList::Recursive { limit: 3 }), too_long);
     }

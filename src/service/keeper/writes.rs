@@ -1,46 +1,49 @@
-//! ClickHouse Keeper's writes: operations that ZooKeeper does not have, made of those that it has.
+//! ClickHouse Keeper's write operations, expressed as ZooKeeper transactions.
 //!
-//! Spec: `spec/5-service.md`, "ClickHouse Keeper's operations". The log holds nothing that ZooKeeper could not read. What this must never
-//! do: delete, or tell of, what an access control list forbids; or let a transaction through that [`Tree::apply`] would refuse.
+//! The log therefore contains nothing that ZooKeeper cannot read. Each operation checks the same
+//! ACLs as the ZooKeeper operations that it consists of.
 //!
-//! Departs from ZooKeeper: D61 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
-use crate::requests::prepare::{self, ANY_VERSION, Asker};
+use crate::hooks::Condition;
+use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
-use crate::variant::Variant;
 use jute::{CreateMode, KeeperWrite, MultiResult};
+use zab::mutant;
 use znode::{ErrorCode, Outcome, Perms, Stat, Tree, TxnBody, path};
 
-/// How many bytes of paths one removal may put into the log: ZooKeeper reads no transaction that is much larger.
-const LARGEST_REMOVAL: usize = 1 << 20;
+/// Maximum size of the transaction for one recursive removal. ZooKeeper cannot read transactions
+/// that are much larger.
+const MAX_REMOVAL_BYTES: usize = 1 << 20;
 
-/// What the log has for a path, beside the path.
-const DELETION: usize = 16;
+/// Size of one deletion in the log, excluding its path.
+const DELETION_BYTES: usize = 16;
 
-/// What an operation is answered with in a multi, when it was one.
+/// Describes how to build the result of a successful Keeper operation in a multi.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Form {
-    /// Its opcode.
+pub enum KeeperResultKind {
+    /// The result is only the operation's opcode.
     Done(i32),
-    /// The path of a znode that was created, or was there.
+    /// The result is the path of a znode that was created or already existed.
     Created(String),
-    /// As many deletions as there were, and a check behind them.
+    /// The transaction has any number of deletions, followed by a check that marks their end. The
+    /// result is the opcode.
     Removed(i32),
 }
 
-impl Form {
-    /// What a request is to be answered with.
-    pub fn of(asked: &KeeperWrite) -> Self {
-        match asked {
+impl KeeperResultKind {
+    /// Returns the kind of result that `requested` expects.
+    pub fn of(requested: &KeeperWrite) -> Self {
+        match requested {
             KeeperWrite::CreateIfNotExists { path, .. } => Self::Created(path.clone()),
-            KeeperWrite::RemoveRecursive { .. } => Self::Removed(asked.opcode()),
+            KeeperWrite::RemoveRecursive { .. } => Self::Removed(requested.opcode()),
             KeeperWrite::CheckNotExists { .. }
             | KeeperWrite::CheckStat { .. }
-            | KeeperWrite::TryRemove { .. } => Self::Done(asked.opcode()),
+            | KeeperWrite::TryRemove { .. } => Self::Done(requested.opcode()),
         }
     }
 
-    /// The answer, from the first of the outcomes that are left.
+    /// Consumes this operation's outcomes and returns its result.
     pub fn result(self, outcomes: &mut impl Iterator<Item = Outcome>) -> Option<MultiResult> {
         Some(match self {
             Self::Done(opcode) => outcomes.next().map(|_| MultiResult::Done(opcode))?,
@@ -54,11 +57,15 @@ impl Form {
     }
 }
 
-/// What an operation changes in `tree`, or why it may not.
-pub fn operation(tree: &Tree, asker: Asker, asked: KeeperWrite) -> Result<TxnBody, ErrorCode> {
-    match asked {
+/// Validates an operation against `tree` and returns its transaction, or the error for the client.
+pub fn operation(
+    tree: &Tree,
+    requester: Requester,
+    requested: KeeperWrite,
+) -> Result<TxnBody, ErrorCode> {
+    match requested {
         KeeperWrite::CheckNotExists { path, version } => {
-            match prepare::check(tree, asker, &path, version) {
+            match prepare::check(tree, requester, &path, version) {
                 Ok(_) => Err(ErrorCode::NodeExists),
                 Err(ErrorCode::NoNode | ErrorCode::BadVersion) => Ok(nothing()),
                 Err(error) => Err(error),
@@ -69,10 +76,11 @@ pub fn operation(tree: &Tree, asker: Asker, asked: KeeperWrite) -> Result<TxnBod
             version,
             stat,
         } => {
-            let node = prepare::check(tree, asker, &path, version)?;
-            match is_like(&visible::stat(tree, &path, &node), &stat) {
-                true => Ok(nothing()),
-                false => Err(ErrorCode::BadVersion),
+            let node = prepare::check(tree, requester, &path, version)?;
+            if matches_stat(&visible::stat(tree, &path, &node), &stat) {
+                Ok(nothing())
+            } else {
+                Err(ErrorCode::BadVersion)
             }
         }
         KeeperWrite::CreateIfNotExists {
@@ -81,36 +89,36 @@ pub fn operation(tree: &Tree, asker: Asker, asked: KeeperWrite) -> Result<TxnBod
             acl,
             mode,
         } => {
-            // A name that gets a number is always new.
+            // A sequential name is always new, so "if not exists" is meaningless for it.
             if !matches!(mode, CreateMode::Persistent | CreateMode::Ephemeral) {
                 return Err(ErrorCode::BadArguments);
             }
-            content_with(
+            ignore_errors(
                 &[ErrorCode::NodeExists],
-                prepare::create(tree, asker, path, data, &acl, mode),
+                prepare::create(tree, requester, path, data, &acl, mode),
             )
         }
-        KeeperWrite::TryRemove { path, version } => content_with(
+        KeeperWrite::TryRemove { path, version } => ignore_errors(
             &[
                 ErrorCode::NoNode,
                 ErrorCode::BadVersion,
                 ErrorCode::NotEmpty,
             ],
-            prepare::delete(tree, asker, path, version),
+            prepare::delete(tree, requester, path, version),
         ),
-        KeeperWrite::RemoveRecursive { path, limit } => removal(tree, asker, path, limit),
+        KeeperWrite::RemoveRecursive { path, limit } => removal(tree, requester, path, limit),
     }
 }
 
-/// A part of a multi that changes nothing: the root is always there.
+/// Returns a no-op for a multi: a check of the root, which always exists.
 fn nothing() -> TxnBody {
     let path = "/".to_owned();
     let version = ANY_VERSION;
     TxnBody::Check { path, version }
 }
 
-/// Takes these errors for a success.
-fn content_with(
+/// Turns the listed errors into a successful no-op.
+fn ignore_errors(
     errors: &[ErrorCode],
     result: Result<TxnBody, ErrorCode>,
 ) -> Result<TxnBody, ErrorCode> {
@@ -120,8 +128,8 @@ fn content_with(
     }
 }
 
-/// Whether a stat is what was expected; -1 expects nothing.
-fn is_like(stat: &Stat, expected: &Stat) -> bool {
+/// Returns whether `stat` matches `expected`, in which -1 matches any value.
+fn matches_stat(stat: &Stat, expected: &Stat) -> bool {
     let mut fields = numbers(stat).into_iter().zip(numbers(expected));
     fields.all(|(is, expected)| expected == -1 || is == expected)
 }
@@ -142,31 +150,37 @@ fn numbers(stat: &Stat) -> [i64; 11] {
     ]
 }
 
-/// The deletion of a znode and all below it, from the leaves up. Each needs the permission that a delete of its own would need.
-fn removal(tree: &Tree, asker: Asker, path: String, limit: u32) -> Result<TxnBody, ErrorCode> {
-    match prepare::delete(tree, asker, path.clone(), ANY_VERSION) {
+/// Prepares the deletion of a subtree, leaves first. Each znode needs the same permission as an
+/// ordinary delete.
+fn removal(
+    tree: &Tree,
+    requester: Requester,
+    path: String,
+    limit: u32,
+) -> Result<TxnBody, ErrorCode> {
+    match prepare::delete(tree, requester, path.clone(), ANY_VERSION) {
         Err(ErrorCode::NoNode) => return Ok(nothing()),
         Err(ErrorCode::NotEmpty) | Ok(_) => {}
         Err(error) => return Err(error),
     }
-    let variant = asker.config.variant;
+    let hooks = requester.config.hooks;
     let mut paths = vec![path];
     let (mut looked_at, mut bytes) = (0, 0);
     while let Some(above) = paths.get(looked_at).cloned() {
         looked_at += 1;
-        bytes += above.len() + DELETION;
+        bytes += above.len() + DELETION_BYTES;
         let node = visible::node(tree, &above).ok_or(ErrorCode::NoNode)?;
-        if node.num_children > 0 && variant != Variant::RemovalIgnoresAcl {
-            prepare::permit(&node, Perms::DELETE, asker)?;
+        let has_children = node.num_children > 0;
+        mutant!(
+            hooks,
+            has_children = condition(Condition::RemovalHasChildren)
+        );
+        if has_children {
+            prepare::permit(&node, Perms::DELETE, requester)?;
         }
-        if paths.len() + node.num_children as usize > limit as usize || bytes > LARGEST_REMOVAL {
-            if variant != Variant::PartialRemoval {
-                return Err(ErrorCode::NotEmpty);
-            }
-            let is_leaf =
-                |path: &String| tree.node(path).is_some_and(|node| node.num_children == 0);
-            paths.retain(is_leaf);
-            break;
+        if paths.len() + node.num_children as usize > limit as usize || bytes > MAX_REMOVAL_BYTES {
+            mutant!(hooks, return removal_too_large(tree, &paths));
+            return Err(ErrorCode::NotEmpty);
         }
         let names = visible::children(tree, &above).unwrap_or_default();
         paths.extend(names.iter().map(|name| path::join(&above, name)));

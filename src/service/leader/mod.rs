@@ -1,10 +1,12 @@
-//! What only the leader's service does: it gives every write its place, judges it by the tree that the
-//! transactions before it make, and watches over the sessions' time.
+//! The leader's part of the service: ordering and validating writes, and expiring sessions.
 //!
-//! Spec: `spec/5-service.md`, "Preparation" and "Sessions". What it must never do: take a write of a
-//! connection that does not have its session any more, or outlive its leadership.
+//! The leader keeps a second tree that includes all proposed transactions. It validates each write
+//! against that tree, because the write will be applied after them. It drops writes from a
+//! connection that no longer owns its session. All state here is discarded when the leadership
+//! ends.
 //!
-//! Departs from ZooKeeper: D19, D33, D38, D60 and D71 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D19, D33, D38, D60 and D71 in
+//! `spec/deviations.toml`.
 
 mod cleanup;
 mod queue;
@@ -13,50 +15,53 @@ pub(crate) mod transfer;
 use crate::Config;
 use crate::clock::Clock;
 use crate::digest::Differing;
+use crate::hooks::Condition;
 use crate::leader::queue::Queue;
-use crate::leader::transfer::Resignation;
+use crate::leader::transfer::Transfer;
+use crate::message::Warning;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Forward, Inbox, StreamId};
-use crate::requests::prepare::{self, Asker};
+use crate::requests::prepare::{self, Requester};
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
-use crate::variant::Variant;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
+use zab::mutant;
 use znode::quota::{Growth, QuotaViolation};
 use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
 
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
 
-/// The state of a leader's service.
+/// The state that the service has only while it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Leading {
+pub struct LeaderState {
     /// The epoch in which this leadership began.
     began: Epoch,
-    /// The tree after everything that has been proposed.
-    tree: Tree,
-    /// Whether that tree has the secret of the ensemble.
+    /// The tree with all proposed transactions applied.
+    pub(crate) tree: Tree,
+    /// Whether that tree contains the ensemble's secret.
     has_secret: bool,
     /// The last transaction that has been proposed.
     proposed: Zxid,
     inboxes: OrdMap<ServerId, Inbox>,
     waiting: Queue<Queued>,
-    /// Which connection has each session that was opened or resumed under this leader.
+    /// The connection that owns each session that was created or resumed under this leader.
     owners: OrdMap<SessionId, Owner>,
+    /// The time that each session has left.
     pub expiry: Expiry,
-    /// When it was last looked for znodes that nobody uses, by [`Clock::now_ms`].
+    /// The time of the last sweep for unused znodes, according to [`Clock::now_ms`].
     swept_ms: i64,
     /// The servers whose trees differ from this leader's.
     differing: Differing,
-    /// Whether it is agreed that another server leads.
-    pub(crate) resignation: Option<Resignation>,
+    /// The leadership transfer that has been proposed, if any.
+    pub(crate) pending_transfer: Option<Transfer>,
 }
 
-/// A connection among all of the ensemble's.
+/// Identifies a client connection across the whole ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Owner {
     origin: ServerId,
@@ -71,47 +76,49 @@ enum Queued {
         owner: Owner,
         write: Arc<Submission>,
     },
-    /// The session's time is over.
+    /// The session has timed out.
     Expired { session: SessionId },
-    /// The leadership has begun: the ensemble's members are to be shown.
+    /// The leadership has begun, so `/zookeeper/config` may need an update.
     Members,
-    /// A server wants to know whether its tree is this leader's.
+    /// A learner needs a transaction from this leader in order to compare digests.
     Comparison,
-    /// The container or the znode with a TTL was found to be unused.
+    /// A sweep found this container or TTL znode unused.
     Unused { path: String },
 }
 
-/// What a write is judged by, beside the tree.
+/// The inputs, other than the tree, from which a transaction is prepared.
 #[derive(Clone, Copy)]
-struct Ground<'a> {
+struct ProposalContext<'a> {
     zxid: Zxid,
-    /// Hardly any write asks for it.
+    /// Computes the status of the ensemble on demand, because few writes need it.
     ensemble: &'a dyn Fn() -> EnsembleStatus,
-    /// What it is stamped with.
+    /// The timestamp of the transaction.
     time: i64,
 }
 
-/// What the leader tells the origin of a forwarded message.
+/// The leader's response to forwarded writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
+    /// The leader has queued the stream's writes up to a sequence number.
     Accepted {
+        /// The sequence number of the last queued write.
         through: u64,
     },
-    /// The stream began before this leadership, or another one has taken its place.
-    Refused,
+    /// The stream began before this leadership, or a newer stream has replaced it.
+    Rejected,
 }
 
-/// What becomes of a write that waits for its zxid.
+/// The result of preparing the next queued write.
 enum Next {
-    /// There is none.
+    /// No write is ready.
     NothingWaits,
-    /// It must have no effect, and nobody waits for it.
+    /// The write was dropped, and no client waits for its result.
     NoEffect,
     Txn(Txn),
 }
 
-impl Leading {
-    /// A leader that begins, with the tree after all that its history holds, up to `proposed`.
+impl LeaderState {
+    /// Starts a leadership in epoch `began`. `tree` includes the whole history, up to `proposed`.
     pub fn new(began: Epoch, tree: Tree, proposed: Zxid, clock: &Clock) -> Self {
         Self {
             began,
@@ -124,75 +131,73 @@ impl Leading {
             expiry: Expiry::default(),
             swept_ms: clock.now_ms(),
             differing: Differing::default(),
-            resignation: None,
+            pending_transfer: None,
         }
     }
 
-    /// Sees to it that the members of the ensemble are shown to clients.
-    pub fn show_members(&mut self) {
+    /// Queues an update of `/zookeeper/config`, from which clients read the membership.
+    pub fn publish_members(&mut self) {
         self.waiting.push(Queued::Members);
     }
 
-    /// Sees to it that no ephemeral is left whose session does not exist: nobody could end it. A directory of
-    /// ZooKeeper may have one.
-    pub fn end_owners_without_session(&mut self) {
+    /// Queues the deletion of ephemerals whose session does not exist. Nothing else would ever
+    /// delete them. A data directory from ZooKeeper can contain such ephemerals.
+    pub fn delete_orphaned_ephemerals(&mut self) {
         let owners: Vec<SessionId> = self.tree.owners_without_session().collect();
         for session in owners {
             self.waiting.push(Queued::Expired { session });
         }
     }
 
-    /// The last transaction that was proposed.
+    /// Returns the zxid of the last proposed transaction.
     pub fn proposed(&self) -> Zxid {
         self.proposed
     }
 
-    /// The tree after everything that has been proposed.
-    pub(crate) fn tree(&self) -> &Tree {
-        &self.tree
-    }
-
-    /// A server's tree differs since a transaction.
-    pub fn on_differs(&mut self, from: ServerId, zxid: Zxid) {
-        match zxid.epoch() >= self.began {
-            true => self.differing.insert(from),
-            // It differs from an earlier leader: with the next transaction it can compare with this one.
-            false => self.waiting.push(Queued::Comparison),
+    /// Records that the tree of `from` has differed from its leader's since `zxid`.
+    pub fn on_digest_mismatch(&mut self, from: ServerId, zxid: Zxid) {
+        if zxid.epoch() >= self.began {
+            self.differing.insert(from);
+        } else {
+            // The mismatch was with an earlier leader. A new transaction lets the learner compare
+            // its tree with this leader's.
+            self.waiting.push(Queued::Comparison);
         }
     }
 
-    /// Whether most servers that are up to date have another tree.
+    /// Returns whether most synchronized servers have a different tree than this leader.
     pub fn is_outvoted(&self, ensemble: impl FnOnce() -> EnsembleStatus) -> bool {
         self.differing.are_most(ensemble)
     }
 
-    /// Everything up to this is on this server's disk.
+    /// Records that all transactions up to `saved` are durable on this server.
     pub fn on_saved(&mut self, saved: Zxid) {
         self.waiting.on_saved(saved);
     }
 
-    /// Everything up to this is committed.
+    /// Records that all transactions up to `committed` are committed.
     pub fn on_committed(&mut self, committed: Zxid) {
         self.waiting.on_committed(committed);
     }
 
-    /// How many sessions there are notes of.
+    /// Returns the number of sessions whose owner or timeout is tracked.
     pub fn tracked_sessions(&self) -> usize {
         self.owners.len().max(self.expiry.len())
     }
 
-    /// How many writes wait for a zxid.
+    /// Returns the number of writes that wait for a zxid.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// A session has its whole timeout before it, and the tick that a follower may wait until it tells whom it has heard of.
-    pub fn watch_over(&mut self, config: &Config, session: SessionId, timeout_ms: i32) {
+    /// Starts tracking a session with its full timeout. One tick is added, because a learner
+    /// reports client activity only once per tick.
+    pub fn track_session(&mut self, config: &Config, session: SessionId, timeout_ms: i32) {
         let ticks = tracker::timeout_ticks(config.session_tick, timeout_ms);
         self.expiry.insert(session, ticks + 1);
     }
 
-    /// A write of a connection of the leader's own.
+    /// Queues a write from a connection on the server `origin`.
     pub fn submit(&mut self, origin: ServerId, incarnation: u64, write: Arc<Submission>) {
         let owner = Owner {
             origin,
@@ -205,22 +210,21 @@ impl Leading {
         self.waiting.push_write(session, weight, write);
     }
 
-    /// Writes from another server.
+    /// Handles writes that the server `origin` has forwarded.
     pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> Receipt {
-        if message.began < self.began && config.variant != Variant::StaleStreamAccepted {
-            return Receipt::Refused;
+        let is_stale = message.began < self.began;
+        mutant!(config.hooks, is_stale = condition(Condition::StreamIsStale));
+        if is_stale {
+            return Receipt::Rejected;
         }
         let StreamId { incarnation, .. } = message.stream;
-        if config.variant == Variant::ForwardsUnnumbered {
-            let through = message.first;
-            for write in message.writes {
-                self.submit(origin, incarnation, write);
-            }
-            return Receipt::Accepted { through };
-        }
+        mutant!(
+            config.hooks,
+            return forward_received(self, origin, &message)
+        );
         let inbox = self.inboxes.entry(origin).or_default();
         let Some(writes) = inbox.on_forward(message) else {
-            return Receipt::Refused;
+            return Receipt::Rejected;
         };
         let through = inbox.taken();
         for write in writes {
@@ -229,8 +233,8 @@ impl Leading {
         Receipt::Accepted { through }
     }
 
-    /// A session tick has passed; sessions whose time is over are closed. Now and then it is looked for
-    /// znodes that nobody uses.
+    /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
+    /// when that is due.
     pub fn on_tick(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
         for session in self.expiry.tick() {
             self.waiting.push(Queued::Expired { session });
@@ -240,7 +244,7 @@ impl Leading {
         }
     }
 
-    /// Looks for the containers and the znodes with a TTL that nobody uses.
+    /// Queues the deletion of unused container and TTL znodes.
     pub fn sweep(&mut self, config: &Config, clock: &Clock, committed: &Tree) {
         self.swept_ms = clock.now_ms();
         for path in cleanup::unused(config, clock, self.in_use(config, committed)) {
@@ -248,17 +252,16 @@ impl Leading {
         }
     }
 
-    /// The tree that tells what is used: the one after all that is proposed, unless the variant takes the one
-    /// without what is not committed.
+    /// Returns the tree that decides whether a znode is unused. It must include all proposals,
+    /// because a proposed transaction may already use the znode.
     fn in_use<'a>(&'a self, config: &Config, committed: &'a Tree) -> &'a Tree {
-        match config.variant {
-            Variant::CleanupAgainstCommitted => committed,
-            _ => &self.tree,
-        }
+        let tree = &self.tree;
+        mutant!(config.hooks, tree = cleanup_tree(committed));
+        tree
     }
 
-    /// The next transaction to propose, which gets `zxid`; and what the log is to be told of it. `committed` is
-    /// the tree without what is proposed and not committed, which must not be judged by.
+    /// Prepares the next transaction, which will get `zxid`, and returns it with any warnings to
+    /// log. Only mutants read `committed`, the tree without uncommitted proposals.
     pub fn next_proposal(
         &mut self,
         config: &Config,
@@ -266,19 +269,19 @@ impl Leading {
         ensemble: &dyn Fn() -> EnsembleStatus,
         committed: &Tree,
         clock: &Clock,
-    ) -> Option<(Txn, Vec<String>)> {
+    ) -> Option<(Txn, Vec<Warning>)> {
         let mut warnings = Vec::new();
         loop {
             let next = match self.secret(config) {
                 Some(secret) => Next::Txn(secret),
                 None => {
                     let time = clock.stamp_ms();
-                    let ground = Ground {
+                    let context = ProposalContext {
                         zxid,
                         ensemble,
                         time,
                     };
-                    self.next_write(config, ground, committed, clock, &mut warnings)
+                    self.next_write(config, context, committed, clock, &mut warnings)
                 }
             };
             let mut txn = match next {
@@ -287,22 +290,23 @@ impl Leading {
                 Next::Txn(txn) => txn,
             };
             let excess = self.excess(config, &txn.body);
-            warnings.extend(excess.iter().map(QuotaViolation::to_string));
+            warnings.extend(excess.iter().map(|e| Warning::new("quota exceeded", e)));
             self.waiting.on_proposed(zxid, txn.body.weight());
-            self.take_in(zxid, &txn);
+            self.record_proposal(zxid, &txn);
             txn.digest = config.digests.then_some(self.tree.digest());
             return Some((txn, warnings));
         }
     }
 
-    /// A transaction is the last one that is proposed: one of the service, or one that Zab has added of its own.
-    pub fn take_in(&mut self, zxid: Zxid, txn: &Txn) {
-        // Whoever asked is answered when the transaction is committed and applied.
+    /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
+    pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
+        // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply(zxid, txn);
         self.proposed = zxid;
     }
 
-    /// The transaction that gives the ensemble its secret, before any other, if it has none.
+    /// Returns the transaction that creates the ensemble's secret, if there is no secret yet. It
+    /// precedes all other transactions.
     fn secret(&mut self, config: &Config) -> Option<Txn> {
         if std::mem::replace(&mut self.has_secret, true) {
             return None;
@@ -316,30 +320,30 @@ impl Leading {
         })
     }
 
-    /// What becomes of the first write that waits.
+    /// Prepares the next queued write.
     fn next_write(
         &mut self,
         config: &Config,
-        ground: Ground<'_>,
+        context: ProposalContext<'_>,
         committed: &Tree,
         clock: &Clock,
-        warnings: &mut Vec<String>,
+        warnings: &mut Vec<Warning>,
     ) -> Next {
-        let time = ground.time;
+        let time = context.time;
         let Some(first) = self.waiting.next() else {
             return Next::NothingWaits;
         };
         let txn = match first {
             Queued::Submitted { owner, write } => {
                 let write = Arc::unwrap_or_clone(write);
-                self.prepare(config, ground, owner, write, warnings)
+                self.prepare(config, context, owner, write, warnings)
             }
             Queued::Expired { session } => self.close(session, NO_CXID, time),
             Queued::Unused { path } => {
                 let tree = self.in_use(config, committed);
                 delete_unused(config, clock, tree, path)
             }
-            Queued::Members => self.members(config, ground),
+            Queued::Members => self.members(config, context),
             Queued::Comparison => config.digests.then(|| Txn {
                 session: SessionId::default(),
                 cxid: NO_CXID,
@@ -351,29 +355,24 @@ impl Leading {
         txn.map_or(Next::NoEffect, Next::Txn)
     }
 
-    /// What [`Variant::ValidateAgainstCommitted`] judges by.
-    pub fn judge_by(&mut self, committed: &Tree) {
-        self.tree = committed.clone();
-    }
-
-    /// A session has ended.
+    /// Stops tracking a session that has been closed.
     pub fn forget(&mut self, session: SessionId) {
         self.owners.remove(&session);
         self.expiry.remove(session);
     }
 
-    /// The transaction of a write, or `None` if it must have no effect and nobody waits for it.
+    /// Returns the transaction for a client's write, or `None` if the write must be dropped.
     fn prepare(
         &mut self,
         config: &Config,
-        Ground {
+        ProposalContext {
             zxid,
             ensemble,
             time,
-        }: Ground<'_>,
+        }: ProposalContext<'_>,
         owner: Owner,
         write: Submission,
-        warnings: &mut Vec<String>,
+        warnings: &mut Vec<Warning>,
     ) -> Option<Txn> {
         let Submission {
             session,
@@ -383,21 +382,21 @@ impl Leading {
             write,
             ..
         } = write;
-        let asker = Asker {
+        let requester = Requester {
             session,
             auth: &auth,
             is_local,
             config,
         };
-        let variant = config.variant;
-        let is_open = is_local
-            || variant == Variant::EndedSessionWrites
-            || self.tree.sessions().contains_key(&session);
-        let is_owner = is_local
-            || variant == Variant::StaleConnectionAccepted
-            || self.owners.get(&session) == Some(&owner);
+        let is_open = is_local || self.tree.sessions().contains_key(&session);
+        mutant!(config.hooks, is_open = condition(Condition::SessionIsOpen));
+        let is_owner = is_local || self.owners.get(&session) == Some(&owner);
+        mutant!(
+            config.hooks,
+            is_owner = condition(Condition::ConnectionOwnsSession)
+        );
         let body = match write {
-            // Its id was given out twice: it is not to have what is another's.
+            // The same id was generated twice. The new client must not get the existing session.
             Write::CreateSession { .. } if self.tree.sessions().contains_key(&session) => {
                 TxnBody::Error(Some(ErrorCode::SessionExpired))
             }
@@ -409,33 +408,39 @@ impl Leading {
             Write::Resume { timeout_ms } if is_open => {
                 self.owners.insert(session, owner);
                 let before = self.tree.sessions().get(&session);
-                match before.is_some_and(|before| *before != timeout_ms) {
-                    true => TxnBody::CreateSession { timeout_ms }, // D60: it has another timeout from now on.
-                    false => TxnBody::Error(None),
+                if before.is_some_and(|before| *before != timeout_ms) {
+                    // D60: the session keeps the newly negotiated timeout.
+                    TxnBody::CreateSession { timeout_ms }
+                } else {
+                    TxnBody::Error(None)
                 }
             }
             Write::Resume { .. } => TxnBody::Error(Some(ErrorCode::SessionExpired)),
-            // The session has ended, or moved to another connection. The transaction that did that
-            // comes first, and makes the origin answer and close this connection.
+            // The session has ended or moved to another connection. The transaction that caused
+            // this comes first in the log, and makes the origin fail this request and close the
+            // connection.
             _ if !is_open || !is_owner => return None,
             Write::CloseSession => return self.close(session, cxid, time),
             Write::Sync => TxnBody::Error(None),
-            Write::Operation(operation) => prepare::operation(&self.tree, asker, operation)
+            Write::Operation(operation) => prepare::operation(&self.tree, requester, operation)
                 .unwrap_or_else(|error| TxnBody::Error(Some(error))),
-            Write::Multi(operations) => prepare::multi(&self.tree, zxid, asker, operations),
-            Write::MoveLeader { to } => match transfer::judge(&self.tree, asker, ensemble(), to) {
-                Ok(others) => {
-                    self.resignation = Some(Resignation { at: zxid, others });
-                    TxnBody::Error(None)
+            Write::Multi(operations) => prepare::multi(&self.tree, zxid, requester, operations),
+            Write::MoveLeader { to } => {
+                match transfer::validate(&self.tree, requester, ensemble(), to) {
+                    Ok(others) => {
+                        self.pending_transfer = Some(Transfer { at: zxid, others });
+                        TxnBody::Error(None)
+                    }
+                    Err(error) => TxnBody::Error(Some(error)),
                 }
-                Err(error) => TxnBody::Error(Some(error)),
-            },
-            Write::Reconfigure(asked) => {
-                let prepared = reconfig::prepare(&self.tree, zxid, asker, ensemble(), &asked);
-                prepared.unwrap_or_else(|refusal| {
-                    let problem = refusal.problem;
-                    warnings.extend(problem.map(|p| format!("a reconfiguration is refused: {p}")));
-                    TxnBody::Error(Some(refusal.code))
+            }
+            Write::Reconfigure(requested) => {
+                let prepared =
+                    reconfig::prepare(&self.tree, zxid, requester, ensemble(), &requested);
+                prepared.unwrap_or_else(|rejection| {
+                    let problem = rejection.problem;
+                    warnings.extend(problem.map(|p| Warning::new("rejected reconfiguration", p)));
+                    TxnBody::Error(Some(rejection.code))
                 })
             }
         };
@@ -448,7 +453,8 @@ impl Leading {
         })
     }
 
-    /// The quotas that a transaction exceeds: the soft ones, as the hard ones have refused it.
+    /// Returns the quotas that a transaction exceeds. These are soft quotas, because a hard quota
+    /// would have rejected the write.
     fn excess(&self, config: &Config, body: &TxnBody) -> Vec<QuotaViolation> {
         match body {
             _ if !config.enforce_quota => Vec::new(),
@@ -477,9 +483,13 @@ impl Leading {
         }
     }
 
-    /// The transaction that shows the members by the configuration, unless they are shown, or the ensemble has
-    /// agreed on others.
-    fn members(&self, config: &Config, Ground { zxid, time, .. }: Ground) -> Option<Txn> {
+    /// Returns the transaction that writes the configured membership to `/zookeeper/config`.
+    /// Returns `None` if the znode is up to date or a reconfiguration has replaced that membership.
+    fn members(
+        &self,
+        config: &Config,
+        ProposalContext { zxid, time, .. }: ProposalContext,
+    ) -> Option<Txn> {
         if reconfig::agreed(&self.tree).is_some() {
             return None;
         }
@@ -493,7 +503,7 @@ impl Leading {
             body: TxnBody::SetData {
                 path: CONFIG.to_owned(),
                 data: text(zxid),
-                // As ZooKeeper has it.
+                // ZooKeeper gives this znode the version -1.
                 version: -1,
             },
             digest: None,
@@ -513,8 +523,8 @@ impl Leading {
     }
 }
 
-/// The deletion of a znode that was found to be unused. It may have been used since then, by a write that
-/// waited before this.
+/// Returns the transaction that deletes an unused znode. The znode is checked again, because an
+/// earlier write in the queue may have used it since the sweep.
 fn delete_unused(config: &Config, clock: &Clock, tree: &Tree, path: String) -> Option<Txn> {
     let is_unused = tree
         .node(&path)

@@ -1,36 +1,42 @@
-//! The writes that wait for their zxid, and which of them is next.
+//! The leader's queue of writes that wait for a zxid.
 //!
-//! Spec: `spec/5-service.md`, "Large writes". There is one order, so whoever comes after a large write waits until that is on the disks of a
-//! quorum. So while others write small values, large ones get their places one after the other, and the small ones go before those that wait.
-//! What this must never do: change the order of one session's writes, or keep a large one back when none is on its way.
+//! Transactions commit in order, so every write that follows a large one waits until a quorum has
+//! stored the large one. To keep latency low, small writes overtake queued large writes. While
+//! small writes keep arriving, the leader also limits the size of the large transactions in flight.
+//!
+//! The writes of one session are never reordered, and a large write is never delayed when no other
+//! large write is in flight.
+//!
+//! Spec: `spec/5-service.md`.
 
 use types::Zxid;
 use types::persistent::Vector;
 use znode::SessionId;
 
-/// What weighs more, in bytes, is large.
-const LARGE: usize = 64 << 10;
-/// Large transactions of so many bytes may be on their way to this server's own disk, or one of any length; and twice as many to a quorum. When
-/// one is on the disk here, the others have it and write it: the next can be sent meanwhile.
-const ROOM: usize = 1 << 20;
-/// So many may be on their way while nobody writes small values.
-const ROOM_ALONE: usize = 8 << 20;
-/// After a small write so many large ones leave room for the next.
-const CONSIDERATE: u8 = 16;
+/// A write is large if its size exceeds this.
+const LARGE_WRITE_BYTES: usize = 64 << 10;
+/// While throttled, the maximum size of the large transactions that are not yet durable on the
+/// leader. Twice this size may be uncommitted, so the leader can send the next one while the
+/// followers write the previous one. A single transaction may exceed both limits.
+const THROTTLED_WINDOW_BYTES: usize = 1 << 20;
+/// The maximum size of the uncommitted large transactions while there are no small writes.
+const WINDOW_BYTES: usize = 8 << 20;
+/// The number of large writes that are throttled after each small write.
+const THROTTLED_WRITES: u8 = 16;
 
-/// Writes that have come, and have no zxid yet.
+/// The writes that have no zxid yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Queue<T> {
-    /// Small ones, in their order.
+    /// Small writes, in arrival order.
     small: Vector<T>,
-    /// Large ones, and what their sessions have sent after them, in their order. Each has its weight.
+    /// Large writes and all later writes of the same sessions, in arrival order, with their sizes.
     large: Vector<(SessionId, usize, T)>,
-    /// The large transactions that are proposed and not known to be committed, with their weights.
-    under_way: Vector<(Zxid, usize)>,
-    /// Everything up to this is on this server's disk.
+    /// The large transactions that are proposed but not known to be committed, with their sizes.
+    in_flight: Vector<(Zxid, usize)>,
+    /// The last transaction that is durable on this server.
     saved: Zxid,
-    /// How many large ones will still leave room for small ones.
-    considerate: u8,
+    /// The number of large writes that will still be throttled.
+    throttled: u8,
 }
 
 impl<T: Clone> Queue<T> {
@@ -38,76 +44,80 @@ impl<T: Clone> Queue<T> {
         Self {
             small: Vector::new(),
             large: Vector::new(),
-            under_way: Vector::new(),
+            in_flight: Vector::new(),
             saved: Zxid::ZERO,
-            considerate: 0,
+            throttled: 0,
         }
     }
 
-    /// Adds what no session has asked for.
+    /// Adds an item that belongs to no session.
     pub(crate) fn push(&mut self, item: T) {
         self.small.push_back(item);
     }
 
-    /// Adds a session's write. It comes after all that this session has sent before.
+    /// Adds a write of `weight` bytes behind all earlier writes of its session.
     pub(crate) fn push_write(&mut self, session: SessionId, weight: usize, write: T) {
-        if weight > LARGE || self.large.iter().any(|(of, ..)| *of == session) {
+        if weight > LARGE_WRITE_BYTES || self.large.iter().any(|(of, ..)| *of == session) {
             return self.large.push_back((session, weight, write));
         }
-        if !(self.large.is_empty() && self.under_way.is_empty()) {
-            self.considerate = CONSIDERATE;
+        if !(self.large.is_empty() && self.in_flight.is_empty()) {
+            self.throttled = THROTTLED_WRITES;
         }
         self.small.push_back(write);
     }
 
-    /// Takes the next one, if it may have its place now. Large ones come when there is no small one: so nothing of their sessions is left
-    /// among these.
+    /// Removes the next write that may be proposed now. A large write is returned only when no
+    /// small write is queued, so it cannot overtake an earlier write of its session.
     pub(crate) fn next(&mut self) -> Option<T> {
         if let Some(small) = self.small.pop_front() {
             return Some(small);
         }
         let (_, weight, _) = self.large.front()?;
-        let fits = |bytes: usize, room| bytes == 0 || bytes + weight <= room;
-        let has_room = match self.considerate {
-            0 => fits(self.after(Zxid::ZERO), ROOM_ALONE),
-            _ => fits(self.after(self.saved), ROOM) && fits(self.after(Zxid::ZERO), 2 * ROOM),
+        let fits = |bytes: usize, limit| bytes == 0 || bytes + weight <= limit;
+        let may_propose = match self.throttled {
+            0 => fits(self.after(Zxid::ZERO), WINDOW_BYTES),
+            _ => {
+                fits(self.after(self.saved), THROTTLED_WINDOW_BYTES)
+                    && fits(self.after(Zxid::ZERO), 2 * THROTTLED_WINDOW_BYTES)
+            }
         };
-        if !has_room {
+        if !may_propose {
             return None;
         }
-        self.considerate = self.considerate.saturating_sub(1);
+        self.throttled = self.throttled.saturating_sub(1);
         let (.., write) = self.large.pop_front()?;
         Some(write)
     }
 
-    /// What was taken has become a transaction of this weight.
+    /// Records that a transaction of `weight` bytes has been proposed.
     pub(crate) fn on_proposed(&mut self, zxid: Zxid, weight: usize) {
-        if weight > LARGE {
-            self.under_way.push_back((zxid, weight));
+        if weight > LARGE_WRITE_BYTES {
+            self.in_flight.push_back((zxid, weight));
         }
     }
 
-    /// Everything up to this is committed.
+    /// Records that all transactions up to `committed` are committed.
     pub(crate) fn on_committed(&mut self, committed: Zxid) {
-        while let Some((zxid, _)) = self.under_way.front()
+        while let Some((zxid, _)) = self.in_flight.front()
             && *zxid <= committed
         {
-            self.under_way.pop_front();
+            self.in_flight.pop_front();
         }
     }
 
-    /// Everything up to this is on this server's disk.
+    /// Records that all transactions up to `saved` are durable on this server.
     pub(crate) fn on_saved(&mut self, saved: Zxid) {
-        // Where nothing large is on its way nobody asks.
-        self.saved = match self.under_way.is_empty() {
-            true => Zxid::ZERO,
-            false => saved,
+        // The value is used only while a large transaction is in flight.
+        self.saved = if self.in_flight.is_empty() {
+            Zxid::ZERO
+        } else {
+            saved
         };
     }
 
-    /// The bytes of the large transactions after this one that are on their way.
+    /// Returns the total size in bytes of the large in-flight transactions after `zxid`.
     fn after(&self, zxid: Zxid) -> usize {
-        let later = self.under_way.iter().filter(|(of, _)| *of > zxid);
+        let later = self.in_flight.iter().filter(|(of, _)| *of > zxid);
         later.map(|(_, weight)| weight).sum()
     }
 
@@ -122,7 +132,7 @@ mod tests {
     use proptest::prelude::*;
     use types::Epoch;
 
-    /// A queue whose writes are told by their numbers, with what was proposed so far.
+    /// A queue of (session, size) pairs, with the writes proposed so far.
     struct Leader {
         queue: Queue<(u64, usize)>,
         proposed: Vec<(u64, usize)>,
@@ -157,7 +167,7 @@ mod tests {
             self.save(0);
         }
 
-        /// So many transactions more than are committed are on this server's disk.
+        /// Makes all committed transactions and `more` further ones durable on this server.
         fn save(&mut self, more: usize) {
             let zxid = |count| Zxid::new(Epoch(1), count as u32);
             let (saved, committed) = (self.committed + more, self.committed);
@@ -166,18 +176,22 @@ mod tests {
             self.propose();
         }
 
-        /// The bytes that the next small write waits for.
+        /// Returns the number of bytes that the next small write would wait for.
         fn ahead(&self) -> usize {
-            let under_way = &self.proposed[self.committed..];
-            under_way.iter().map(|(_, weight)| weight).sum()
+            let in_flight = &self.proposed[self.committed..];
+            in_flight.iter().map(|(_, weight)| weight).sum()
         }
     }
 
     #[test]
-    fn a_small_write_waits_for_one_large_one_however_many_there_are() {
+    fn small_write_waits_for_at_most_one_large_write() {
         let mut leader = Leader::new();
         (1..=30).for_each(|writer| leader.push(writer, 900_000));
-        assert_eq!(leader.ahead(), 9 * 900_000, "nobody minds");
+        assert_eq!(
+            leader.ahead(),
+            9 * 900_000,
+            "not throttled without small writes"
+        );
         leader.push(100, 100);
         assert_eq!(leader.proposed.last(), Some(&(100, 100)));
         leader.commit(10);
@@ -190,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_large_one_follows_when_the_one_before_is_saved_here_and_no_third_one() {
+    fn second_large_write_is_proposed_once_the_first_is_durable() {
         let mut leader = Leader::new();
         leader.push(1, 900_000);
         leader.push(2, 100);
@@ -205,39 +219,39 @@ mod tests {
     }
 
     #[test]
-    fn large_ones_that_are_not_so_large_go_together() {
+    fn large_writes_are_proposed_together_within_the_limit() {
         let mut leader = Leader::new();
         leader.push(1, 2 << 20);
         leader.push(2, 100);
         (3..=30).for_each(|writer| leader.push(writer, 100_000));
-        assert_eq!(leader.proposed.len(), 2, "the first one leaves no room");
+        assert_eq!(leader.proposed.len(), 2, "the first write fills the limit");
         leader.commit(1);
         assert_eq!(leader.proposed.len(), 2 + 10);
     }
 
     #[test]
-    fn small_writes_go_first_and_one_of_64_kib_is_small() {
+    fn small_writes_go_first_and_64_kib_is_small() {
         let mut queue = Queue::new();
-        queue.push_write(SessionId(1), LARGE + 1, "large");
-        queue.push_write(SessionId(2), LARGE, "small");
+        queue.push_write(SessionId(1), LARGE_WRITE_BYTES + 1, "large");
+        queue.push_write(SessionId(2), LARGE_WRITE_BYTES, "small");
         assert_eq!(queue.len(), 2);
         let order = [queue.next(), queue.next(), queue.next()];
         assert_eq!(order, [Some("small"), Some("large"), None]);
-        // Nor does anybody wait for it, once it is proposed.
+        // A proposed write of 64 KiB does not count as a large transaction in flight either.
         let mut leader = Leader::new();
-        leader.push(1, LARGE);
+        leader.push(1, LARGE_WRITE_BYTES);
         leader.push(2, 100);
         (3..=4).for_each(|writer| leader.push(writer, 900_000));
         assert_eq!(leader.proposed.len(), 4);
     }
 
     #[test]
-    fn large_ones_go_together_again_when_no_small_one_has_come_for_a_while() {
+    fn throttling_ends_without_small_writes() {
         let mut leader = Leader::new();
         leader.push(1, 900_000);
         leader.push(2, 100);
         (3..=40).for_each(|writer| leader.push(writer, 900_000));
-        for _ in 1..CONSIDERATE {
+        for _ in 1..THROTTLED_WRITES {
             leader.commit(2);
             assert_eq!(leader.ahead(), 900_000);
         }
@@ -246,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_write_is_noticed_while_nothing_can_be_proposed() {
+    fn small_write_starts_throttling_before_anything_is_proposed() {
         let mut leader = Leader::new();
         for (session, weight) in [(1, 900_000), (2, 900_000), (3, 100)] {
             let write = (session, weight);
@@ -259,13 +273,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_session_keeps_its_order_and_everything_has_its_turn(
+        fn every_write_is_proposed_in_session_order(
             steps in prop::collection::vec((0..6_u64, 0..5_usize, 0..4_usize), 0..200),
         ) {
-            let (mut leader, mut asked) = (Leader::new(), Vec::new());
+            let (mut leader, mut requested) = (Leader::new(), Vec::new());
             for (session, size, commits) in steps {
-                let weight = [10, 20, LARGE + 1, 500_000, 3 << 20][size];
-                asked.push((session, weight));
+                let weight = [10, 20, LARGE_WRITE_BYTES + 1, 500_000, 3 << 20][size];
+                requested.push((session, weight));
                 leader.push(session, weight);
                 leader.commit(commits);
             }
@@ -277,7 +291,7 @@ mod tests {
                 let of = |all: &[(u64, usize)]| -> Vec<_> {
                     all.iter().copied().filter(|(of, _)| *of == session).collect()
                 };
-                prop_assert_eq!(of(&asked), of(&leader.proposed));
+                prop_assert_eq!(of(&requested), of(&leader.proposed));
             }
         }
     }

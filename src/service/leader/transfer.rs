@@ -1,67 +1,69 @@
-//! Another leader, because an operator asks for one: who may ask, who can take over, and who leaves leading to it.
+//! Leadership transfer at an operator's request.
 //!
-//! Spec: `spec/5-service.md`, "Another leader". The leader judges the request among the writes, and gives up when its transaction is
-//! committed.
-//! If a server is named, the leader has asked the other voters before that to leave leading to it, too. Then there is an election like any
-//! other. What this must never do: keep servers from standing for election for longer than a few ticks, or decide more than who stands.
+//! The leader orders the request like a write, and steps down when its transaction is committed. If
+//! the request names a successor, the leader first asks all other voters to decline leadership. A
+//! normal election follows. A transfer affects only which servers are candidates, and only for a
+//! few session ticks.
 //!
-//! Departs from ZooKeeper: D88 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D88 in `spec/deviations.toml`.
 
 use crate::reconfig::{self, EnsembleStatus};
-use crate::requests::prepare::{self, Asker};
-use crate::{Env, PeerMsg, Rank, Service};
+use crate::requests::prepare::{self, Requester};
+use crate::{Env, PeerMsg, Service, ServingRole};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, Perms, Tree};
 
-/// For how many session ticks a server leaves leading to others, unless there is another leader before: many times as long as an election
-/// takes. Whoever was to take over may have stopped.
-const PATIENCE: u8 = 10;
+/// Maximum number of session ticks for which a server declines leadership. It is much longer than
+/// an election. The limit is needed because the intended successor may have failed.
+const MAX_DECLINE_TICKS: u8 = 10;
 
-/// It is agreed that this leader gives up.
+/// A leadership transfer that has been proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Resignation {
-    /// As soon as this is committed.
+pub(crate) struct Transfer {
+    /// The leader steps down when this transaction is committed.
     pub at: Zxid,
-    /// The voters that are to leave leading to somebody else, beside this leader.
+    /// The voters, other than the leader, that must decline leadership.
     pub others: ServerSet,
 }
 
-/// A server leaves leading to others.
+/// The state of a server that declines leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Aside {
-    /// Until there is a leader of a later epoch,
+pub(crate) struct Declining {
+    /// The server declines until a leader with a later epoch than this exists.
     epoch: Epoch,
-    /// or so many session ticks have passed.
+    /// The remaining session ticks, after which it becomes a candidate again in any case.
     ticks: u8,
 }
 
-impl Aside {
+impl Declining {
     fn since(epoch: Epoch) -> Self {
-        let ticks = PATIENCE;
+        let ticks = MAX_DECLINE_TICKS;
         Self { epoch, ticks }
     }
 }
 
-/// Whether another server, `to` or any, can take over from this leader now; and which voters are to leave that to it. Who may replace the
-/// members of the ensemble may ask.
-pub(crate) fn judge(
+/// Validates a transfer to the server `to`, or to any synchronized voter. Returns the other voters
+/// that must decline leadership. The request needs the same permission as a reconfiguration.
+pub(crate) fn validate(
     tree: &Tree,
-    asker: Asker,
+    requester: Requester,
     ensemble: EnsembleStatus,
     to: Option<ServerId>,
 ) -> Result<ServerSet, ErrorCode> {
-    let Some(configured) = &asker.config.members else {
-        return Err(ErrorCode::Unimplemented); // This server stands alone.
+    let Some(configured) = &requester.config.members else {
+        return Err(ErrorCode::Unimplemented); // The server is standalone.
     };
     let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    prepare::permit(&node, Perms::WRITE, asker)?;
+    prepare::permit(&node, Perms::WRITE, requester)?;
     if ensemble.is_changing {
         return Err(ErrorCode::ReconfigInProgress);
     }
     let agreed = reconfig::agreed(tree);
     let members = agreed.as_ref().unwrap_or(configured).membership();
-    let others = members.voters.difference(&ServerSet::of(asker.config.sid));
+    let others = members
+        .voters
+        .difference(&ServerSet::of(requester.config.sid));
     let able = others.intersection(&ensemble.synchronized);
     match to {
         Some(to) if !others.contains(to) => Err(ErrorCode::BadArguments),
@@ -72,54 +74,59 @@ pub(crate) fn judge(
 }
 
 impl Service {
-    /// Whether this server has been asked to leave leading to others.
-    pub(crate) fn is_aside(&self) -> bool {
-        self.aside.is_some()
+    /// Returns whether this server declines leadership because of a transfer.
+    pub(crate) fn is_declining(&self) -> bool {
+        self.declining.is_some()
     }
 
-    /// Asks those to leave leading to somebody else who are to, if the transaction that is proposed makes this leader give up.
-    pub(crate) fn announce_resignation(&self, env: &mut Env, proposed: Zxid) {
-        if let Some(resignation) = self.resignation_at(proposed) {
+    /// If the transaction `proposed` is a leadership transfer, asks the other voters to decline
+    /// leadership.
+    pub(crate) fn announce_transfer(&self, env: &mut Env, proposed: Zxid) {
+        if let Some(pending_transfer) = self.transfer_at(proposed) {
             let epoch = proposed.epoch();
-            for other in resignation.others.iter() {
-                env.tell_peer(other, PeerMsg::DeclineLeadership { epoch });
+            for other in pending_transfer.others.iter() {
+                env.send_to_peer(other, PeerMsg::DeclineLeadership { epoch });
             }
         }
     }
 
-    /// Gives up if that was agreed on with the transaction that is committed.
-    pub(crate) fn resign(&mut self, committed: Zxid) {
-        if self.resignation_at(committed).is_some() {
-            self.aside = Some(Aside::since(committed.epoch()));
+    /// Starts declining leadership if the transaction `committed` is this leader's transfer.
+    pub(crate) fn step_down_if_transferred(&mut self, committed: Zxid) {
+        if self.transfer_at(committed).is_some() {
+            self.declining = Some(Declining::since(committed.epoch()));
         }
     }
 
-    fn resignation_at(&self, zxid: Zxid) -> Option<Resignation> {
-        match &self.period.as_ref()?.rank {
-            Rank::Leader(leading) => leading.resignation.filter(|resigns| resigns.at == zxid),
-            Rank::Learner { .. } => None,
+    fn transfer_at(&self, zxid: Zxid) -> Option<Transfer> {
+        match &self.period.as_ref()?.role {
+            ServingRole::Leader(leading) => leading
+                .pending_transfer
+                .filter(|resigns| resigns.at == zxid),
+            ServingRole::Learner { .. } => None,
         }
     }
 
-    /// The leader of this epoch will give up, and names somebody else.
-    pub(crate) fn on_stand_aside(&mut self, from: ServerId, epoch: Epoch) {
-        if let Some(Rank::Learner { leader, .. }) = self.period.as_ref().map(|period| &period.rank)
+    /// Handles the current leader's request to decline leadership after `epoch`.
+    pub(crate) fn on_decline_leadership(&mut self, from: ServerId, epoch: Epoch) {
+        if let Some(ServingRole::Learner { leader, .. }) =
+            self.period.as_ref().map(|period| &period.role)
             && *leader == from
         {
-            self.aside = Some(Aside::since(epoch));
+            self.declining = Some(Declining::since(epoch));
         }
     }
 
-    /// There is a leader of this epoch.
-    pub(crate) fn end_aside_before(&mut self, epoch: Epoch) {
-        self.aside = self.aside.filter(|aside| epoch <= aside.epoch);
+    /// Stops declining leadership if `epoch`, the epoch of the current leader, is newer than the
+    /// transfer.
+    pub(crate) fn stop_declining_before(&mut self, epoch: Epoch) {
+        self.declining = self.declining.filter(|declining| epoch <= declining.epoch);
     }
 
-    /// A session tick has passed.
-    pub(crate) fn on_tick_aside(&mut self) {
-        self.aside = self.aside.and_then(|aside| {
-            let ticks = aside.ticks.checked_sub(1).filter(|ticks| *ticks > 0)?;
-            Some(Aside { ticks, ..aside })
+    /// Counts a session tick, and stops declining leadership when the limit is reached.
+    pub(crate) fn on_transfer_tick(&mut self) {
+        self.declining = self.declining.and_then(|declining| {
+            let ticks = declining.ticks.checked_sub(1).filter(|ticks| *ticks > 0)?;
+            Some(Declining { ticks, ..declining })
         });
     }
 }

@@ -1,7 +1,8 @@
-//! The inputs of a replica: what the event loop of a server hands to it, one after the other.
+//! The inputs that a server's event loop passes to the replica.
 //!
-//! Spec: `spec/6-server.md`, "Event loop". What it must never do: reach the actor in another way than [`Input::run`], which
-//! the replay of a journal uses too.
+//! The event loop and journal replay both call [`Input::run`], so they drive the actor identically.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::clock::Time;
 use crate::replica::{State, Timer};
@@ -12,41 +13,40 @@ use types::ServerId;
 use types::quorum::ServerSet;
 use zab::Storage;
 
-/// An input of the actor.
+/// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// The server starts with what recovery found. The first input of a server, and only that.
+    /// The server starts with the recovered storage. This is always the first input, and occurs
+    /// once.
     Start(Box<Storage<ZooKeeper>>),
-    /// A message of another server.
+    /// A message from another server.
     Peer(ServerId, PeerMsg),
-    /// That many of the oldest pending saves are durable now.
+    /// The given number of pending saves, oldest first, have become durable.
     Saved(usize),
-    /// A client connection brings something; it is named by its actor id.
+    /// An input from a client connection, identified by its actor id.
     Client(u64, ClientInput),
     /// A timer has fired.
     Timeout(Timer),
-    /// What the clocks say.
+    /// A new reading of the clocks.
     Clock(Time),
-    /// These servers hear this one, and it hears them.
+    /// The set of servers to which this server has a working link in both directions.
     Links(ServerSet),
 }
 
 impl Input {
-    /// Gives the input to the actor.
+    /// Passes the input to the actor and collects its commands in `out`.
     ///
     /// # Panics
-    /// If the server has not started: the caller's bug.
+    /// Panics if the first input is not [`Input::Start`].
     pub fn run(self, replica: &Replica, state: &mut Option<State>, out: &mut Out<Replica>) {
         let id = Id::from(replica.config().sid);
         if let Self::Start(storage) = self {
             *state = Some(replica.on_start(id, &Some(*storage), out));
             return;
         }
-        let state = state
-            .as_mut()
-            .expect("a server starts before anything else");
+        let state = state.as_mut().expect("the first input must be Start");
         let (src, msg) = match self {
-            Self::Start(_) => return, // See above.
+            Self::Start(_) => unreachable!("handled above"),
             Self::Timeout(timer) => return replica.handle_timeout(id, state, &timer, out),
             Self::Peer(peer, message) => (peer.into(), Msg::Peer(message)),
             Self::Saved(count) => (id, Msg::Saved(count)),
@@ -57,7 +57,7 @@ impl Input {
         replica.handle(id, state, src, msg, out);
     }
 
-    /// What happens to a server, as a sentence.
+    /// Describes the input in English, for logs and traces.
     pub fn describe(&self, server: ServerId) -> String {
         match self {
             Self::Start(storage) => {
@@ -77,23 +77,25 @@ impl Input {
             Self::Client(_, input) => client(server, input),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {
-                format!("server {server} and the others do not hear each other")
+                format!("server {server} has no working links")
             }
             Self::Links(links) => {
                 let ids = links.iter().map(|sid| sid.to_string());
                 let ids = ids.collect::<Vec<_>>().join(", ");
-                format!("server {server} and these servers hear each other: {ids}")
+                format!("server {server} has working links to: {ids}")
             }
             Self::Timeout(Timer::Session) => {
-                format!("server {server} counts a tick of its sessions")
+                format!("server {server}: session tick")
             }
-            Self::Timeout(Timer::Retransmit) => format!("server {server} forwards writes again"),
+            Self::Timeout(Timer::Retransmit) => {
+                format!("server {server} retransmits forwarded writes")
+            }
             Self::Timeout(Timer::Zab(timer)) => match timer {
                 zab::Timer::Heartbeat => format!("server {server} repeats its status"),
                 zab::Timer::Finalize => format!("server {server} has waited for better votes"),
                 zab::Timer::Establish => format!("server {server} is not established in time"),
                 zab::Timer::Peer(peer) => {
-                    format!("server {server} hears from server {peer} no more")
+                    format!("server {server} times out waiting for server {peer}")
                 }
             },
         }
@@ -112,7 +114,7 @@ fn client(server: ServerId, input: &ClientInput) -> String {
         ClientInput::Request { request, .. } => {
             let whole = format!("{request:?}");
             let name = whole.split([' ', '(', '{']).next().unwrap_or_default();
-            format!("a client asks server {server}: {name}")
+            format!("a client sends {name} to server {server}")
         }
         ClientInput::Auth { result: Ok(_), .. } => {
             format!("a client authenticates at server {server}")
@@ -120,6 +122,6 @@ fn client(server: ServerId, input: &ClientInput) -> String {
         ClientInput::Auth { result: Err(_), .. } => {
             format!("a client fails to authenticate at server {server}")
         }
-        ClientInput::Disconnected => format!("a client leaves server {server}"),
+        ClientInput::Disconnected => format!("a client disconnects from server {server}"),
     }
 }

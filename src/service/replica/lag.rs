@@ -1,58 +1,57 @@
-//! How far a learner is behind its leader, by its leader's own words.
+//! Stops a learner from serving clients while it lags too far behind its leader.
 //!
-//! Spec: `spec/5-service.md`, "Who is behind". What it must never do: read a clock, or let a server say that it serves
-//! while it lacks what was committed before it came.
+//! The leader repeats its commit position ten times a second. A learner that has just joined is
+//! caught up once it reaches the first position that it received. From then on, it may lack only
+//! transactions that were committed within the last syncLimit. A learner that lacks more stops
+//! serving until it catches up, so no read is staler than syncLimit.
 //!
-//! Departs from ZooKeeper: D90 in `spec/deviations.toml`.
-//!
-//! The leader repeats what is committed ten times a second. A learner that has just joined is level as soon as it has
-//! what the leader named first. From then on it may lack at each moment only what was committed in the last
-//! syncLimit: who lacks more serves nobody until it is level again. So no read is older than that.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
 
 use types::Zxid;
 
-/// What a learner knows of its lag in one term.
+/// A learner's lag behind its current leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lag {
-    /// The last that the leader has said to be committed.
-    heard: Zxid,
-    /// What was heard of `age` session ticks ago, and must be here before too many have passed.
-    wanted: Option<Zxid>,
+    /// The highest commit position received from the leader.
+    leader_commit: Zxid,
+    /// The commit position received `age` session ticks ago. The learner must reach it in time.
+    target: Option<Zxid>,
     age: u32,
-    level: bool,
+    caught_up: bool,
 }
 
 impl Lag {
-    /// The leader says that everything up to `zxid` is committed.
+    /// Records that the leader has committed everything up to `zxid`.
     pub fn on_commit(&mut self, zxid: Zxid) {
-        self.heard = self.heard.max(zxid);
-        self.wanted.get_or_insert(zxid);
+        self.leader_commit = self.leader_commit.max(zxid);
+        self.target.get_or_insert(zxid);
     }
 
-    /// Everything up to here is committed and here.
+    /// Records that this server has committed everything up to `committed`.
     pub fn on_progress(&mut self, committed: Zxid) {
-        if !self.level {
-            self.level = self.wanted.is_some_and(|wanted| committed >= wanted);
+        if !self.caught_up {
+            self.caught_up = self.target.is_some_and(|target| committed >= target);
         }
     }
 
-    /// A session tick has passed. Who was not level within `limit` of them is not level any more.
+    /// Counts a session tick. A learner that misses its target for `limit` ticks is no longer
+    /// caught up.
     pub fn on_tick(&mut self, committed: Zxid, limit: u32) {
-        let Some(wanted) = self.wanted else { return };
+        let Some(target) = self.target else { return };
         self.age += 1;
-        if committed < wanted {
+        if committed < target {
             if self.age < limit {
                 return;
             }
-            self.level = false;
+            self.caught_up = false;
         }
-        self.wanted = Some(self.heard);
+        self.target = Some(self.leader_commit);
         self.age = 0;
     }
 
-    /// Whether clients may be shown what is here.
-    pub fn is_level(&self) -> bool {
-        self.level
+    /// Returns whether the learner is recent enough to serve clients.
+    pub fn is_caught_up(&self) -> bool {
+        self.caught_up
     }
 }
 
@@ -63,20 +62,23 @@ mod tests {
     const LIMIT: u32 = 3;
 
     #[test]
-    fn who_joins_is_level_with_what_the_leader_has_named_first() {
+    fn new_learner_must_reach_the_first_reported_commit() {
         let mut lag = Lag::default();
         lag.on_progress(Zxid(9));
-        assert!(!lag.is_level(), "the leader has said nothing yet");
+        assert!(
+            !lag.is_caught_up(),
+            "the leader has not reported a commit yet"
+        );
         lag.on_commit(Zxid(5));
         lag.on_commit(Zxid(7));
         lag.on_progress(Zxid(4));
-        assert!(!lag.is_level());
+        assert!(!lag.is_caught_up());
         lag.on_progress(Zxid(5));
-        assert!(lag.is_level());
+        assert!(lag.is_caught_up());
     }
 
     #[test]
-    fn who_takes_too_long_must_have_what_was_committed_meanwhile() {
+    fn slow_learner_gets_a_later_target() {
         let mut lag = Lag::default();
         lag.on_commit(Zxid(5));
         lag.on_commit(Zxid(50));
@@ -84,50 +86,51 @@ mod tests {
             lag.on_tick(Zxid(4), LIMIT);
         }
         lag.on_progress(Zxid(49));
-        assert!(!lag.is_level());
+        assert!(!lag.is_caught_up());
         lag.on_progress(Zxid(50));
-        assert!(lag.is_level());
+        assert!(lag.is_caught_up());
     }
 
     #[test]
-    fn who_always_catches_up_in_time_is_always_level() {
+    fn learner_that_meets_every_target_stays_caught_up() {
         let mut lag = Lag::default();
         lag.on_commit(Zxid(1));
         lag.on_progress(Zxid(1));
         for round in 0..20 {
-            // What was named last is here with the last tick that is allowed, and by then there is more.
-            let wanted = 10 * round + 1;
-            lag.on_commit(Zxid(wanted + 10));
+            // The learner reaches each target at the last allowed tick, when the leader is already
+            // further ahead.
+            let target = 10 * round + 1;
+            lag.on_commit(Zxid(target + 10));
             for tick in 1..=LIMIT {
-                let committed = wanted - u64::from(tick < LIMIT);
+                let committed = target - u64::from(tick < LIMIT);
                 lag.on_tick(Zxid(committed), LIMIT);
-                assert!(lag.is_level(), "round {round}, tick {tick}");
+                assert!(lag.is_caught_up(), "round {round}, tick {tick}");
             }
         }
     }
 
     #[test]
-    fn who_is_behind_for_too_long_is_not_level_until_it_has_caught_up() {
+    fn lagging_learner_stops_serving_until_it_catches_up() {
         let mut lag = Lag::default();
         lag.on_commit(Zxid(1));
         lag.on_progress(Zxid(1));
         for tick in 0..20 {
             lag.on_commit(Zxid(2 + tick));
             lag.on_tick(Zxid(1 + tick), LIMIT);
-            assert!(lag.is_level(), "a tick behind");
+            assert!(lag.is_caught_up(), "a tick behind");
         }
         let stands_at = Zxid(20);
         for tick in 1.. {
             lag.on_commit(Zxid(100 * tick));
             lag.on_tick(stands_at, LIMIT);
-            if !lag.is_level() {
+            if !lag.is_caught_up() {
                 assert!((LIMIT..=LIMIT + 1).contains(&(tick as u32)), "{tick} ticks");
                 break;
             }
         }
         lag.on_progress(Zxid(99));
-        assert!(!lag.is_level());
+        assert!(!lag.is_caught_up());
         lag.on_progress(Zxid(1000));
-        assert!(lag.is_level());
+        assert!(lag.is_caught_up());
     }
 }

@@ -1,7 +1,9 @@
-//! The replica actor: Zab with the service around it. The runtime runs this.
+//! The actor that a server runs: Zab with the service on top.
 //!
-//! Spec: `spec/5-service.md`, "The replica". What it must never do: let the service see what is not
-//! committed, but for the leader's judgement of requests; or change what Zab says and saves.
+//! The service sees only committed transactions, except that the leader validates writes against
+//! its own proposals. The replica passes Zab's messages and saves to the runtime unchanged.
+//!
+//! Spec: `spec/5-service.md`.
 
 pub(crate) mod input;
 mod lag;
@@ -23,12 +25,13 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{Change, History, Payload, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{SessionId, Tree, Txn, TxnBody};
 
-/// What Zab replicates in production.
+/// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ZooKeeper;
 
 impl Payload for ZooKeeper {
-    /// Shared, since each save keeps the end of the history, and what is added then copies a part of it.
+    /// Transactions are shared. Each save holds a clone of the history, so the next append copies
+    /// part of it.
     type Txn = Arc<Txn>;
     type Snapshot = Tree;
 
@@ -69,7 +72,7 @@ impl Payload for ZooKeeper {
     }
 }
 
-/// One server: the actor.
+/// The actor of one server. Its mutable state is in [`State`].
 #[derive(Clone, Debug)]
 pub struct Replica {
     zab: Zab<ZooKeeper>,
@@ -79,73 +82,77 @@ pub struct Replica {
 /// The state of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    /// Always owned: what Zab wants to change it changes in place.
+    /// Always owned, so Zab changes it in place.
     zab: Cow<'static, zab::State<ZooKeeper>>,
     service: Service,
-    /// How many transactions were applied since the last snapshot.
+    /// Progress toward the next snapshot, in transactions weighted by their size.
     since_snapshot: u64,
-    /// How far it is behind the leader that it follows.
+    /// The lag behind the current leader.
     lag: Lag,
-    /// What the history comes to that the server started with, until that is committed.
+    /// The tree at the end of the recovered history. It is kept until that history is committed.
     end: Option<Snapshot<Tree>>,
 }
 
 /// The timers of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
+    /// A timer of the replication protocol.
     Zab(zab::Timer),
     /// A session tick.
     Session,
-    /// Writes may have been lost on their way to the leader.
+    /// Forwarded writes are due for retransmission.
     Retransmit,
 }
 
 impl State {
-    /// What Zab knows.
+    /// Returns the state of the replication protocol.
     pub fn zab(&self) -> &zab::State<ZooKeeper> {
         &self.zab
     }
 
-    /// What the service knows.
+    /// Returns the state of the service.
     pub fn service(&self) -> &Service {
         &self.service
     }
 
-    /// The storage knows already what the history comes to that it has handed to [`Replica::on_start`]: so it need not be applied again.
+    /// Supplies the tree at the end of the history that was passed to [`Replica::on_start`].
+    /// Recovery has already computed it, so the replica need not apply those transactions again.
     pub fn set_recovered_state(&mut self, end: Snapshot<Tree>) {
         self.end = Some(end);
     }
 
-    /// Whether clients are served: Zab allows it, and this server is level with its leader.
+    /// Returns whether the server serves clients: Zab allows it, and the server leads or has caught
+    /// up with its leader.
     pub fn serving(&self) -> bool {
-        self.zab().serving() && (self.zab().is_leading() || self.lag.is_level())
+        self.zab().serving() && (self.zab().is_leading() || self.lag.is_caught_up())
     }
 }
 
 impl Replica {
-    /// The actor. The id that it runs under is that of `config.sid`.
+    /// Creates the actor. It must run with the id `config.sid`.
     pub fn new(zab: Zab<ZooKeeper>, config: Config) -> Self {
         Self { zab, config }
     }
 
-    /// The protocol beneath the service.
+    /// Returns the replication protocol.
     pub fn zab(&self) -> &Zab<ZooKeeper> {
         &self.zab
     }
 
-    /// The configuration of the service.
+    /// Returns the configuration of the service.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// How many session ticks a server may lag: together with the one in which that is noticed, syncLimit.
+    /// Returns the number of session ticks that a learner may lag. Together with the tick that
+    /// detects the lag, this equals syncLimit.
     pub(crate) fn lag_limit(&self) -> u32 {
         let ticks =
             self.zab.config.peer_timeout.as_millis() / self.config.session_tick.as_millis().max(1);
         u32::try_from(ticks).unwrap_or(u32::MAX).max(2) - 1
     }
 
-    /// The figures of a server.
+    /// Returns the statistics of this server.
     pub fn stats(&self, state: &State) -> Stats {
         let Config { sid, .. } = self.config;
         let zab = state.zab();
@@ -168,8 +175,8 @@ impl Replica {
             .stats(mode, synced.iter().collect(), followers)
     }
 
-    /// The members of the ensemble with their addresses, as far as this server knows: those that decide, and those
-    /// that are to replace them. Empty if it stands alone.
+    /// Returns the addresses of the active members and of any proposed members. The map is empty
+    /// for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
         let history = &state.zab().storage().history;
         reconfig::servers(self.config.members.as_ref(), history)
@@ -184,9 +191,9 @@ impl Actor for Replica {
     type Random = ();
 
     fn on_start(&self, id: Id, storage: &Option<Self::Storage>, o: &mut Out<Self>) -> State {
-        let mut said = Out::new();
-        let zab = self.zab.on_start(id, storage, &mut said);
-        translate(said, o);
+        let mut commands = Out::new();
+        let zab = self.zab.on_start(id, storage, &mut commands);
+        translate(commands, o);
         o.set_timer(
             Timer::Session,
             self.config.session_tick..self.config.session_tick,
@@ -195,7 +202,7 @@ impl Actor for Replica {
         let mut state = State {
             zab: Cow::Owned(zab),
             service,
-            since_snapshot: replication::head_start(&self.config),
+            since_snapshot: replication::initial_snapshot_progress(&self.config),
             lag: Lag::default(),
             end: None,
         };
@@ -217,38 +224,40 @@ impl Actor for Replica {
 }
 
 impl Replica {
-    /// Takes a message, as the actor does, and changes the state in place.
+    /// Handles a message like [`Actor::on_msg`], but changes the state in place.
     pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
         if let Msg::Clock(time) = msg {
-            // Nothing but the time is new: each step before has ended when neither Zab nor the service had anything to say.
+            // A clock reading causes no other work, and the previous step left none unfinished.
             return state.service.on_clock(time);
         }
         let mut step = ActorStep::new(self, id, state, o);
         match msg {
             Msg::Peer(message) => step.on_peer(src, message),
             Msg::Saved(count) => {
-                step.below.on_msg(src, zab::Msg::Saved(count));
+                step.replication.on_msg(src, zab::Msg::Saved(count));
             }
             Msg::Links(links) => {
-                step.below.on_msg(id, zab::Msg::Links(links));
+                step.replication.on_msg(id, zab::Msg::Links(links));
             }
             Msg::Client(input) => step.on_client(src, input),
-            Msg::Clock(_) => {} // Taken above.
-            Msg::ToClient(_) | Msg::Warning(_) | Msg::Reaction(_) => {} // Go out only.
+            Msg::Clock(_) => unreachable!("handled above"),
+            Msg::ToClient(_) | Msg::Warning(_) | Msg::Reaction(_) => {} // These are outputs.
         }
         step.finish();
     }
 
-    /// The same when a timer has fired.
+    /// Handles a timeout like [`Actor::on_timeout`], but changes the state in place.
     pub fn handle_timeout(&self, id: Id, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
         let mut step = ActorStep::new(self, id, state, o);
         match timer {
-            Timer::Zab(timer) => step.below.on_timeout(timer),
+            Timer::Zab(timer) => step.replication.on_timeout(timer),
             Timer::Session => {
                 let tick = self.config.session_tick;
-                step.below.out.set_timer(Timer::Session, tick..tick);
+                step.replication.out.set_timer(Timer::Session, tick..tick);
                 let limit = self.lag_limit();
-                step.below.lag.on_tick(step.below.state.committed(), limit);
+                step.replication
+                    .lag
+                    .on_tick(step.replication.state.committed(), limit);
                 step.service.on_session_timeout(&mut step.env);
             }
             Timer::Retransmit => step.service.on_retransmit_timeout(&mut step.env),
@@ -263,11 +272,11 @@ struct ActorStep<'a> {
     since_snapshot: &'a mut u64,
     end: &'a mut Option<Snapshot<Tree>>,
     env: Env<'a>,
-    below: Below<'a>,
+    replication: ZabLayer<'a>,
 }
 
-/// Zab, as the service sees it.
-struct Below<'a> {
+/// Adapts Zab to the [`Replication`] interface of the service.
+struct ZabLayer<'a> {
     actor: &'a Zab<ZooKeeper>,
     id: Id,
     me: ServerId,
@@ -276,13 +285,13 @@ struct Below<'a> {
     out: &'a mut Out<Replica>,
 }
 
-impl Replication for Below<'_> {
+impl Replication for ZabLayer<'_> {
     fn committed(&self) -> Zxid {
         self.state.committed()
     }
 
     fn leader(&self) -> Option<ServerId> {
-        let may_serve = self.state.is_leading() || self.lag.is_level();
+        let may_serve = self.state.is_leading() || self.lag.is_caught_up();
         let leader = self.state.leader(self.me);
         leader.filter(|_| self.state.serving() && may_serve)
     }
@@ -326,8 +335,8 @@ impl Replication for Below<'_> {
     }
 }
 
-impl Below<'_> {
-    /// Whether Zab has made anything of it.
+impl ZabLayer<'_> {
+    /// Passes a message to Zab and returns whether Zab handled it.
     fn on_msg(&mut self, src: Id, msg: zab::Msg<ZooKeeper>) -> bool {
         self.step(|zab, id, state, out| zab.handle(id, state, src, msg, out))
     }
@@ -341,7 +350,8 @@ impl Below<'_> {
         self.step(|zab, _, state, out| zab.decline_leadership(me, state, stands_aside, out));
     }
 
-    /// Lets Zab do something, passes on what it wants done, and says why if nothing came of it.
+    /// Runs one handler of Zab and forwards its commands. If Zab ignored the input or started an
+    /// election, reports that to the runtime and returns `false`.
     fn step(
         &mut self,
         step: impl FnOnce(
@@ -351,9 +361,9 @@ impl Below<'_> {
             &mut Out<Zab<ZooKeeper>>,
         ) -> StepOutcome,
     ) -> bool {
-        let mut said = Out::new();
-        let reaction = step(self.actor, self.id, self.state, &mut said);
-        translate(said, self.out);
+        let mut commands = Out::new();
+        let reaction = step(self.actor, self.id, self.state, &mut commands);
+        translate(commands, self.out);
         let is_handled = reaction == StepOutcome::Handled;
         if !is_handled {
             self.out.send(self.id, Msg::Reaction(reaction));
@@ -364,7 +374,7 @@ impl Below<'_> {
 
 impl<'a> ActorStep<'a> {
     fn new(replica: &'a Replica, id: Id, state: &'a mut State, out: &'a mut Out<Replica>) -> Self {
-        let below = Below {
+        let replication = ZabLayer {
             actor: &replica.zab,
             id,
             me: replica.config.sid,
@@ -377,13 +387,13 @@ impl<'a> ActorStep<'a> {
             since_snapshot: &mut state.since_snapshot,
             end: &mut state.end,
             env: Env::new(&replica.config),
-            below,
+            replication,
         }
     }
 
     fn on_peer(&mut self, src: Id, message: PeerMsg) {
         let Some(from) = ServerId::from_actor(src) else {
-            return; // A client cannot speak for a server.
+            return; // Only servers may send peer messages.
         };
         match message {
             PeerMsg::Zab(message) => {
@@ -391,10 +401,10 @@ impl<'a> ActorStep<'a> {
                     zab::Message::Commit(zab::Commit { zxid, .. }) => Some(*zxid),
                     _ => None,
                 };
-                // Zab takes it from the leader that it follows alone.
-                let is_taken = self.below.on_msg(src, zab::Msg::Peer(message));
+                // Zab handles a Commit only if it comes from the current leader.
+                let is_taken = self.replication.on_msg(src, zab::Msg::Peer(message));
                 if let Some(zxid) = commit.filter(|_| is_taken) {
-                    self.below.lag.on_commit(zxid);
+                    self.replication.lag.on_commit(zxid);
                 }
             }
             PeerMsg::Forward(_)
@@ -412,32 +422,38 @@ impl<'a> ActorStep<'a> {
         self.service.on_client(&mut self.env, src, input);
     }
 
-    /// Lets service and Zab keep up with each other, and says what the service has to say.
+    /// Lets the service and Zab exchange commits and proposals, and then emits the service's
+    /// effects.
     fn finish(mut self) {
-        let below = &mut self.below;
-        match below.state.following() {
-            Some(_) => below.lag.on_progress(below.state.committed()),
-            None => *below.lag = Lag::default(),
+        let replication = &mut self.replication;
+        match replication.state.following() {
+            Some(_) => replication.lag.on_progress(replication.state.committed()),
+            None => *replication.lag = Lag::default(),
         }
-        let (env, below) = (&mut self.env, &mut self.below);
+        let (env, replication) = (&mut self.env, &mut self.replication);
         if let Some(end) = self.end.take() {
-            *self.end =
-                replication::start_at_end(self.service, env, below, self.since_snapshot, end);
+            *self.end = replication::skip_to_recovered(
+                self.service,
+                env,
+                replication,
+                self.since_snapshot,
+                end,
+            );
         }
-        replication::settle(self.service, env, below, self.since_snapshot);
-        self.below.stand_aside(self.service.must_not_lead());
+        replication::settle(self.service, env, replication, self.since_snapshot);
+        self.replication.stand_aside(self.service.must_not_lead());
         self.emit();
     }
 
-    /// Hands the effects of the service to the runtime. What Zab has said in this step goes first: no
-    /// answer hurries ahead of what it tells of.
+    /// Passes the service's effects to the runtime. They follow Zab's commands from the same step,
+    /// so a response never precedes the replication messages for its transaction.
     fn emit(&mut self) {
-        let out = &mut *self.below.out;
+        let out = &mut *self.replication.out;
         for effect in std::mem::take(&mut self.env.out) {
             match effect {
                 Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
-                Effect::Warn(words) => out.send(self.below.id, Msg::Warning(words)),
+                Effect::Warn(warning) => out.send(self.replication.id, Msg::Warning(warning)),
                 Effect::SetRetransmitTimer => {
                     let period = self.env.config.retransmit;
                     out.set_timer(Timer::Retransmit, period..period);
@@ -447,9 +463,9 @@ impl<'a> ActorStep<'a> {
     }
 }
 
-/// Passes on what Zab wants done.
-fn translate(said: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
-    for command in said {
+/// Converts Zab's commands to commands of the replica.
+fn translate(commands: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
+    for command in commands {
         match command {
             Command::Send(to, zab::Msg::Peer(message)) => {
                 o.send(to, Msg::Peer(PeerMsg::Zab(message)));
@@ -461,7 +477,7 @@ fn translate(said: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
                 | zab::Msg::Snapshot(_)
                 | zab::Msg::Elected(_)
                 | zab::Msg::Links(_),
-            ) => {} // Inputs: Zab says none of them.
+            ) => {} // These are inputs, which Zab never sends.
             Command::SetTimer(timer, range) => o.set_timer(Timer::Zab(timer), range),
             Command::CancelTimer(timer) => o.cancel_timer(Timer::Zab(timer)),
             Command::Save(storage) => o.save(storage),

@@ -1,12 +1,11 @@
-//! The requests that change something, as they travel from the server that holds the connection to
-//! the leader.
+//! Classifies client requests as reads or writes.
 //!
-//! Spec: `spec/5-service.md`, "The way of a write". What it must never do: carry a request that can be
-//! answered without the ensemble.
+//! The server that holds the connection serves a [`Read`] by itself. It sends a [`Write`] to the
+//! leader, which orders it in the log.
 //!
-//! Departs from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
-use crate::keeper::writes::Form;
+use crate::keeper::writes::KeeperResultKind;
 use crate::watches::WatchKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response, SetWatches};
 use serde::{Deserialize, Serialize};
@@ -14,47 +13,56 @@ use stateright::actor::Id;
 use types::ServerId;
 use znode::{Acl, Data, ErrorCode, Identities, SessionId};
 
-/// A write with all that the leader must know to judge it.
+/// A write with the context that the leader needs to validate it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Submission {
-    /// The connection that it came by, at the server that sends this.
+    /// The client's connection on the origin server.
     pub connection: Id,
+    /// The client's session.
     pub session: SessionId,
-    /// Whether the session is the origin's alone: then nobody else knows of it.
+    /// Whether the session is local to the origin, and therefore unknown to the leader.
     pub is_local: bool,
-    /// The client's number of the request; for [`Write::CreateSession`] and [`Write::Resume`] a number
-    /// that the server made up, which no client uses.
+    /// The xid of the client's request. For [`Write::CreateSession`] and [`Write::Resume`], the server
+    /// generates a value that no client uses.
     pub cxid: i32,
-    /// Who the client has proved to be.
+    /// The client's authenticated identities.
     pub auth: Identities,
+    /// The requested change.
     pub write: Write,
 }
 
-/// A request that takes a place in the order of transactions.
+/// A request that becomes a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Write {
+    /// Creates a session.
     CreateSession {
+        /// The negotiated session timeout.
         timeout_ms: i32,
     },
-    /// The session goes on at this connection, with the timeout that was negotiated there.
+    /// Moves an existing session to this connection.
     Resume {
+        /// The session timeout negotiated on this connection.
         timeout_ms: i32,
     },
+    /// Closes the session and deletes its ephemerals.
     CloseSession,
-    /// Changes nothing: whoever reads behind it sees all that was committed before it.
+    /// Changes nothing. A read that follows it sees everything that was committed before it.
     Sync,
+    /// Performs one operation on the tree.
     Operation(Operation),
+    /// Performs several operations atomically.
     Multi(Vec<Operation>),
-    /// Other members for the ensemble.
+    /// Changes the membership of the ensemble.
     Reconfigure(Reconfiguration),
-    /// Another server is to lead: this one, or any.
+    /// Transfers leadership to another server.
     MoveLeader {
+        /// The new leader, or `None` for any other voter.
         to: Option<ServerId>,
     },
 }
 
 impl Write {
-    /// About how many bytes it takes to carry it.
+    /// Estimates the size of the write in bytes.
     pub fn weight(&self) -> usize {
         match self {
             Self::CreateSession { .. }
@@ -64,7 +72,7 @@ impl Write {
             | Self::MoveLeader { .. } => 0,
             Self::Operation(operation) => operation.weight(),
             Self::Multi(operations) => operations.iter().map(Operation::weight).sum(),
-            Self::Reconfigure(_) => 0, // It is no longer than a list of members.
+            Self::Reconfigure(_) => 0, // A list of members is small.
         }
     }
 }
@@ -90,127 +98,130 @@ impl Operation {
     }
 }
 
-/// A change of the tree, or a check inside a multi.
+/// A change to the tree, or a check in a multi.
+///
+/// The fields have the same meaning as in [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are documented in `Request`")]
 pub enum Operation {
+    /// Creates a znode.
     Create {
         path: String,
         data: Data,
         acl: Vec<Acl>,
         mode: CreateMode,
     },
-    Delete {
-        path: String,
-        version: i32,
-    },
+    /// Deletes a znode that has no children.
+    Delete { path: String, version: i32 },
+    /// Replaces the data of a znode.
     SetData {
         path: String,
         data: Data,
         version: i32,
     },
+    /// Replaces the ACL of a znode.
     SetAcl {
         path: String,
         acl: Vec<Acl>,
         version: i32,
     },
-    Check {
-        path: String,
-        version: i32,
-    },
-    /// One that ClickHouse Keeper has.
+    /// Fails unless the znode has the given version.
+    Check { path: String, version: i32 },
+    /// One of ClickHouse Keeper's operations.
     Keeper(KeeperWrite),
 }
 
-/// A request that is answered where it arrives.
+/// A request that a server handles without the leader.
+///
+/// The fields have the same meaning as in [`Request`].
+#[expect(missing_docs, reason = "the fields are documented in `Request`")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Read {
-    Exists {
-        path: String,
-        watch: bool,
-    },
-    GetData {
-        path: String,
-        watch: bool,
-    },
-    GetAcl {
-        path: String,
-    },
+    /// Reads the stat of a znode.
+    Exists { path: String, watch: bool },
+    /// Reads the data and stat of a znode.
+    GetData { path: String, watch: bool },
+    /// Reads the ACL and stat of a znode.
+    GetAcl { path: String },
+    /// Lists the children of a znode.
     GetChildren {
         path: String,
         watch: bool,
         with_stat: bool,
     },
-    /// Each has its own answer.
+    /// Performs several reads, each with its own result.
     Multi(Vec<Self>),
-    /// The ephemerals of the session whose paths begin with this.
-    Ephemerals {
-        prefix: String,
-    },
-    /// How many znodes are below this one.
-    Descendants {
-        path: String,
-    },
+    /// Lists the session's ephemerals whose paths start with `prefix`.
+    Ephemerals { prefix: String },
+    /// Counts the descendants of a znode.
+    Descendants { path: String },
+    /// Lists the client's identities.
     WhoAmI,
-    AddWatch {
-        path: String,
-        kind: WatchKind,
-    },
-    /// Whether there is a watch of one of these kinds.
+    /// Adds a persistent watch.
+    AddWatch { path: String, kind: WatchKind },
+    /// Checks that the connection has a watch of one of these kinds.
     CheckWatches {
         path: String,
         kinds: &'static [WatchKind],
     },
+    /// Removes the connection's watches of these kinds.
     RemoveWatches {
         path: String,
         kinds: &'static [WatchKind],
     },
+    /// Restores the client's watches after it reconnects.
     SetWatches(SetWatches),
+    /// Keeps the session alive.
     Ping,
-    /// The end of a local session, of which nobody else needs to hear.
+    /// Closes a local session, which needs no transaction.
     EndLocal,
-    /// The answer to a proof that came before the session was open.
-    Proved(Response),
-    /// A list of ClickHouse Keeper's.
+    /// Sends the response to an authentication request that arrived during the handshake.
+    Authenticated(Response),
+    /// One of ClickHouse Keeper's listings.
     Keeper(KeeperRead),
-    /// A request that this server refuses without looking at the tree. The refusal waits for its turn.
-    Refused(ErrorCode),
+    /// A request that fails regardless of the tree. The error is still sent in request order.
+    Rejected(ErrorCode),
 }
 
-/// What the answer to a write must hold beside what the transaction tells.
+/// Describes how to build the response to a write from the outcome of its transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ResponseKind {
-    /// A header alone.
+    /// Only a header.
     Empty,
     /// The path of the new znode.
     Path,
     /// The path and the stat of the new znode.
     PathAndStat,
+    /// The stat of the changed znode.
     Stat,
-    /// The path that was synced, if there was one.
+    /// The path from the sync request, if it had one.
     Synced(Option<String>),
-    /// The answer to a read behind a sync of its own.
+    /// The result of this read, which waited for an implicit sync.
     Read(Read),
-    /// The members of the ensemble, and the stat of the znode that shows them.
+    /// The new membership, and the stat of `/zookeeper/config`.
     Members,
-    /// The answer of each operation.
+    /// A result for each operation.
     Multi(Vec<ResponseKind>),
-    /// That of ClickHouse Keeper's in a multi, and of one that is a multi alone.
-    Keeper(Form),
-    KeeperAlone(Form),
-    /// The end of the session.
+    /// The result of a Keeper operation inside a multi.
+    Keeper(KeeperResultKind),
+    /// The result of a single Keeper operation, which is logged as a multi.
+    KeeperAlone(KeeperResultKind),
+    /// The confirmation that the session is closed.
     Closed,
 }
 
-/// What is to be done with a request.
+/// The way in which a request is handled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Disposition {
+    /// The request goes to the leader, and its transaction determines the response.
     Write(Write, ResponseKind),
+    /// This server handles the request by itself.
     Read(Read),
 }
 
 impl Read {
-    /// Whether the answer shows the tree.
-    fn shows_tree(&self) -> bool {
+    /// Returns whether the response depends on the tree.
+    fn reads_tree(&self) -> bool {
         match self {
             Self::Exists { .. }
             | Self::GetData { .. }
@@ -227,14 +238,14 @@ impl Read {
             | Self::SetWatches(_)
             | Self::Ping
             | Self::EndLocal
-            | Self::Proved(_)
-            | Self::Refused(_) => false,
+            | Self::Authenticated(_)
+            | Self::Rejected(_) => false,
         }
     }
 }
 
 impl Write {
-    /// Whether the session is to own what this makes.
+    /// Returns whether the write creates an ephemeral znode.
     pub fn makes_ephemeral(&self) -> bool {
         let is_ephemeral = |operation: &Operation| {
             matches!(
@@ -262,23 +273,23 @@ impl Write {
 }
 
 impl Disposition {
-    /// The same, with a sync before each read that shows the tree: the read then shows all that was
-    /// acknowledged before it was asked for, wherever.
+    /// Inserts a sync before a read of the tree. The read then sees every write that any server
+    /// acknowledged before the read was sent.
     pub fn through_quorum(self) -> Self {
         match self {
-            Self::Read(read) if read.shows_tree() => {
+            Self::Read(read) if read.reads_tree() => {
                 Self::Write(Write::Sync, ResponseKind::Read(read))
             }
             disposition => disposition,
         }
     }
 
-    /// Tells reads from writes.
+    /// Classifies a request as a read or a write.
     pub fn of(request: Request) -> Self {
         match request {
-            // The runtime checks these and hands on what is proved; so they never come here.
+            // The runtime verifies credentials and sends `ClientInput::Auth` instead of these.
             Request::Auth { .. } | Request::Sasl { .. } => {
-                Self::Read(Read::Refused(ErrorCode::AuthFailed))
+                Self::Read(Read::Rejected(ErrorCode::AuthFailed))
             }
             Request::CloseSession => Self::Write(Write::CloseSession, ResponseKind::Closed),
             Request::Sync { path } => Self::Write(Write::Sync, ResponseKind::Synced(path)),
@@ -289,28 +300,28 @@ impl Disposition {
                         let (operations, forms) = operations.into_iter().unzip();
                         Self::Write(Write::Multi(operations), ResponseKind::Multi(forms))
                     }
-                    Err(error) => Self::Read(Read::Refused(error)),
+                    Err(error) => Self::Read(Read::Rejected(error)),
                 }
             }
-            Request::Reconfig(asked) => {
-                Self::Write(Write::Reconfigure(asked), ResponseKind::Members)
+            Request::Reconfig(requested) => {
+                Self::Write(Write::Reconfigure(requested), ResponseKind::Members)
             }
             Request::MoveLeader { to } => {
                 Self::Write(Write::MoveLeader { to }, ResponseKind::Empty)
             }
-            // ZooKeeper's log has no place for a check outside of a multi.
-            Request::KeeperWrite(asked) => {
-                let form = ResponseKind::KeeperAlone(Form::of(&asked));
-                Self::Write(Write::Multi(vec![Operation::Keeper(asked)]), form)
+            // These operations may need a check, which ZooKeeper's log allows only inside a multi.
+            Request::KeeperWrite(requested) => {
+                let form = ResponseKind::KeeperAlone(KeeperResultKind::of(&requested));
+                Self::Write(Write::Multi(vec![Operation::Keeper(requested)]), form)
             }
-            // A check stands only inside a multi.
-            Request::Check { .. } => Self::Read(Read::Refused(ErrorCode::Unimplemented)),
+            // A check is valid only inside a multi.
+            Request::Check { .. } => Self::Read(Read::Rejected(ErrorCode::Unimplemented)),
             Request::Create { .. }
             | Request::Delete { .. }
             | Request::SetData { .. }
             | Request::SetAcl { .. } => match operation(request) {
                 Ok((operation, form)) => Self::Write(Write::Operation(operation), form),
-                Err(error) => Self::Read(Read::Refused(error)),
+                Err(error) => Self::Read(Read::Rejected(error)),
             },
             Request::Exists { .. }
             | Request::GetData { .. }
@@ -332,58 +343,62 @@ impl Disposition {
     }
 }
 
-/// The znode that a read names: as in ZooKeeper, an empty path is the root's.
-fn place(path: String) -> String {
+/// Maps the empty path to the root, as ZooKeeper does for reads.
+fn root_if_empty(path: String) -> String {
     if path.is_empty() {
         return "/".to_owned();
     }
     path
 }
 
-/// The read that a request asks for.
+/// Converts a request to a read. A request of any other kind is rejected as unimplemented.
 fn read(request: Request) -> Read {
     match request {
         Request::Exists { path, watch } => Read::Exists {
-            path: place(path),
+            path: root_if_empty(path),
             watch,
         },
         Request::GetData { path, watch } => Read::GetData {
-            path: place(path),
+            path: root_if_empty(path),
             watch,
         },
-        Request::GetAcl { path } => Read::GetAcl { path: place(path) },
+        Request::GetAcl { path } => Read::GetAcl {
+            path: root_if_empty(path),
+        },
         Request::GetChildren {
             path,
             watch,
             with_stat,
         } => Read::GetChildren {
-            path: place(path),
+            path: root_if_empty(path),
             watch,
             with_stat,
         },
         Request::MultiRead(requests) => Read::Multi(requests.into_iter().map(read).collect()),
         Request::GetEphemerals { prefix } => Read::Ephemerals { prefix },
-        Request::GetAllChildrenNumber { path } => Read::Descendants { path: place(path) },
+        Request::GetAllChildrenNumber { path } => Read::Descendants {
+            path: root_if_empty(path),
+        },
         Request::WhoAmI => Read::WhoAmI,
         Request::AddWatch { path, mode } => match WatchKind::of_mode(mode) {
             Some(kind) => Read::AddWatch { path, kind },
-            None => Read::Refused(ErrorCode::MarshallingError),
+            None => Read::Rejected(ErrorCode::MarshallingError),
         },
         Request::CheckWatches { path, kind } => match WatchKind::of_type(kind) {
             Some(kinds) => Read::CheckWatches { path, kinds },
-            None => Read::Refused(ErrorCode::MarshallingError),
+            None => Read::Rejected(ErrorCode::MarshallingError),
         },
         Request::RemoveWatches { path, kind } => match WatchKind::of_type(kind) {
             Some(kinds) => Read::RemoveWatches { path, kinds },
-            None => Read::Refused(ErrorCode::MarshallingError),
+            None => Read::Rejected(ErrorCode::MarshallingError),
         },
         Request::SetWatches(watches) => Read::SetWatches(watches),
         Request::Ping => Read::Ping,
-        Request::KeeperRead(asked) => Read::Keeper(KeeperRead {
-            path: place(asked.path),
-            ..asked
+        Request::KeeperRead(requested) => Read::Keeper(KeeperRead {
+            path: root_if_empty(requested.path),
+            ..requested
         }),
-        Request::Malformed(_) => Read::Refused(ErrorCode::MarshallingError),
+        Request::Malformed(_) => Read::Rejected(ErrorCode::MarshallingError),
         Request::Create { .. }
         | Request::Delete { .. }
         | Request::SetData { .. }
@@ -397,11 +412,11 @@ fn read(request: Request) -> Read {
         | Request::Sasl { .. }
         | Request::CloseSession
         | Request::KeeperWrite(_)
-        | Request::Unimplemented(_) => Read::Refused(ErrorCode::Unimplemented),
+        | Request::Unimplemented(_) => Read::Rejected(ErrorCode::Unimplemented),
     }
 }
 
-/// The operation that a request asks for, and the form of its answer.
+/// Converts a request to an operation and the kind of its response.
 fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
     Ok(match request {
         Request::Create {
@@ -411,9 +426,10 @@ fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
             mode,
             with_stat,
         } => {
-            let form = match with_stat {
-                true => ResponseKind::PathAndStat,
-                false => ResponseKind::Path,
+            let form = if with_stat {
+                ResponseKind::PathAndStat
+            } else {
+                ResponseKind::Path
             };
             let create = Operation::Create {
                 path,
@@ -444,9 +460,9 @@ fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
         Request::Check { path, version } => {
             (Operation::Check { path, version }, ResponseKind::Empty)
         }
-        Request::KeeperWrite(asked) => {
-            let form = ResponseKind::Keeper(Form::of(&asked));
-            (Operation::Keeper(asked), form)
+        Request::KeeperWrite(requested) => {
+            let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
+            (Operation::Keeper(requested), form)
         }
         Request::KeeperRead(_)
         | Request::Exists { .. }

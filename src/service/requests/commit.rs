@@ -1,18 +1,20 @@
-//! What happens when a transaction is committed: the tree changes, watches fire, and whoever waits for
-//! it is answered, in this order.
+//! Applies committed transactions.
 //!
-//! Spec: `spec/5-service.md`, "Commit". What it must never do: answer before the watches have fired, or
-//! take the transaction of another connection for an answer.
+//! The order is fixed: the tree changes, watches fire, and then the waiting client gets its
+//! response. A client thus receives a watch event before any response that shows the change.
+//!
+//! Spec: `spec/5-service.md`.
 
+use crate::hooks::Condition;
 use crate::requests::classify::ResponseKind;
 use crate::sessions::connection::{Pending, Waiting};
-use crate::variant::Variant;
-use crate::watches::WatchKind;
-use crate::{ClientOutput, Env, Rank, Service, ZooKeeper, requests::response, requests::visible};
+use crate::{
+    ClientOutput, Env, Service, ServingRole, ZooKeeper, requests::response, requests::visible,
+};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
-use zab::{Entry, History, Snapshot};
+use zab::{Entry, History, Snapshot, mutant};
 use znode::{
     AclList, Applied, ErrorCode, Outcome, Perms, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, acl,
     path,
@@ -22,55 +24,70 @@ impl Service {
     /// Applies the next committed transaction.
     ///
     /// # Panics
-    /// If it is not after [`Self::applied`]: Zab delivers every transaction once.
+    /// Panics if `zxid` is not after [`Self::applied`]. Zab delivers each transaction exactly once.
     pub fn apply(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn) {
         assert!(
             zxid > self.applied,
             "{zxid} delivered after {}",
             self.applied
         );
-        let is_left_out = env.config.variant == Variant::OriginSkipsWrite
-            && self.sessions.contains_key(&txn.session);
-        let before = is_left_out.then(|| self.tree.clone());
-        let Applied { outcome, events } = self.tree.apply(zxid, txn);
-        if let Some(before) = before {
-            self.tree = before;
-        }
+        mutant!(env.config.hooks, return before_apply(self, env, zxid, txn));
+        let applied = self.tree.apply(zxid, txn);
+        self.on_applied(env, zxid, txn, applied);
+    }
+
+    /// Performs the steps of [`Self::apply`] that follow the change to the tree.
+    pub fn on_applied(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn, applied: Applied) {
+        let Applied { outcome, events } = applied;
         self.share_with_proposed(&events);
         self.applied = zxid;
         self.clock.on_applied(txn, &self.tree);
         if env.config.digests {
             let own = self.tree.digest();
-            self.digests.keep(zxid, own);
+            self.digests.log(zxid, own);
             self.digests.compare(zxid, txn, own);
         }
-        if env.config.variant == Variant::ReplyBeforeEvents {
-            self.follow_session(env, txn);
-            self.answer(env, zxid, txn, outcome);
-            return self.fire(env, zxid, &events);
-        }
-        self.fire(env, zxid, &events);
-        self.follow_session(env, txn);
-        self.answer(env, zxid, txn, outcome);
-        self.resign(zxid);
+        mutant!(
+            env.config.hooks,
+            return before_events(self, env, zxid, txn, &outcome, &events)
+        );
+        self.fire_watches(env, zxid, &events);
+        self.complete(env, zxid, txn, outcome);
     }
 
-    /// A leader has applied the transaction once before, to the tree that it judges by. It would keep each znode twice.
+    /// Performs the last step of [`Self::apply`]: updates session tracking and sends the
+    /// response.
+    pub fn complete(
+        &mut self,
+        env: &mut Env,
+        zxid: Zxid,
+        txn: &Txn,
+        outcome: Result<Outcome, ErrorCode>,
+    ) {
+        self.update_session_tracking(env, txn);
+        self.respond(env, zxid, txn, outcome);
+        self.step_down_if_transferred(zxid);
+    }
+
+    /// Shares changed znodes with the leader's tree of proposals. The leader has already applied
+    /// the transaction to that tree, and would otherwise store each znode twice.
     fn share_with_proposed(&mut self, events: &[TreeEvent]) {
-        if let Some(Rank::Leader(leading)) = self.period.as_ref().map(|period| &period.rank) {
+        if let Some(ServingRole::Leader(leading)) = self.period.as_ref().map(|period| &period.role)
+        {
             for event in events {
-                self.tree.share_with(leading.tree(), &event.path);
+                self.tree.share_with(&leading.tree, &event.path);
             }
         }
     }
 
-    /// Whether no client has come yet, and none was served.
+    /// Returns whether the service has no connections and is not serving.
     pub(crate) fn is_unused(&self) -> bool {
         self.period.is_none() && self.connections.is_empty()
     }
 
-    /// Goes on from a later state of the history, to which somebody has applied what comes before. It is all that applying it would come
-    /// to while nobody is served: the transactions were on the disk when the server started, where their digests were compared.
+    /// Jumps to the state `to`, which storage computed during recovery. While no clients are
+    /// served, this is equivalent to applying each transaction. Their digests were verified during
+    /// recovery.
     pub(crate) fn skip(&mut self, history: &History<ZooKeeper>, to: Snapshot<Tree>) {
         let entries = history.after(self.applied);
         for Entry { txn, .. } in entries.take_while(|entry| entry.zxid <= to.zxid) {
@@ -80,21 +97,18 @@ impl Service {
         self.applied = to.zxid;
     }
 
-    /// Tells those who watch for these changes.
-    fn fire(&mut self, env: &mut Env, zxid: Zxid, events: &[TreeEvent]) {
-        let kept = (env.config.variant == Variant::WatchKept).then(|| self.watches.clone());
+    /// Sends the watch events for the changes of the transaction `zxid`.
+    pub fn fire_watches(&mut self, env: &mut Env, zxid: Zxid, events: &[TreeEvent]) {
         for change in events {
-            self.tell(env, zxid, change, None);
+            self.send_events(env, zxid, change, None);
             if let Some(event) = self.child_set(change) {
-                self.tell(env, zxid, &event, Some(&change.acl));
+                self.send_events(env, zxid, &event, Some(&change.acl));
             }
-        }
-        if let Some(watches) = kept {
-            self.watches = watches;
         }
     }
 
-    /// What a change is to those who have listed the data of the parent's children, if there are any.
+    /// Converts a data change to an event on the parent, for Keeper listings that watch the data of
+    /// children. Returns `None` if there are no such watches.
     fn child_set(&self, change: &TreeEvent) -> Option<TreeEvent> {
         if change.kind != TreeEventKind::DataChanged || !self.watches.wait_for_contents() {
             return None;
@@ -107,34 +121,42 @@ impl Service {
         })
     }
 
-    /// Tells those who watch for a change, and may read its znode and, if it says more of another one, whatever has that list.
-    fn tell(&mut self, env: &mut Env, zxid: Zxid, change: &TreeEvent, also: Option<&AclList>) {
-        let tells_strangers = env.config.variant == Variant::WatchIgnoresAcl;
+    /// Sends an event to each watcher that may read the changed znode. If the event also reveals
+    /// something about a second znode, `also` is that znode's ACL.
+    fn send_events(
+        &mut self,
+        env: &mut Env,
+        zxid: Zxid,
+        change: &TreeEvent,
+        also: Option<&AclList>,
+    ) {
+        let hooks = env.config.hooks;
         let connections = &self.connections;
         let may_read = |id: Id| {
             let connection = connections.get(&id);
             let permits =
                 |acl: &AclList| connection.is_some_and(|c| acl::permits(acl, Perms::READ, &c.auth));
-            permits(&change.acl) && also.is_none_or(permits)
+            let may_read = permits(&change.acl) && also.is_none_or(permits);
+            mutant!(hooks, may_read = condition(Condition::WatcherMayRead));
+            may_read
         };
-        let may_know = |id| tells_strangers || may_read(id);
-        for (id, event) in self.watches.on_event(change, zxid, may_know) {
-            if env.config.variant == Variant::PersistentFiresOnce {
-                self.watches.remove(WatchKind::Persistent, &change.path, id);
-            }
-            env.tell_client(id, ClientOutput::Event(event));
+        for (id, event) in self.watches.on_event(change, zxid, may_read) {
+            mutant!(hooks, watch_fired(&mut self.watches, &change.path, id));
+            env.send_to_client(id, ClientOutput::Event(event));
         }
     }
 
-    /// The leader watches over the time of every session.
-    fn follow_session(&mut self, env: &Env, txn: &Txn) {
-        let Some(Rank::Leader(leading)) = self.period.as_mut().map(|period| &mut period.rank)
+    /// On the leader, starts or stops tracking the timeout of a session that `txn` creates or
+    /// closes.
+    fn update_session_tracking(&mut self, env: &Env, txn: &Txn) {
+        let Some(ServingRole::Leader(leading)) =
+            self.period.as_mut().map(|period| &mut period.role)
         else {
             return;
         };
         match &txn.body {
             TxnBody::CreateSession { timeout_ms } => {
-                leading.watch_over(env.config, txn.session, *timeout_ms);
+                leading.track_session(env.config, txn.session, *timeout_ms);
             }
             TxnBody::CloseSession { .. } => leading.forget(txn.session),
             TxnBody::Create { .. }
@@ -150,53 +172,55 @@ impl Service {
         }
     }
 
-    fn answer(
+    fn respond(
         &mut self,
         env: &mut Env,
         zxid: Zxid,
         txn: &Txn,
         mut outcome: Result<Outcome, ErrorCode>,
     ) {
-        if let Some(opening) = self.opening_of(txn) {
-            return self.on_opened(env, opening, outcome.map(|_| ()));
+        if let Some(opening) = self.handshake_of(txn) {
+            return self.finish_handshake(env, opening, outcome.map(|_| ()));
         }
         if matches!(txn.body, TxnBody::CreateSession { .. })
             && self.local.forget_upgraded(txn.session)
         {
-            return; // It was local until now: nobody waits for this.
+            return; // A local session was upgraded. No request waits for this transaction.
         }
         let Some(id) = self.sessions.get(&txn.session).copied() else {
-            return; // The client is somewhere else, or gone.
+            return; // The client is not connected to this server.
         };
         if let Ok(outcome) = &mut outcome {
             visible::amend(&self.tree, &txn.body, outcome);
         }
-        if self.answer_first(env, id, zxid, txn.cxid, outcome) {
+        if self.reply_to_write(env, id, zxid, txn.cxid, outcome) {
             return;
         }
         if self.local.timeout_ms(txn.session).is_some() {
-            return; // The ensemble does not know this session: it was asked for elsewhere, and refused there.
+            return; // Another server tried to resume this local session, and the leader rejected that.
         }
-        // The leader takes no more writes of a connection once its session is closed or resumed
-        // elsewhere. So a transaction of the session that this connection has not asked for says that
-        // the connection has lost it, and that nothing it waits for has happened.
+        // This connection did not request the transaction, so the session was closed or resumed
+        // elsewhere. The leader accepts no more writes from this connection after that point, so
+        // none of its pending requests has taken effect.
         let ended = matches!(txn.body, TxnBody::CloseSession { .. });
-        let error = match ended {
-            true => ErrorCode::SessionExpired,
-            false => ErrorCode::SessionMoved,
+        let error = if ended {
+            ErrorCode::SessionExpired
+        } else {
+            ErrorCode::SessionMoved
         };
-        self.dismiss(env, id, error);
+        self.fail_connection(env, id, error);
     }
 
-    /// The connection whose session this transaction opens or resumes.
-    fn opening_of(&self, txn: &Txn) -> Option<Id> {
-        let id = *self.openings.get(&txn.cxid)?;
+    /// Returns the connection whose handshake waits for this transaction.
+    fn handshake_of(&self, txn: &Txn) -> Option<Id> {
+        let id = *self.pending_connects.get(&txn.cxid)?;
         let connection = self.connections.get(&id)?;
         (connection.session == txn.session).then_some(id)
     }
 
-    /// If the first request that waits is that of the transaction, answers it and the reads behind it.
-    pub(crate) fn answer_first(
+    /// Responds to the connection's oldest pending request if its xid is `cxid`, and then serves
+    /// the reads queued behind it. Returns whether the request matched.
+    pub fn reply_to_write(
         &mut self,
         env: &mut Env,
         id: Id,
@@ -219,19 +243,19 @@ impl Service {
         connection.pending.pop_front();
         let session = connection.session;
         if let ResponseKind::Read(read) = form {
-            self.answer_read(env, id, cxid, &auth, read);
+            self.serve_read(env, id, cxid, &auth, read);
         } else {
             let reply = Reply {
                 xid: cxid,
                 zxid,
                 result: response::written(form, outcome),
             };
-            env.tell_client(id, ClientOutput::Reply { session, reply });
+            env.send_to_client(id, ClientOutput::Reply { session, reply });
         }
         if closed {
             self.close(env, id);
         } else {
-            self.answer_reads(env, id);
+            self.serve_queued_reads(env, id);
         }
         true
     }

@@ -1,19 +1,18 @@
-//! The way of writes from the server that holds the connection (the origin) to the leader, over a
-//! network that loses, duplicates, delays and reorders.
+//! Forwards writes to the leader, at most once and in order, over an unreliable network.
 //!
-//! Spec: `spec/5-service.md`, "The way of a write". What it must never do: give a write two places in
-//! the order, or place the writes of one origin in another order than it sent them.
+//! The server that holds the client's connection is the *origin*. It numbers its writes from 1 in
+//! each *stream*. A stream lasts as long as the origin serves clients under one leader without
+//! interruption. When a stream ends, the origin closes all its client connections.
 //!
-//! The writes of an origin are numbered from 1 in each *stream*. A stream lives as long as the origin
-//! serves clients under one leader without a break; when it ends, all its connections are closed. The
-//! leader takes a stream's writes strictly by number, and says how far it has come; the origin sends
-//! again what it has not heard of. A leader that has just been elected knows no streams, and cannot
-//! tell whether one that it meets began under its own leadership or earlier, when its first writes
-//! may have been proposed. So each stream names the origin's epoch at its beginning: the leader takes
-//! none that began before its own first epoch. It must not take the middle of a stream either: that
-//! follows, as every stream is taken from its first number.
+//! The leader accepts the writes of a stream strictly in sequence and acknowledges them
+//! cumulatively. The origin retransmits unacknowledged writes.
 //!
-//! Departs from ZooKeeper: D20 in `spec/deviations.toml`.
+//! A new leader has no record of streams. If a stream began under an earlier leadership, its first
+//! writes may already have been proposed, and accepting them again would apply them twice. Each
+//! stream therefore carries the origin's epoch at its start, and the leader rejects streams that
+//! began before its own first epoch.
+//!
+//! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/5-service.md`.
 
 use crate::requests::classify::Submission;
 use serde::{Deserialize, Serialize};
@@ -21,33 +20,36 @@ use std::sync::Arc;
 use types::Epoch;
 use types::persistent::{OrdMap, Vector};
 
-/// How many writes an origin sends ahead of what the leader is known to have taken.
-pub const WINDOW: u64 = 1024;
-/// How many bytes, but for a first write of any length.
+/// Maximum number of writes that an origin sends without an acknowledgement.
+pub const WINDOW_WRITES: u64 = 1024;
+/// Maximum total size of those writes. A single write may exceed it.
 const WINDOW_BYTES: usize = 8 << 20;
 
-/// How many writes an origin sends again at a time, and how many bytes.
-const BURST: usize = 64;
+/// Maximum number of writes in one retransmission.
+const BURST_WRITES: usize = 64;
+/// Maximum total size of one retransmission. A single write may exceed it.
 const BURST_BYTES: usize = 256 << 10;
 
-/// Which of an origin's streams.
+/// Identifies one stream of an origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StreamId {
-    /// Another one at each start of the origin. They have no order: a leader takes one that it does not know for the latest.
+    /// A random id of the origin's process. Incarnations are unordered, so the leader treats an
+    /// unknown one as the newest.
     pub incarnation: u64,
-    /// Counts the origin's periods of serving clients since it started, from 1.
+    /// The number of the origin's serving period within this incarnation, starting at 1.
     pub period: u64,
 }
 
-/// Writes of one stream, with consecutive numbers.
+/// A message with consecutive writes of one stream.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Forward {
+    /// The stream that the writes belong to.
     pub stream: StreamId,
     /// The origin's current epoch when the stream began.
     pub began: Epoch,
-    /// The number of the first write.
+    /// The sequence number of the first write.
     pub first: u64,
-    /// Shared with the outbox, which may have to send them again.
+    /// The writes. They are shared with the outbox, which may have to retransmit them.
     pub writes: Vec<Arc<Submission>>,
 }
 
@@ -56,16 +58,16 @@ pub struct Forward {
 pub struct Outbox {
     stream: StreamId,
     began: Epoch,
-    /// The number of the first write in `unaccepted`.
+    /// The sequence number of the first write in `unaccepted`.
     first: u64,
     unaccepted: Vector<Arc<Submission>>,
-    /// How many of them were sent, and how many bytes these are.
+    /// The number of writes in `unaccepted` that have been sent.
     sent: usize,
     sent_bytes: usize,
 }
 
 impl Outbox {
-    /// Begins a stream.
+    /// Starts a stream. `began` is the origin's current epoch.
     pub fn new(stream: StreamId, began: Epoch) -> Self {
         Self {
             stream,
@@ -77,34 +79,36 @@ impl Outbox {
         }
     }
 
-    /// Which stream this is.
+    /// Returns the id of the stream.
     pub fn stream(&self) -> StreamId {
         self.stream
     }
 
-    /// Whether the leader is known to have taken everything.
+    /// Returns whether the leader has acknowledged every write.
     pub fn is_empty(&self) -> bool {
         self.unaccepted.is_empty()
     }
 
-    /// How many writes the leader is not known to have taken.
+    /// Returns the number of unacknowledged writes.
     pub fn len(&self) -> usize {
         self.unaccepted.len()
     }
 
-    /// The numbers of the first write that the leader is not known to have taken, and of the first that was not sent.
-    pub fn under_way(&self) -> (u64, u64) {
+    /// Returns the sequence numbers of the first unacknowledged write and of the first unsent
+    /// write.
+    pub fn in_flight(&self) -> (u64, u64) {
         (self.first, self.first + self.sent as u64)
     }
 
-    /// Adds a write; returns the message that sends it, unless the window is full: then it is sent
-    /// when the leader has caught up.
+    /// Appends a write and returns the message to send. If the window is full, returns `None`, and
+    /// the write is sent after a later acknowledgement.
     pub fn push(&mut self, write: Arc<Submission>) -> Option<Forward> {
         self.unaccepted.push_back(write);
         self.send_more()
     }
 
-    /// The leader has taken everything up to `through`. Returns what the window has come to hold.
+    /// Handles an acknowledgement of all writes up to `through`. Returns a message with the writes
+    /// that now fit in the window.
     pub fn on_accepted(&mut self, through: u64) -> Option<Forward> {
         while self.sent > 0
             && self.first <= through
@@ -117,9 +121,9 @@ impl Outbox {
         self.send_more()
     }
 
-    /// The oldest writes once more.
+    /// Returns a message that repeats the oldest unacknowledged writes, if there are any.
     pub fn retransmission(&self) -> Option<Forward> {
-        let writes = self.unaccepted.iter().take(self.sent.min(BURST));
+        let writes = self.unaccepted.iter().take(self.sent.min(BURST_WRITES));
         let mut bytes = 0;
         let fitting = writes.enumerate().take_while(|(index, write)| {
             bytes += write.write.weight();
@@ -129,12 +133,12 @@ impl Outbox {
         (!writes.is_empty()).then(|| self.message(0, writes))
     }
 
-    /// Sends what the window has room for.
+    /// Returns a message with the unsent writes that fit in the window.
     fn send_more(&mut self) -> Option<Forward> {
         let begin = self.sent;
         let mut writes = Vec::new();
         while let Some(write) = self.unaccepted.get(self.sent)
-            && (self.sent as u64) < WINDOW
+            && (self.sent as u64) < WINDOW_WRITES
         {
             let weight = write.write.weight();
             if self.sent > 0 && self.sent_bytes + weight > WINDOW_BYTES {
@@ -161,17 +165,18 @@ impl Outbox {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Inbox {
     stream: StreamId,
-    /// The last term that was seen of each incarnation. A datagram of an earlier stream may come late.
+    /// The last period seen for each incarnation. It identifies late datagrams from earlier
+    /// streams.
     periods: OrdMap<u64, u64>,
-    /// How many writes have been taken.
+    /// The number of writes accepted so far.
     taken: u64,
-    /// Writes that came before their turn.
+    /// Writes that arrived out of order, by sequence number.
     early: OrdMap<u64, Arc<Submission>>,
 }
 
 impl Inbox {
-    /// Takes what a message brings. Returns the writes whose turn has come, in order, or `None` if another
-    /// stream has taken the place of this one.
+    /// Handles a message and returns the writes that are next in sequence. Returns `None` if a
+    /// newer stream has replaced the message's stream.
     pub fn on_forward(&mut self, message: Forward) -> Option<Vec<Arc<Submission>>> {
         let stream = message.stream;
         if stream != self.stream {
@@ -187,9 +192,9 @@ impl Inbox {
         for (index, write) in (0..).zip(message.writes) {
             let number = message.first.saturating_add(index);
             if number == self.taken + 1 && self.early.is_empty() {
-                self.taken = number; // Most often nothing is missing.
+                self.taken = number; // Fast path: there is no gap.
                 ready.push(write);
-            } else if number > self.taken && number - self.taken <= WINDOW {
+            } else if number > self.taken && number - self.taken <= WINDOW_WRITES {
                 self.early.insert(number, write);
             }
         }
@@ -200,7 +205,7 @@ impl Inbox {
         Some(ready)
     }
 
-    /// The number of the last write that was taken.
+    /// Returns the sequence number of the last accepted write.
     pub fn taken(&self) -> u64 {
         self.taken
     }
@@ -237,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_too_early_in_a_stream_has_no_place_in_the_next_one() {
+    fn out_of_order_writes_do_not_carry_over_to_the_next_stream() {
         let mut inbox = Inbox::default();
         let [mut old, mut new] = [1, 2].map(|period| Outbox::new(stream(1, period), Epoch(1)));
         let _lost = old.push(write(1));
@@ -248,8 +253,9 @@ mod tests {
     }
 
     #[test]
-    fn an_older_stream_is_ignored_and_a_newer_one_starts_afresh() {
-        // Within a start the terms tell which one is newer; of two starts it is the one that was not known.
+    fn newer_stream_replaces_older_stream() {
+        // Within one incarnation, the higher period is newer. An unknown incarnation is always
+        // newer.
         for later in [stream(5, 8), stream(9, 1), stream(2, 1)] {
             let mut inbox = Inbox::default();
             let mut old = Outbox::new(stream(5, 7), Epoch(1));
@@ -259,12 +265,16 @@ mod tests {
             assert_eq!(inbox.on_forward(from_old.clone()), Some(vec![write(1)]));
             assert_eq!(inbox.on_forward(from_new.clone()), Some(vec![write(2)]));
             assert_eq!(inbox.on_forward(from_old), None);
-            assert_eq!(inbox.on_forward(from_new), Some(vec![]), "it goes on");
+            assert_eq!(
+                inbox.on_forward(from_new),
+                Some(vec![]),
+                "the newer stream continues"
+            );
         }
     }
 
     #[test]
-    fn the_middle_of_a_stream_is_not_taken_without_its_beginning() {
+    fn stream_is_accepted_only_from_its_first_write() {
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
         outbox.push(write(1));
         let second = outbox.push(write(2)).unwrap();
@@ -274,29 +284,29 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_sends_no_more_than_a_window_ahead() {
+    fn window_limits_the_number_of_writes() {
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
-        let sent = (0..2 * WINDOW).filter(|_| outbox.push(write(1)).is_some());
-        assert_eq!(sent.count() as u64, WINDOW);
+        let sent = (0..2 * WINDOW_WRITES).filter(|_| outbox.push(write(1)).is_some());
+        assert_eq!(sent.count() as u64, WINDOW_WRITES);
         let more = outbox.on_accepted(10).unwrap();
-        assert_eq!((more.first, more.writes.len()), (WINDOW + 1, 10));
+        assert_eq!((more.first, more.writes.len()), (WINDOW_WRITES + 1, 10));
         assert_eq!(outbox.on_accepted(10), None);
         let again = outbox.retransmission().unwrap();
-        assert_eq!((again.first, again.writes.len()), (11, BURST));
+        assert_eq!((again.first, again.writes.len()), (11, BURST_WRITES));
     }
 
     #[test]
-    fn a_leader_cannot_have_taken_what_was_not_sent() {
+    fn acknowledgement_does_not_cover_unsent_writes() {
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
-        (0..WINDOW + 3).for_each(|_| drop(outbox.push(write(1))));
-        assert_eq!(outbox.under_way(), (1, WINDOW + 1));
+        (0..WINDOW_WRITES + 3).for_each(|_| drop(outbox.push(write(1))));
+        assert_eq!(outbox.in_flight(), (1, WINDOW_WRITES + 1));
         let more = outbox.on_accepted(u64::MAX).unwrap();
-        assert_eq!((more.first, more.writes.len()), (WINDOW + 1, 3));
-        assert_eq!(outbox.under_way(), (WINDOW + 1, WINDOW + 4));
+        assert_eq!((more.first, more.writes.len()), (WINDOW_WRITES + 1, 3));
+        assert_eq!(outbox.in_flight(), (WINDOW_WRITES + 1, WINDOW_WRITES + 4));
     }
 
     #[test]
-    fn an_origin_sends_no_more_bytes_than_a_window_ahead() {
+    fn window_limits_the_number_of_bytes() {
         let large = || {
             let operation = Operation::SetData {
                 path: "/a".to_owned(),
@@ -307,13 +317,13 @@ mod tests {
         };
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
         let sent = (0..20).filter(|_| outbox.push(large()).is_some()).count();
-        assert_eq!(sent, 7, "of 8 MB and a little more");
+        assert_eq!(sent, 7, "eight writes would exceed 8 MiB");
         assert_eq!(outbox.retransmission().unwrap().writes.len(), 1);
         let more = outbox.on_accepted(2).unwrap();
         assert_eq!((more.first, more.writes.len()), (8, 2));
     }
 
-    /// A write that weighs so much.
+    /// Returns a write of exactly `weight` bytes.
     fn heavy(weight: usize) -> Arc<Submission> {
         let path = "/a".to_owned();
         let data = vec![0; weight - path.len()].into();
@@ -329,14 +339,14 @@ mod tests {
     }
 
     #[test]
-    fn the_first_write_goes_however_large_it_is_and_others_while_there_is_room() {
+    fn only_the_first_write_may_exceed_the_byte_limit() {
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
         assert!(outbox.push(heavy(WINDOW_BYTES + 1)).is_some());
         assert_eq!(outbox.push(write(2)), None);
         assert_eq!(outbox.on_accepted(1).unwrap().writes, [write(2)]);
         assert!(outbox.push(heavy(WINDOW_BYTES)).is_some(), "it just fits");
         assert_eq!(outbox.push(heavy(3)), None);
-        // The same when they are sent again.
+        // Retransmissions follow the same rule.
         let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
         for weight in [BURST_BYTES - 3, 3, 3] {
             outbox.push(heavy(weight));
@@ -349,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_keeps_what_comes_early_as_far_as_a_window_reaches_and_nothing_twice() {
+    fn inbox_buffers_one_window_and_drops_duplicates() {
         let message = |first, count| Forward {
             stream: stream(1, 1),
             began: Epoch(1),
@@ -361,24 +371,27 @@ mod tests {
         assert_eq!(inbox.on_forward(message(1, first)).unwrap().len(), first);
         let before = inbox.clone();
         assert_eq!(inbox.on_forward(message(1, first)), Some(vec![]));
-        assert_eq!(inbox, before, "a repetition leaves nothing behind");
-        let end = first as u64 + WINDOW;
+        assert_eq!(inbox, before, "duplicates do not change the inbox");
+        let end = first as u64 + WINDOW_WRITES;
         assert_eq!(inbox.on_forward(message(end, 2)), Some(vec![]));
-        let between = message(first as u64 + 1, WINDOW as usize - 1);
-        assert_eq!(inbox.on_forward(between).unwrap().len() as u64, WINDOW);
-        assert_eq!(inbox.taken(), end, "what was beyond it has to come again");
+        let between = message(first as u64 + 1, WINDOW_WRITES as usize - 1);
+        assert_eq!(
+            inbox.on_forward(between).unwrap().len() as u64,
+            WINDOW_WRITES
+        );
+        assert_eq!(inbox.taken(), end, "writes beyond the window are dropped");
     }
 
     proptest! {
         #[test]
-        fn writes_are_taken_once_and_in_order_whatever_the_network_does(
-            // For each step: what to do, and which of the messages under way it concerns.
+        fn writes_are_accepted_once_and_in_order_on_an_unreliable_network(
+            // Each step has an action and the index of the in-flight message that it applies to.
             steps in prop::collection::vec((0u8..6, any::<prop::sample::Index>()), 0..400),
         ) {
             let mut outbox = Outbox::new(stream(1, 1), Epoch(1));
             let mut inbox = Inbox::default();
             let (mut sent, mut taken) = (0, Vec::new());
-            let (mut forwards, mut answers): (Vec<Forward>, Vec<u64>) = (vec![], vec![]);
+            let (mut forwards, mut acks): (Vec<Forward>, Vec<u64>) = (vec![], vec![]);
             for (step, which) in steps {
                 match step {
                     0 => {
@@ -386,20 +399,20 @@ mod tests {
                         forwards.extend(outbox.push(write(sent)));
                     }
                     1 => forwards.extend(outbox.retransmission()),
-                    // Delivered, and still under way: a duplicate.
+                    // The message stays in flight after delivery, so it can be duplicated.
                     2 if !forwards.is_empty() => {
                         let message = which.get(&forwards).clone();
                         taken.extend(inbox.on_forward(message).unwrap());
-                        answers.push(inbox.taken());
+                        acks.push(inbox.taken());
                     }
                     3 if !forwards.is_empty() => {
                         forwards.swap_remove(which.index(forwards.len()));
                     }
-                    4 if !answers.is_empty() => {
-                        forwards.extend(outbox.on_accepted(*which.get(&answers)));
+                    4 if !acks.is_empty() => {
+                        forwards.extend(outbox.on_accepted(*which.get(&acks)));
                     }
-                    _ if !answers.is_empty() => {
-                        answers.swap_remove(which.index(answers.len()));
+                    _ if !acks.is_empty() => {
+                        acks.swap_remove(which.index(acks.len()));
                     }
                     _ => {}
                 }

@@ -1,7 +1,10 @@
-//! Reads that take long: lists of thousands of names, and counts of large parts of the tree.
+//! Expensive reads: listings with thousands of names, and counts of large subtrees.
 //!
-//! Spec: `spec/6-server.md`, "Long answers". A clone of the tree costs nothing and never changes, so another thread can make such an
-//! answer while this one serves others. What it must never do: say anything else than an answer that is made at once.
+//! Cloning the tree is O(1), and the clone is immutable. Another thread can therefore build the
+//! response while the event loop serves other clients. The response is the same as if it had been
+//! built immediately.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::requests::classify::Read;
 use crate::requests::response;
@@ -11,25 +14,27 @@ use serde::{Serialize, Serializer};
 use types::Zxid;
 use znode::{Identities, Node, Perms, SessionId, Stat, Tree, acl};
 
-/// A list takes long if its answer has more bytes than this.
-const LONG: usize = 64 << 10;
-/// To count the znodes below one takes long if the tree has more than this.
-const MANY: usize = 10_000;
+/// A listing is a long read if its estimated size exceeds this.
+const LONG_LISTING_BYTES: usize = 64 << 10;
+/// Counting descendants is a long read if the tree has more znodes than this.
+const LONG_COUNT_ZNODES: usize = 10_000;
 
-/// A read, and all that its answer depends on.
+/// An expensive read, with all the state that is needed to build its response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LongRead {
+    /// The session that sent the request.
     pub session: SessionId,
+    /// The id that the client gave the request.
     pub xid: i32,
     /// The last transaction that the tree includes.
     pub zxid: Zxid,
     tree: Tree,
     auth: Identities,
     path: String,
-    asked: Asked,
+    query: Query,
 }
 
-/// Lists of children with the same version are the same, whoever has asked and when.
+/// A cache key for listings. Two listings with equal keys have identical responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListVersion {
     path: String,
@@ -37,32 +42,36 @@ pub struct ListVersion {
     with_stat: bool,
 }
 
-/// What a read wants to know of a znode.
+/// The kind of a long read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Asked {
-    /// The names of its children.
-    Names { with_stat: bool },
-    /// How many znodes are below it.
+pub enum Query {
+    /// Lists the names of a znode's children.
+    Names {
+        /// Whether the response includes the znode's stat.
+        with_stat: bool,
+    },
+    /// Counts a znode's descendants.
     Count,
-    /// ClickHouse Keeper's list.
+    /// One of ClickHouse Keeper's listings.
     Keeper(KeeperList),
 }
 
-impl Asked {
-    /// What a read asks, and of which znode, if the answer takes long.
+impl Query {
+    /// Returns the kind and path of `read` if it is a long read.
     pub(crate) fn of<'a>(read: &'a Read, tree: &Tree) -> Option<(Self, &'a str)> {
         match read {
             Read::GetChildren {
                 path, with_stat, ..
             } => {
                 let with_stat = *with_stat;
-                let is_long = response::list_size(tree, path) > LONG;
+                let is_long = response::list_size(tree, path) > LONG_LISTING_BYTES;
                 is_long.then_some((Self::Names { with_stat }, path))
             }
             Read::Descendants { path } => {
-                (tree.znode_count() > MANY).then_some((Self::Count, path))
+                (tree.znode_count() > LONG_COUNT_ZNODES).then_some((Self::Count, path))
             }
-            // Whether there is a watch depends on the answer, so such a one is made at once.
+            // A Keeper listing with a watch is always served immediately, because its result
+            // decides whether the watch is set.
             Read::Keeper(KeeperRead {
                 path,
                 watch: false,
@@ -70,9 +79,9 @@ impl Asked {
             }) => {
                 let is_long = match list {
                     KeeperList::Recursive { limit } => {
-                        tree.znode_count().min(*limit as usize) > MANY
+                        tree.znode_count().min(*limit as usize) > LONG_COUNT_ZNODES
                     }
-                    _ => response::list_size(tree, path) > LONG,
+                    _ => response::list_size(tree, path) > LONG_LISTING_BYTES,
                 };
                 is_long.then_some((Self::Keeper(*list), path))
             }
@@ -86,7 +95,7 @@ impl LongRead {
         (session, xid, zxid): (SessionId, i32, Zxid),
         tree: &Tree,
         auth: &Identities,
-        (asked, path): (Asked, &str),
+        (query, path): (Query, &str),
     ) -> Self {
         Self {
             session,
@@ -95,25 +104,25 @@ impl LongRead {
             tree: tree.clone(),
             auth: auth.clone(),
             path: path.to_owned(),
-            asked,
+            query,
         }
     }
 
-    /// The answer. To make it takes from a millisecond up to some hundreds.
-    pub fn answer(&self) -> Reply {
+    /// Builds the response. This takes between one and several hundred milliseconds.
+    pub fn respond(&self) -> Reply {
         let (tree, auth, path) = (&self.tree, &self.auth, &self.path);
         Reply {
             xid: self.xid,
             zxid: self.zxid,
-            result: match self.asked {
-                Asked::Names { with_stat } => response::get_children(tree, auth, path, with_stat),
-                Asked::Count => response::descendants(tree, auth, path),
-                Asked::Keeper(list) => listing::list(tree, auth, path, list),
+            result: match self.query {
+                Query::Names { with_stat } => response::get_children(tree, auth, path, with_stat),
+                Query::Count => response::descendants(tree, auth, path),
+                Query::Keeper(list) => listing::list(tree, auth, path, list),
             },
         }
     }
 
-    /// The version of the answer, if that is a list of names which this client may read.
+    /// Returns the cache key if this is a listing of names that the client may read.
     pub fn version(&self) -> Option<ListVersion> {
         let (node, with_stat) = self.listed()?;
         Some(ListVersion {
@@ -123,7 +132,8 @@ impl LongRead {
         })
     }
 
-    /// The bytes of an answer that has a version, straight from the tree: a string for each name would take several times as long.
+    /// Encodes the response directly from the tree, which is several times faster than allocating a
+    /// string per name. Returns `None` when [`Self::version`] does.
     pub fn encode_children(&self) -> Option<Vec<u8>> {
         let (node, with_stat) = self.listed()?;
         let stat = with_stat.then(|| visible::stat(&self.tree, &self.path, &node));
@@ -136,28 +146,29 @@ impl LongRead {
         ))
     }
 
-    /// The znode whose children's names are asked for, if this client may read it; and whether with its stat.
+    /// Returns the listed znode and whether its stat is requested, if the client may read it.
     fn listed(&self) -> Option<(Node<'_>, bool)> {
-        let Asked::Names { with_stat } = self.asked else {
+        let Query::Names { with_stat } = self.query else {
             return None;
         };
         let node = visible::node(&self.tree, &self.path)?;
         acl::permits(node.acl, Perms::READ, &self.auth).then_some((node, with_stat))
     }
 
-    /// About how many bytes the answer will have.
+    /// Estimates the size of the response in bytes.
     pub fn size(&self) -> usize {
-        match self.asked {
-            Asked::Names { .. } | Asked::Keeper(_) => response::list_size(&self.tree, &self.path),
-            Asked::Count => 0,
+        match self.query {
+            Query::Names { .. } | Query::Keeper(_) => response::list_size(&self.tree, &self.path),
+            Query::Count => 0,
         }
     }
 }
 
-/// In a journal stands what the client is told.
+/// Serializes the response rather than the tree, because the journal digests what the client
+/// receives.
 impl Serialize for LongRead {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.session, self.answer()).serialize(serializer)
+        (self.session, self.respond()).serialize(serializer)
     }
 }
 
@@ -167,7 +178,7 @@ mod tests {
     use jute::Kinds;
     use znode::TreeBuilder;
 
-    /// The root has so many children.
+    /// Returns a tree whose root has the given number of children.
     fn tree(children: usize) -> Tree {
         let mut builder = TreeBuilder::new(Zxid(1));
         let paths = (0..children).map(|number| format!("/{number}"));
@@ -180,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_has_a_version_only_for_who_may_read_it() {
+    fn listing_has_a_cache_key_only_with_read_permission() {
         let mut builder = TreeBuilder::new(Zxid(1));
         let acl = &acl::deny_all();
         builder
@@ -193,21 +204,21 @@ mod tests {
             )
             .expect("a path");
         let tree = builder.finish().expect("a tree");
-        let version = |scheme, asked| {
+        let version = |scheme, query| {
             let auth = [znode::AuthId::new(scheme, "bob")].into();
-            LongRead::new((SessionId(1), 1, Zxid(1)), &tree, &auth, (asked, "/")).version()
+            LongRead::new((SessionId(1), 1, Zxid(1)), &tree, &auth, (query, "/")).version()
         };
-        let names = |with_stat| Asked::Names { with_stat };
+        let names = |with_stat| Query::Names { with_stat };
         assert_ne!(
             version("super", names(true)),
             version("super", names(false))
         );
         assert_eq!(version("digest", names(true)), None);
-        assert_eq!(version("super", Asked::Count), None);
+        assert_eq!(version("super", Query::Count), None);
     }
 
     #[test]
-    fn a_list_straight_from_the_tree_has_the_bytes_of_the_answer() {
+    fn direct_encoding_equals_the_encoded_response() {
         let mut builder = TreeBuilder::new(Zxid(1));
         for path in [
             "/",
@@ -221,18 +232,18 @@ mod tests {
         let hiding = builder.finish().expect("a tree");
         for (tree, path) in [(tree(3000), "/"), (tree(1), "/0"), (hiding, "/zookeeper")] {
             for with_stat in [false, true] {
-                let asked = (Asked::Names { with_stat }, path);
-                let long = LongRead::new((SessionId(1), 2, Zxid(3)), &tree, &[].into(), asked);
+                let query = (Query::Names { with_stat }, path);
+                let long = LongRead::new((SessionId(1), 2, Zxid(3)), &tree, &[].into(), query);
                 assert_eq!(
                     long.encode_children(),
-                    Some(jute::encode_reply(&long.answer()))
+                    Some(jute::encode_reply(&long.respond()))
                 );
             }
         }
     }
 
     #[test]
-    fn an_answer_takes_long_with_thousands_of_names_and_a_count_of_many_znodes() {
+    fn large_listings_and_counts_are_long_reads() {
         let (path, watch, with_stat) = ("/".to_owned(), false, true);
         let list = Read::GetChildren {
             path: path.clone(),
@@ -247,32 +258,32 @@ mod tests {
         let of_one_kind = KeeperList::Filtered(Kinds::Persistent);
         let below = |limit| KeeperList::Recursive { limit };
         let all = below(u32::MAX);
-        let names = Asked::Names { with_stat };
+        let names = Query::Names { with_stat };
         let others = tree(0).znode_count();
-        for (read, most, asked, size) in [
+        for (read, most, query, size) in [
             (list, 2048, names, 2049 * 32),
-            (count, MANY - others, Asked::Count, 0),
+            (count, LONG_COUNT_ZNODES - others, Query::Count, 0),
             (
                 keeper(of_one_kind),
                 2048,
-                Asked::Keeper(of_one_kind),
+                Query::Keeper(of_one_kind),
                 2049 * 32,
             ),
             (
                 keeper(all),
-                MANY - others,
-                Asked::Keeper(all),
-                (MANY - others + 1) * 32,
+                LONG_COUNT_ZNODES - others,
+                Query::Keeper(all),
+                (LONG_COUNT_ZNODES - others + 1) * 32,
             ),
         ] {
-            assert_eq!(Asked::of(&read, &tree(most)), None);
+            assert_eq!(Query::of(&read, &tree(most)), None);
             let tree = tree(most + 1);
-            assert_eq!(Asked::of(&read, &tree), Some((asked, "/")));
+            assert_eq!(Query::of(&read, &tree), Some((query, "/")));
             let of = (SessionId(1), 1, Zxid(1));
-            let long = LongRead::new(of, &tree, &[].into(), (asked, "/"));
+            let long = LongRead::new(of, &tree, &[].into(), (query, "/"));
             assert_eq!(long.size(), size);
         }
-        let few = keeper(below(MANY as u32));
-        assert_eq!(Asked::of(&few, &tree(2 * MANY)), None);
+        let few = keeper(below(LONG_COUNT_ZNODES as u32));
+        assert_eq!(Query::of(&few, &tree(2 * LONG_COUNT_ZNODES)), None);
     }
 }

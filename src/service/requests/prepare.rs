@@ -1,65 +1,70 @@
-//! How the leader makes a transaction of a request: it judges the request by the tree that all earlier
-//! transactions will have made, and says what changes.
+//! Validates a write on the leader and converts it to a transaction.
 //!
-//! Spec: `spec/5-service.md`, "Preparation"; the checks and their order are ZooKeeper's. What it must
-//! never do: let a transaction through that [`Tree::apply`] would refuse, or change the tree itself.
+//! The functions here read the tree that includes all earlier proposals, and never change it. They
+//! return only transactions that [`Tree::apply`] accepts. The checks and their order follow
+//! ZooKeeper, because clients depend on which error they get.
 //!
-//! Departs from ZooKeeper: D36 and D65 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D36 and D65 in `spec/deviations.toml`.
 
 use crate::Config;
+use crate::hooks::Condition;
 use crate::keeper;
 use crate::requests::classify::Operation;
 use crate::requests::visible;
-use crate::variant::Variant;
 use jute::CreateMode;
 use types::Zxid;
+use zab::mutant;
 use znode::quota::Growth;
 use znode::{
     Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, Txn,
     TxnBody, acl, path,
 };
 
-/// The znodes that nobody may delete.
+/// The znodes that cannot be deleted.
 const SPECIAL_PATHS: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG];
 
 /// A version that matches every version.
 pub(crate) const ANY_VERSION: i32 = -1;
 
-/// Who asks, and for when.
+/// The client that requested a write, and the configuration that applies to it.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     pub session: SessionId,
     pub auth: &'a Identities,
-    /// Whether the session is one server's alone: then nobody could end what it would own.
+    /// Whether the session is local to one server, and therefore cannot own ephemerals.
     pub is_local: bool,
     pub config: &'a Config,
 }
 
-/// What one operation changes in `tree`, or why it may not.
-pub fn operation(tree: &Tree, asker: Asker, operation: Operation) -> Result<TxnBody, ErrorCode> {
+/// Validates an operation against `tree` and returns its transaction, or the error for the client.
+pub fn operation(
+    tree: &Tree,
+    requester: Requester,
+    operation: Operation,
+) -> Result<TxnBody, ErrorCode> {
     match operation {
         Operation::Create {
             path,
             data,
             acl,
             mode,
-        } => create(tree, asker, path, data, &acl, mode),
-        Operation::Delete { path, version } => delete(tree, asker, path, version),
+        } => create(tree, requester, path, data, &acl, mode),
+        Operation::Delete { path, version } => delete(tree, requester, path, version),
         Operation::SetData {
             path,
             data,
             version,
         } => {
             let node = valid_node(tree, &path)?;
-            permit(&node, Perms::WRITE, asker)?;
+            permit(&node, Perms::WRITE, requester)?;
             if path == CONFIG {
-                return Err(ErrorCode::BadArguments); // It says who the members are, and only a reconfig changes them.
+                return Err(ErrorCode::BadArguments); // Only reconfig may change the membership.
             }
             let growth = Growth {
                 count: 0,
                 bytes: data.len() as i64 - node.data.len() as i64,
             };
-            stay_within_quota(tree, asker, &path, growth)?;
+            stay_within_quota(tree, requester, &path, growth)?;
             Ok(TxnBody::SetData {
                 version: next_version(node.version, version)?,
                 path,
@@ -68,9 +73,9 @@ pub fn operation(tree: &Tree, asker: Asker, operation: Operation) -> Result<TxnB
         }
         Operation::SetAcl { path, acl, version } => {
             validate(&path)?;
-            let acl = acl::fixup(&acl, asker.auth, asker.config.schemes)?;
+            let acl = acl::fixup(&acl, requester.auth, requester.config.schemes)?;
             let node = valid_node(tree, &path)?;
-            permit(&node, Perms::ADMIN, asker)?;
+            permit(&node, Perms::ADMIN, requester)?;
             Ok(TxnBody::SetAcl {
                 version: next_version(node.aversion, version)?,
                 path,
@@ -78,51 +83,51 @@ pub fn operation(tree: &Tree, asker: Asker, operation: Operation) -> Result<TxnB
             })
         }
         Operation::Check { path, version } => {
-            check(tree, asker, &path, version)?;
+            check(tree, requester, &path, version)?;
             Ok(TxnBody::Check { path, version })
         }
-        Operation::Keeper(asked) => keeper::writes::operation(tree, asker, asked),
+        Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
     }
 }
 
-/// The znode at a path, if it has the version and the client may know that.
+/// Returns the znode at `path` if the client may read it and it has the expected version.
 pub(crate) fn check<'a>(
     tree: &'a Tree,
-    asker: Asker,
+    requester: Requester,
     path: &str,
     version: i32,
 ) -> Result<Node<'a>, ErrorCode> {
     let node = valid_node(tree, path)?;
-    permit(&node, Perms::READ, asker)?;
+    permit(&node, Perms::READ, requester)?;
     next_version(node.version, version)?;
     Ok(node)
 }
 
-/// What all of the operations change, each judged after those before it; or the result of each if
-/// one fails: then none has an effect.
-pub fn multi(tree: &Tree, zxid: Zxid, asker: Asker, operations: Vec<Operation>) -> TxnBody {
+/// Prepares a multi. Each operation sees the effects of those before it. If one fails, the
+/// transaction changes nothing and records a result for each operation.
+pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Operation>) -> TxnBody {
     let mut scratch = tree.clone();
     let mut bodies = Vec::with_capacity(operations.len());
     let count = operations.len();
-    for (number, asked) in operations.into_iter().enumerate() {
-        match operation(&scratch, asker, asked) {
+    for (number, requested) in operations.into_iter().enumerate() {
+        match operation(&scratch, requester, requested) {
             Ok(body) => {
                 let txn = Txn {
-                    session: asker.session,
+                    session: requester.session,
                     cxid: 0,
                     time: 0,
                     body,
                     digest: None,
                 };
-                // The next operation is judged by what this one does; what came of it is of no use.
+                // Later operations need the change, but not its outcome.
                 let _ = scratch.apply(zxid, &txn);
                 match txn.body {
                     TxnBody::Multi(parts) => bodies.extend(parts),
                     body => bodies.push(body),
                 }
             }
-            Err(_) if asker.config.variant == Variant::PartialMulti => break,
             Err(error) => {
+                mutant!(requester.config.hooks, return multi_failed(&bodies));
                 let mut results = vec![None; number];
                 results.push(Some(error));
                 results.resize(count, Some(ErrorCode::RuntimeInconsistency));
@@ -135,34 +140,35 @@ pub fn multi(tree: &Tree, zxid: Zxid, asker: Asker, operations: Vec<Operation>) 
 
 pub(crate) fn create(
     tree: &Tree,
-    asker: Asker,
+    requester: Requester,
     mut path: String,
     data: Data,
     acl: &[Acl],
     mode: CreateMode,
 ) -> Result<TxnBody, ErrorCode> {
-    let (lifetime, sequential) = lifetime(asker.config, mode)?;
-    let may_own = !asker.is_local || asker.config.variant == Variant::LocalOwnsEphemerals;
+    let (lifetime, sequential) = lifetime(requester.config, mode)?;
+    let may_own = !requester.is_local;
+    mutant!(
+        requester.config.hooks,
+        may_own = condition(Condition::MayOwnEphemerals)
+    );
     if lifetime == Lifetime::Ephemeral && !may_own {
         return Err(ErrorCode::EphemeralOnLocalSession);
     }
     if !path.contains('/') || path.contains('\0') {
         return Err(ErrorCode::BadArguments);
     }
-    let acl = acl::fixup(acl, asker.auth, asker.config.schemes)?;
-    // The root has no parent. It is there, whatever is to be created in its place.
+    let acl = acl::fixup(acl, requester.auth, requester.config.schemes)?;
+    // The root has no parent. Creating it fails below, because it always exists.
     let parent_path = path::parent(&path).unwrap_or("/");
     let parent = visible::node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
-    permit(&parent, Perms::CREATE, asker)?;
+    permit(&parent, Perms::CREATE, requester)?;
     let (sequence, parent_cversion) = tree
         .next_sequence(parent_path)
         .zip(tree.next_parent_cversion(parent_path))
         .ok_or(ErrorCode::NoNode)?;
     if sequential {
-        let sequence = match asker.config.variant {
-            Variant::SequenceCountsChildren => parent.num_children as i32,
-            _ => sequence,
-        };
+        mutant!(requester.config.hooks, sequence = sequence_number(&parent));
         path.push_str(&format!("{sequence:010}"));
     }
     validate(&path)?;
@@ -173,7 +179,7 @@ pub(crate) fn create(
         return Err(ErrorCode::NoChildrenForEphemerals);
     }
     let bytes = data.len() as i64;
-    stay_within_quota(tree, asker, &path, Growth { count: 1, bytes })?;
+    stay_within_quota(tree, requester, &path, Growth { count: 1, bytes })?;
     Ok(TxnBody::Create {
         path,
         data,
@@ -183,7 +189,7 @@ pub(crate) fn create(
     })
 }
 
-/// How long what a create makes is to live, and whether its name gets a number.
+/// Returns the lifetime of a znode created with `mode`, and whether its name is sequential.
 fn lifetime(config: &Config, mode: CreateMode) -> Result<(Lifetime, bool), ErrorCode> {
     let ttl = |ms| match (config.extended_types, Ttl::new(ms)) {
         (false, _) => Err(ErrorCode::Unimplemented),
@@ -205,25 +211,20 @@ fn lifetime(config: &Config, mode: CreateMode) -> Result<(Lifetime, bool), Error
 
 fn stay_within_quota(
     tree: &Tree,
-    asker: Asker,
+    requester: Requester,
     path: &str,
     growth: Growth,
 ) -> Result<(), ErrorCode> {
-    let enforced = asker.config.enforce_quota;
-    match enforced
-        && tree
-            .excess(path, growth)
-            .iter()
-            .any(|excess| excess.is_hard)
-    {
-        true => Err(ErrorCode::QuotaExceeded),
-        false => Ok(()),
+    let is_hard = |excess: &znode::quota::QuotaViolation| excess.is_hard;
+    if requester.config.enforce_quota && tree.excess(path, growth).iter().any(is_hard) {
+        return Err(ErrorCode::QuotaExceeded);
     }
+    Ok(())
 }
 
 pub(crate) fn delete(
     tree: &Tree,
-    asker: Asker,
+    requester: Requester,
     path: String,
     version: i32,
 ) -> Result<TxnBody, ErrorCode> {
@@ -232,7 +233,7 @@ pub(crate) fn delete(
     }
     let parent = path::parent(&path).ok_or(ErrorCode::BadArguments)?;
     let parent = visible::node(tree, parent).ok_or(ErrorCode::NoNode)?;
-    permit(&parent, Perms::DELETE, asker)?;
+    permit(&parent, Perms::DELETE, requester)?;
     let node = visible::node(tree, &path).ok_or(ErrorCode::NoNode)?;
     next_version(node.version, version)?;
     if node.num_children > 0 {
@@ -250,19 +251,21 @@ fn valid_node<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>, ErrorCode> {
     visible::node(tree, path).ok_or(ErrorCode::NoNode)
 }
 
-/// Lets through who has the permission.
-pub(crate) fn permit(node: &Node<'_>, perms: Perms, asker: Asker) -> Result<(), ErrorCode> {
-    match acl::permits(node.acl, perms, asker.auth) {
-        true => Ok(()),
-        false => Err(ErrorCode::NoAuth),
+/// Fails with `NoAuth` unless the requester has `perms` on the znode.
+pub(crate) fn permit(node: &Node<'_>, perms: Perms, requester: Requester) -> Result<(), ErrorCode> {
+    if acl::permits(node.acl, perms, requester.auth) {
+        Ok(())
+    } else {
+        Err(ErrorCode::NoAuth)
     }
 }
 
-/// The version after `current`, if that is the one that the client expects.
+/// Returns the version after `current`, or `BadVersion` if the client expects a different one.
 fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
-    match expected == ANY_VERSION || expected == current {
-        true => Ok(current.wrapping_add(1)),
-        false => Err(ErrorCode::BadVersion),
+    if expected == ANY_VERSION || expected == current {
+        Ok(current.wrapping_add(1))
+    } else {
+        Err(ErrorCode::BadVersion)
     }
 }
 
@@ -298,11 +301,11 @@ mod tests {
 
     const PERSISTENT: CreateMode = CreateMode::Persistent;
 
-    fn asker() -> Asker<'static> {
+    fn requester() -> Requester<'static> {
         static CONFIG: LazyLock<Config> =
             LazyLock::new(|| Config::new(ServerId(1), 1, Duration::from_secs(2)));
         static NOBODY: LazyLock<Identities> = LazyLock::new(Identities::default);
-        Asker {
+        Requester {
             session: SessionId(1),
             auth: &NOBODY,
             is_local: false,
@@ -313,7 +316,7 @@ mod tests {
     fn tree_with(paths: &[(&str, CreateMode)]) -> Tree {
         let mut tree = Tree::default();
         for (counter, (path, mode)) in (1..).zip(paths) {
-            let body = operation(&tree, asker(), create_of(path, *mode)).unwrap();
+            let body = operation(&tree, requester(), create_of(path, *mode)).unwrap();
             let txn = Txn {
                 session: SessionId(1),
                 cxid: 0,
@@ -328,15 +331,19 @@ mod tests {
     }
 
     #[test]
-    fn each_request_that_cannot_be_fails_with_zookeepers_code() {
+    fn invalid_requests_fail_with_zookeepers_error_codes() {
         let tree = tree_with(&[
             ("/a", PERSISTENT),
             ("/a/b", PERSISTENT),
             ("/e", CreateMode::Ephemeral),
         ]);
-        let fails = |asked, code| {
-            let context = format!("{asked:?}");
-            assert_eq!(operation(&tree, asker(), asked), Err(code), "{context}");
+        let fails = |requested, code| {
+            let context = format!("{requested:?}");
+            assert_eq!(
+                operation(&tree, requester(), requested),
+                Err(code),
+                "{context}"
+            );
         };
         fails(create_of("/a", PERSISTENT), ErrorCode::NodeExists);
         fails(create_of("/", PERSISTENT), ErrorCode::NodeExists);
@@ -364,9 +371,9 @@ mod tests {
         fails(no_acl, ErrorCode::InvalidAcl);
     }
 
-    /// What a client does next depends on it.
+    /// Clients decide what to do next based on the error code.
     #[test]
-    fn of_several_mistakes_the_one_is_told_that_zookeeper_looks_for_first() {
+    fn checks_run_in_zookeepers_order() {
         let tree = tree_with(&[("/a", PERSISTENT), ("/a/b", PERSISTENT)]);
         let no_acl = |path: &str| Operation::Create {
             path: path.into(),
@@ -379,7 +386,7 @@ mod tests {
             acl: vec![],
             version: 7,
         };
-        for (asked, code) in [
+        for (requested, code) in [
             (no_acl("x"), ErrorCode::BadArguments),
             (no_acl("/x\0"), ErrorCode::BadArguments),
             (no_acl("/none/x"), ErrorCode::InvalidAcl),
@@ -390,19 +397,23 @@ mod tests {
             (delete_of("/none/x\0", -1), ErrorCode::BadArguments),
             (delete_of("/a", 7), ErrorCode::BadVersion),
         ] {
-            let context = format!("{asked:?}");
-            assert_eq!(operation(&tree, asker(), asked), Err(code), "{context}");
+            let context = format!("{requested:?}");
+            assert_eq!(
+                operation(&tree, requester(), requested),
+                Err(code),
+                "{context}"
+            );
         }
     }
 
     #[test]
-    fn a_sequential_name_ends_with_ten_digits_that_count_the_parents_children() {
+    fn sequential_name_ends_with_a_ten_digit_counter() {
         let tree = tree_with(&[("/a", PERSISTENT), ("/a/b", PERSISTENT)]);
-        for (asked, made) in [("/a/n-", "/a/n-0000000001"), ("/a/", "/a/0000000001")] {
+        for (requested, made) in [("/a/n-", "/a/n-0000000001"), ("/a/", "/a/0000000001")] {
             match operation(
                 &tree,
-                asker(),
-                create_of(asked, CreateMode::PersistentSequential),
+                requester(),
+                create_of(requested, CreateMode::PersistentSequential),
             ) {
                 Ok(TxnBody::Create { path, .. }) => assert_eq!(path, made),
                 other => panic!("{other:?}"),
@@ -411,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_of_a_multi_sees_what_those_before_it_did() {
+    fn multi_operation_sees_earlier_operations() {
         let tree = Tree::default();
         let operations = vec![
             create_of("/m", PERSISTENT),
@@ -420,12 +431,12 @@ mod tests {
             delete_of("/m/n", 0),
             delete_of("/m", 1),
         ];
-        let body = multi(&tree, Zxid::new(Epoch(1), 1), asker(), operations);
+        let body = multi(&tree, Zxid::new(Epoch(1), 1), requester(), operations);
         assert!(matches!(body, TxnBody::Multi(bodies) if bodies.len() == 5));
     }
 
     #[test]
-    fn a_multi_that_fails_says_which_operation_did() {
+    fn failed_multi_reports_the_failing_operation() {
         let tree = Tree::default();
         let operations = vec![
             create_of("/m", PERSISTENT),
@@ -433,7 +444,7 @@ mod tests {
             delete_of("/m", -1),
         ];
         assert_eq!(
-            multi(&tree, Zxid::new(Epoch(1), 1), asker(), operations),
+            multi(&tree, Zxid::new(Epoch(1), 1), requester(), operations),
             TxnBody::FailedMulti(vec![
                 None,
                 Some(ErrorCode::BadVersion),
@@ -443,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_keeps_out_whom_it_does_not_name() {
+    fn acl_rejects_clients_that_it_does_not_list() {
         let mut tree = Tree::default();
         let owner = AuthId::digest(b"bob:secret");
         let body = TxnBody::Create {
@@ -466,12 +477,12 @@ mod tests {
         };
         assert!(tree.apply(Zxid::new(Epoch(1), 1), &txn).outcome.is_ok());
         assert_eq!(
-            operation(&tree, asker(), set_of("/p", -1)),
+            operation(&tree, requester(), set_of("/p", -1)),
             Err(ErrorCode::NoAuth)
         );
-        let bob = Asker {
+        let bob = Requester {
             auth: &[owner].into(),
-            ..asker()
+            ..requester()
         };
         assert!(operation(&tree, bob, set_of("/p", -1)).is_ok());
     }

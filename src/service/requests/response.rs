@@ -1,16 +1,16 @@
-//! The answers: to reads, from the tree; to writes, from what came of their transaction.
+//! Builds responses: from the tree for a read, and from the transaction's outcome for a write.
 //!
-//! Spec: `spec/5-service.md`, "Reads". What it must never do: change the tree, or set a watch for a
-//! request that failed (but exists, whose failure is an answer), or tell of a znode to who may not read it.
+//! A read never changes the tree and never reveals a znode to a client without read permission. A
+//! failed read sets no watch, except `exists` on a missing znode.
 //!
-//! Departs from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
 
+use crate::hooks::{Condition, Hooks};
 use crate::keeper::features::Features;
 use crate::keeper::listing;
-use crate::keeper::writes::Form;
+use crate::keeper::writes::KeeperResultKind;
 use crate::requests::classify::{Read, ResponseKind};
 use crate::requests::visible;
-use crate::variant::Variant;
 use crate::watches::{NO_ZXID, WatchKind, Watches};
 use jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Response, SetWatches, WatchEvent,
@@ -18,39 +18,41 @@ use jute::{
 };
 use stateright::actor::Id;
 use types::Zxid;
+use zab::mutant;
 use znode::{Acl, AuthId, ErrorCode, Identities, Node, Outcome, Perms, SessionId, Tree, acl};
 
-/// What the answer to a multiRead may have, in bytes, before it is cut, and a list with data at all. Clients take less by default.
-pub(crate) const LARGEST: usize = 64 << 20;
+/// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.
+pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// What a name in a listing takes, about: ZooKeeper's recipes make longer ones, most people shorter ones.
-const NAME: usize = 32;
+/// Estimated size of one name in a listing. Names from ZooKeeper's recipes are longer, and most
+/// other names are shorter.
+const AVERAGE_NAME_BYTES: usize = 32;
 
-/// The answer to a read, and the events that must be told before it.
-pub struct ReadAnswer {
+/// The result of a read, and the watch events to send before it.
+pub struct ReadResult {
     pub result: Result<Response, ErrorCode>,
     pub events: Vec<WatchEvent>,
 }
 
-/// Who reads, and of which tree.
+/// Executes reads against a tree on behalf of one connection.
 pub struct Reader<'a> {
     pub tree: &'a Tree,
     pub watches: &'a mut Watches,
     pub connection: Id,
     pub session: SessionId,
     pub auth: &'a Identities,
-    /// What the server promises to clients of ClickHouse Keeper.
+    /// The ClickHouse Keeper features that this server advertises, if any.
     pub features: Option<Features>,
-    pub variant: Variant,
+    pub hooks: Option<&'static dyn Hooks>,
 }
 
 impl Reader<'_> {
-    /// Answers a read from the tree, and sets the watch that it asks for.
-    pub fn read(&mut self, request: Read) -> ReadAnswer {
+    /// Executes a read and sets the watch that it requests.
+    pub fn read(&mut self, request: Read) -> ReadResult {
         let mut events = Vec::new();
         let features = self.features.as_ref();
-        if let Some(result) = features.and_then(|features| features.answer(&request)) {
-            return ReadAnswer { result, events };
+        if let Some(result) = features.and_then(|features| features.respond(&request)) {
+            return ReadResult { result, events };
         }
         let result = match request {
             Read::Exists { path, watch } => self.exists(&path, watch),
@@ -93,19 +95,20 @@ impl Reader<'_> {
                 Ok(Response::Empty)
             }
             Read::Ping | Read::EndLocal => Ok(Response::Empty),
-            Read::Keeper(asked) => self.keeper_list(asked),
-            Read::Proved(response) => Ok(response),
-            Read::Refused(error) => Err(error),
+            Read::Keeper(requested) => self.keeper_list(requested),
+            Read::Authenticated(response) => Ok(response),
+            Read::Rejected(error) => Err(error),
         };
-        ReadAnswer { result, events }
+        ReadResult { result, events }
     }
 
-    /// The answers to many reads. When they have become too large, the rest gets errors: a small request may ask for the same large
-    /// znode thousands of times.
+    /// Executes the reads of a multiRead. Once the response reaches its size limit, the remaining
+    /// reads fail. Without the limit, a small request could fetch one large znode thousands of
+    /// times.
     fn multi(&mut self, reads: Vec<Read>) -> Vec<MultiResult> {
-        let mut room = LARGEST;
-        let mut answer = |read| {
-            if room == 0 {
+        let mut remaining_bytes = MAX_RESPONSE_BYTES;
+        let mut respond = |read| {
+            if remaining_bytes == 0 {
                 return MultiResult::Error(Some(ErrorCode::MarshallingError));
             }
             let opcode = self.features.and_then(|_| opcode_of(&read));
@@ -124,13 +127,14 @@ impl Reader<'_> {
                 }
                 _ => 0,
             };
-            room = room.saturating_sub(size);
+            remaining_bytes = remaining_bytes.saturating_sub(size);
             result
         };
-        reads.into_iter().map(&mut answer).collect()
+        reads.into_iter().map(&mut respond).collect()
     }
 
-    /// Sets the watch that a getChildren asks for, whoever makes its answer.
+    /// Sets the watch of a getChildren request. A long read calls this before another thread builds
+    /// its response.
     pub fn watch_children(&mut self, request: &Read) {
         if let Read::GetChildren { path, watch, .. } = request {
             let node = visible::node(self.tree, path);
@@ -139,9 +143,10 @@ impl Reader<'_> {
         }
     }
 
-    /// One with data waits for that of the children as well: what the client keeps of the answer would be wrong otherwise.
-    fn keeper_list(&mut self, asked: KeeperRead) -> Result<Response, ErrorCode> {
-        let KeeperRead { path, watch, list } = asked;
+    /// Executes a Keeper listing. A listing with data also watches the children's data, because the
+    /// client's cached response would otherwise become stale unnoticed.
+    fn keeper_list(&mut self, requested: KeeperRead) -> Result<Response, ErrorCode> {
+        let KeeperRead { path, watch, list } = requested;
         let result = listing::list(self.tree, self.auth, &path, list);
         let kind = match list {
             KeeperList::WithStatsAndData { data: true, .. } => WatchKind::Contents,
@@ -157,7 +162,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The watch is set where there is no znode as well: it waits for one.
+    /// Executes `exists`. The watch is set even if the znode is missing, and then fires on
+    /// creation.
     fn exists(&mut self, path: &str, watch: bool) -> Result<Response, ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
@@ -173,66 +179,73 @@ impl Reader<'_> {
 
     fn ephemerals(&self, prefix: &str) -> Vec<String> {
         let all = self.tree.ephemerals(self.session).into_iter();
-        // Java's white space is all that comes before the letters.
+        // Java's `trim` treats every character up to the space as white space.
         match prefix.trim_matches(|letter| letter <= ' ') {
             "" | "/" => all.collect(),
             _ => all.filter(|path| path.starts_with(prefix)).collect(),
         }
     }
 
-    /// Tells what the client has missed, and sets the other watches. Of what persistent watches have
-    /// missed nobody is told.
-    fn set_watches(&mut self, asked: SetWatches, events: &mut Vec<WatchEvent>) {
-        let mut found = Found {
+    /// Restores a client's watches after it reconnects. A watch whose znode changed in the meantime
+    /// fires immediately. Persistent watches do not report missed changes.
+    fn set_watches(&mut self, requested: SetWatches, events: &mut Vec<WatchEvent>) {
+        let mut restorer = WatchRestorer {
             tree: self.tree,
             watches: self.watches,
             connection: self.connection,
             auth: self.auth,
-            variant: self.variant,
-            seen: asked.relative_zxid,
+            hooks: self.hooks,
+            seen: requested.relative_zxid,
             events,
         };
-        asked.data.into_iter().for_each(|path| found.data(path));
-        asked.exists.into_iter().for_each(|path| found.exists(path));
-        let children = asked.children.into_iter();
-        children.for_each(|path| found.children(path));
-        if self.variant == Variant::PersistentNotRestored {
-            return;
-        }
-        for path in &asked.persistent {
+        requested
+            .data
+            .into_iter()
+            .for_each(|path| restorer.data(path));
+        requested
+            .exists
+            .into_iter()
+            .for_each(|path| restorer.exists(path));
+        let children = requested.children.into_iter();
+        children.for_each(|path| restorer.children(path));
+        for path in &requested.persistent {
             self.watches
                 .add(WatchKind::Persistent, path, self.connection);
         }
-        for path in &asked.recursive {
+        for path in &requested.recursive {
             self.watches
                 .add(WatchKind::Recursive, path, self.connection);
         }
     }
 }
 
-/// The answer of checkWatches and removeWatches.
-fn watched(is_there: bool) -> Result<Response, ErrorCode> {
-    match is_there {
-        true => Ok(Response::Empty),
-        false => Err(ErrorCode::NoWatcher),
+/// Returns the response to checkWatches or removeWatches.
+fn watched(exists: bool) -> Result<Response, ErrorCode> {
+    if exists {
+        Ok(Response::Empty)
+    } else {
+        Err(ErrorCode::NoWatcher)
     }
 }
 
-/// The opcode of a read that may stand in a multiRead.
+/// Returns the opcode of a read, if the read is allowed in a multiRead.
 fn opcode_of(read: &Read) -> Option<i32> {
     match read {
         Read::Exists { .. } => Some(opcode::EXISTS),
         Read::GetData { .. } => Some(opcode::GET_DATA),
-        Read::GetChildren { with_stat, .. } => match with_stat {
-            false => Some(opcode::GET_CHILDREN),
-            true => Some(opcode::GET_CHILDREN2),
-        },
-        Read::Keeper(asked) => Some(asked.opcode()),
+        Read::GetChildren { with_stat, .. } => {
+            if *with_stat {
+                Some(opcode::GET_CHILDREN2)
+            } else {
+                Some(opcode::GET_CHILDREN)
+            }
+        }
+        Read::Keeper(requested) => Some(requested.opcode()),
         _ => None,
     }
 }
 
-/// The answer to a read inside a multiRead.
+/// Converts the result of a read to an element of a multiRead response.
 fn part(result: Result<Response, ErrorCode>) -> MultiResult {
     match result {
         Ok(Response::Data(data, stat)) => MultiResult::Data(data, stat),
@@ -241,12 +254,12 @@ fn part(result: Result<Response, ErrorCode>) -> MultiResult {
         Ok(Response::ChildrenAndStat(names, stat)) => MultiResult::ChildrenAndStat(names, stat),
         Ok(Response::Listed(listed)) => MultiResult::Listed(listed),
         Err(error) => MultiResult::Error(Some(error)),
-        // Nothing else stands in a multiRead.
+        // No other kind of read is allowed in a multiRead.
         Ok(_) => MultiResult::Error(Some(ErrorCode::SystemError)),
     }
 }
 
-/// An identity as whoAmI shows it: of name and password only the name.
+/// Formats an identity for whoAmI. A digest identity shows only the user name.
 fn client_info(id: &AuthId) -> ClientInfo {
     let user = match id.scheme.as_str() {
         "digest" => id.id.split(':').next().unwrap_or_default(),
@@ -278,10 +291,10 @@ fn get_data(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, Erro
     ))
 }
 
-/// About how many bytes a list of the children of a znode will have.
+/// Estimates the size in bytes of the list of a znode's children.
 pub(crate) fn list_size(tree: &Tree, path: &str) -> usize {
     tree.node(path)
-        .map_or(0, |node| node.num_children as usize * NAME)
+        .map_or(0, |node| node.num_children as usize * AVERAGE_NAME_BYTES)
 }
 
 pub(crate) fn get_children(
@@ -293,23 +306,25 @@ pub(crate) fn get_children(
     let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
     permit(node.acl, Perms::READ, auth)?;
     let children = visible::children(tree, path).ok_or(ErrorCode::NoNode)?;
-    Ok(match with_stat {
-        true => Response::ChildrenAndStat(children, visible::stat(tree, path, &node)),
-        false => Response::Children(children),
+    Ok(if with_stat {
+        Response::ChildrenAndStat(children, visible::stat(tree, path, &node))
+    } else {
+        Response::Children(children)
     })
 }
 
 fn get_acl(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
     let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
     permit(node.acl, Perms(Perms::READ.0 | Perms::ADMIN.0), auth)?;
-    let list = match acl::permits(node.acl, Perms::ADMIN, auth) {
-        true => node.acl.to_vec(),
-        false => node.acl.iter().map(without_hash).collect(),
+    let list = if acl::permits(node.acl, Perms::ADMIN, auth) {
+        node.acl.to_vec()
+    } else {
+        node.acl.iter().map(without_hash).collect()
     };
     Ok(Response::Acl(list, visible::stat(tree, path, &node)))
 }
 
-/// An entry as somebody sees it who may not change the list: the hash of a password is hidden.
+/// Hides the password hash of an ACL entry, for a client without the ADMIN permission.
 fn without_hash(entry: &Acl) -> Acl {
     let mut entry = entry.clone();
     if entry.who.scheme == "digest" {
@@ -320,39 +335,43 @@ fn without_hash(entry: &Acl) -> Acl {
 }
 
 pub(crate) fn permit(list: &[Acl], perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
-    match acl::permits(list, perms, auth) {
-        true => Ok(()),
-        false => Err(ErrorCode::NoAuth),
+    if acl::permits(list, perms, auth) {
+        Ok(())
+    } else {
+        Err(ErrorCode::NoAuth)
     }
 }
 
-/// What a setWatches finds: the events that the client has missed; the other watches are set.
-struct Found<'a> {
+/// Processes a setWatches request: each watch either fires immediately or is set again.
+struct WatchRestorer<'a> {
     tree: &'a Tree,
     watches: &'a mut Watches,
     connection: Id,
     auth: &'a Identities,
-    variant: Variant,
-    /// The last transaction that the client knows of.
+    hooks: Option<&'static dyn Hooks>,
+    /// The last transaction that the client has seen.
     seen: Zxid,
     events: &'a mut Vec<WatchEvent>,
 }
 
-impl Found<'_> {
-    /// Zxids are signed in the protocol: a client that has seen nothing may count from -1.
-    fn is_news(&self, zxid: Zxid) -> bool {
+impl WatchRestorer<'_> {
+    /// Compares zxids as signed numbers, because a client that has seen nothing may send -1.
+    fn is_unseen(&self, zxid: Zxid) -> bool {
         zxid.0 as i64 > self.seen.0 as i64
     }
 
-    /// Whether the client may be told of a znode. That there is none it may know in any case: exists says so, too.
-    fn may_know(&self, node: &Node<'_>) -> bool {
-        self.variant == Variant::WatchIgnoresAcl || acl::permits(node.acl, Perms::READ, self.auth)
+    /// Returns whether the client may learn that this znode changed. Deletions need no permission,
+    /// because `exists` reveals them too.
+    fn may_read(&self, node: &Node<'_>) -> bool {
+        let may_read = acl::permits(node.acl, Perms::READ, self.auth);
+        mutant!(self.hooks, may_read = condition(Condition::WatcherMayRead));
+        may_read
     }
 
     fn data(&mut self, path: String) {
         match visible::node(self.tree, &path) {
             None => self.event(EventType::Deleted, path),
-            Some(node) if self.is_news(node.mzxid) && self.may_know(&node) => {
+            Some(node) if self.is_unseen(node.mzxid) && self.may_read(&node) => {
                 self.event(EventType::DataChanged, path)
             }
             Some(_) => self.watches.add(WatchKind::Data, &path, self.connection),
@@ -361,7 +380,7 @@ impl Found<'_> {
 
     fn exists(&mut self, path: String) {
         match visible::node(self.tree, &path) {
-            Some(node) if self.may_know(&node) => self.event(EventType::Created, path),
+            Some(node) if self.may_read(&node) => self.event(EventType::Created, path),
             Some(_) | None => self.watches.add(WatchKind::Data, &path, self.connection),
         }
     }
@@ -369,7 +388,7 @@ impl Found<'_> {
     fn children(&mut self, path: String) {
         match visible::node(self.tree, &path) {
             None => self.event(EventType::Deleted, path),
-            Some(node) if self.is_news(node.pzxid) && self.may_know(&node) => {
+            Some(node) if self.is_unseen(node.pzxid) && self.may_read(&node) => {
                 self.event(EventType::ChildrenChanged, path)
             }
             Some(_) => self
@@ -384,12 +403,12 @@ impl Found<'_> {
     }
 }
 
-/// The answer to a sync.
+/// Returns the response to a sync.
 pub fn synced(path: Option<String>) -> Response {
     path.map_or(Response::NoPath, Response::Path)
 }
 
-/// The answer to a write, in the form that its request asks for.
+/// Converts the outcome of a transaction to the kind of response that its request expects.
 pub fn written(
     form: ResponseKind,
     outcome: Result<Outcome, ErrorCode>,
@@ -414,7 +433,9 @@ pub fn written(
             };
             Response::Multi(forms.into_iter().map_while(result).collect())
         }
-        (ResponseKind::KeeperAlone(Form::Created(path)), Outcome::Multi(_)) => Response::Path(path),
+        (ResponseKind::KeeperAlone(KeeperResultKind::Created(path)), Outcome::Multi(_)) => {
+            Response::Path(path)
+        }
         (ResponseKind::KeeperAlone(_), Outcome::Multi(_)) => Response::Empty,
         (ResponseKind::KeeperAlone(_), Outcome::FailedMulti(results)) => {
             let error = results.into_iter().flatten().next();
@@ -423,7 +444,7 @@ pub fn written(
         (ResponseKind::Multi(_), Outcome::FailedMulti(results)) => {
             Response::Multi(results.into_iter().map(MultiResult::Error).collect())
         }
-        // The transaction is not of this request: the client must not take it for an answer.
+        // The outcome does not match the request, so it must not be reported as a success.
         (_, _) => return Err(ErrorCode::SystemError),
     })
 }

@@ -1,25 +1,28 @@
-//! How large the answer to a request will be: so that the server can wait with what a client is not ready for.
+//! Estimates the size of a response, so that the server can delay requests from a slow client.
 //!
-//! What it must never do: cost more than a few looks into the tree.
+//! An estimate costs only a few tree lookups.
 
 use crate::{Service, requests::response};
 use jute::{KeeperList, KeeperRead, Request};
 use znode::Tree;
 
 impl Service {
-    /// About how many bytes the answer to a request will have, if it can have many; 0 if not.
+    /// Estimates the size of the response to `request` in bytes. Returns 0 for requests whose
+    /// responses are always small.
     pub fn response_size(&self, request: &Request) -> usize {
-        of_answer(&self.tree, request)
+        of_response(&self.tree, request)
     }
 }
 
-/// The same by a tree.
-pub(crate) fn of_answer(tree: &Tree, request: &Request) -> usize {
+/// Estimates the size in bytes of the response that `tree` gives to `request`.
+pub(crate) fn of_response(tree: &Tree, request: &Request) -> usize {
     match request {
-        Request::GetData { path, .. } => tree.node(place(path)).map_or(0, |node| node.data.len()),
-        Request::GetChildren { path, .. } => response::list_size(tree, place(path)),
+        Request::GetData { path, .. } => tree
+            .node(root_if_empty(path))
+            .map_or(0, |node| node.data.len()),
+        Request::GetChildren { path, .. } => response::list_size(tree, root_if_empty(path)),
         Request::MultiRead(parts) => {
-            let sizes = parts.iter().map(|part| of_answer(tree, part));
+            let sizes = parts.iter().map(|part| of_response(tree, part));
             sizes.fold(0, usize::saturating_add)
         }
         Request::KeeperRead(KeeperRead {
@@ -27,13 +30,13 @@ pub(crate) fn of_answer(tree: &Tree, request: &Request) -> usize {
             list: KeeperList::Filtered(_),
             ..
         }) => response::list_size(tree, path),
-        // To count them costs as much as to list them.
+        // An estimate would cost as much as the response itself, so assume the worst.
         Request::GetEphemerals { .. } | Request::KeeperRead(_) => usize::MAX,
         _ => 0,
     }
 }
 
-/// An empty path is the root's.
-fn place(path: &str) -> &str {
+/// Maps the empty path to the root.
+fn root_if_empty(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }

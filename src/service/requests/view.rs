@@ -1,9 +1,13 @@
-//! What other threads may know of the service, to answer the reads that change nothing.
+//! Immutable views of the service, from which other threads serve reads.
 //!
-//! Spec: `spec/6-server.md`, "Reads on every core". A view answers a request only if the service would say the same, say nothing else, and
-//! stay as it is. So the service need not hear of it, and all that is checked of the service holds with views, too. The model of the
-//! service asks a view before each request, and compares. What it must never do: answer a request that sets a watch, waits for another
-//! one, or prolongs a session.
+//! A view serves a request only if the service would send the same response, send nothing else and
+//! keep its state unchanged. Every property of the service therefore also holds with views. The
+//! service model verifies this by comparing the view with the service for each request.
+//!
+//! In particular, a view does not serve a request that sets a watch, must wait for an earlier
+//! request, or would extend its session's timeout.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::keeper::features::Features;
 use crate::requests::classify::Disposition;
@@ -11,104 +15,105 @@ use crate::requests::response::Reader;
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::tracker::Expiry;
-use crate::variant::Variant;
 use crate::watches::Watches;
-use crate::{ClientOutput, Config, Rank, Service, requests::size};
+use crate::{ClientOutput, Config, Service, ServingRole, requests::size};
 use jute::{Reply, Request};
 use stateright::actor::Id;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
 use znode::{SessionId, Tree};
 
-/// Answers of more bytes than this are left to the service.
+/// Maximum size of a response from a view. The service handles larger ones.
 pub const MAX_RESPONSE_BYTES: usize = 16 << 10;
-/// The same for a multiRead of more parts.
-const PARTS: usize = 128;
+/// Maximum number of operations in a multiRead that a view serves.
+const MAX_MULTI_PARTS: usize = 128;
 
-/// The service at one moment. To make one costs O(1), and it never changes.
+/// An immutable snapshot of the service. Creating one is O(1).
 pub struct View {
     tree: Tree,
     applied: Zxid,
     connections: OrdMap<Id, Connection>,
     local: LocalSessions,
-    heard: Heard,
+    activity: Activity,
     features: Option<Features>,
-    variant: Variant,
 }
 
-/// Where a server notes that it has heard of a session of the ensemble.
-enum Heard {
+/// The server's record of recent activity on global sessions.
+enum Activity {
     Leader(Expiry),
-    /// Since the last session tick.
+    /// The sessions that were active since the last session tick.
     Learner(OrdSet<SessionId>),
-    /// Read-only mode.
-    Nowhere,
+    /// Activity is not recorded in read-only mode.
+    Untracked,
 }
 
-/// What one connection may see of a [`View`].
+/// A [`View`] for the requests of one connection.
 pub struct SessionView<'a> {
     view: &'a View,
     id: Id,
     connection: &'a Connection,
 }
 
-/// Whether a request is a read that leaves no watch. A ping is none: its answer says that the service itself is alive.
+/// Returns whether `request` is a read that sets no watch. Pings are excluded, because a ping
+/// response must show that the service itself is alive.
 pub fn is_plain_read(request: &Request) -> bool {
     match request {
         Request::Exists { watch, .. }
         | Request::GetData { watch, .. }
         | Request::GetChildren { watch, .. } => !watch,
-        Request::MultiRead(parts) => parts.len() <= PARTS && parts.iter().all(is_plain_read),
+        Request::MultiRead(parts) => {
+            parts.len() <= MAX_MULTI_PARTS && parts.iter().all(is_plain_read)
+        }
         _ => false,
     }
 }
 
 impl Service {
-    /// The service as it is now; `None` if it must hear of every read.
+    /// Returns a view of the current state, or `None` if all reads must go through the quorum.
     pub fn view(&self, config: &Config) -> Option<View> {
         (!config.reads_through_quorum).then(|| View {
             tree: self.tree.clone(),
             applied: self.applied,
             connections: self.connections.clone(),
             local: self.local.clone(),
-            heard: match self.period.as_ref().map(|period| &period.rank) {
-                Some(Rank::Leader(leading)) => Heard::Leader(leading.expiry.clone()),
-                Some(Rank::Learner { .. }) => Heard::Learner(self.touched.clone()),
-                None => Heard::Nowhere,
+            activity: match self.period.as_ref().map(|period| &period.role) {
+                Some(ServingRole::Leader(leading)) => Activity::Leader(leading.expiry.clone()),
+                Some(ServingRole::Learner { .. }) => Activity::Learner(self.touched.clone()),
+                None => Activity::Untracked,
             },
             features: Features::of(config),
-            variant: config.variant,
         })
     }
 }
 
 impl View {
-    /// What a connection may see; `None` if it has no session, waits for an answer, or was not heard of since the last session tick.
+    /// Returns the view for the connection `id`. Returns `None` if the connection has no session,
+    /// has a pending request, or was inactive since the last session tick.
     pub fn session_view(&self, id: Id) -> Option<SessionView<'_>> {
         let connection = self.connections.get(&id)?;
-        (connection.is_idle() && self.has_heard(connection.session)).then_some(SessionView {
+        (connection.is_idle() && self.is_touched(connection.session)).then_some(SessionView {
             view: self,
             id,
             connection,
         })
     }
 
-    /// Whether a word of its client would not prolong a session.
-    fn has_heard(&self, session: SessionId) -> bool {
-        match &self.heard {
+    /// Returns whether another request would leave the session's timeout unchanged.
+    fn is_touched(&self, session: SessionId) -> bool {
+        match &self.activity {
             _ if self.local.contains(session) => self.local.expiry().is_fresh(session),
-            Heard::Leader(expiry) => expiry.is_fresh(session),
-            Heard::Learner(touched) => touched.contains(&session),
-            Heard::Nowhere => true,
+            Activity::Leader(expiry) => expiry.is_fresh(session),
+            Activity::Learner(touched) => touched.contains(&session),
+            Activity::Untracked => true,
         }
     }
 }
 
 impl SessionView<'_> {
-    /// The answer to a request, or `None` if that is for the service.
-    pub fn answer(&self, xid: i32, request: &Request) -> Option<ClientOutput> {
+    /// Returns the response to a request, or `None` if the service must handle it.
+    pub fn respond(&self, xid: i32, request: &Request) -> Option<ClientOutput> {
         let (view, session) = (self.view, self.connection.session);
-        if !is_plain_read(request) || size::of_answer(&view.tree, request) > MAX_RESPONSE_BYTES {
+        if !is_plain_read(request) || size::of_response(&view.tree, request) > MAX_RESPONSE_BYTES {
             return None;
         }
         let Disposition::Read(read) = Disposition::of(request.clone()) else {
@@ -121,7 +126,7 @@ impl SessionView<'_> {
             session,
             auth: &self.connection.auth,
             features: view.features,
-            variant: view.variant,
+            hooks: None,
         };
         let (zxid, result) = (view.applied, reader.read(read).result);
         let reply = Reply { xid, zxid, result };

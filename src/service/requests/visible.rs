@@ -1,25 +1,27 @@
-//! The tree as clients see it: without the znode that has the secret of the ensemble.
+//! The tree as clients see it, without the znode that stores the ensemble's secret.
 //!
-//! Spec: `spec/5-service.md`, "Session passwords". ZooKeeper has no znode there, and programs that walk the whole tree stop at one that
-//! they may not read. What it must never do: show that it is there, by a name, a number or an error.
+//! ZooKeeper has no such znode, and tools that walk the whole tree stop at a znode that they may
+//! not read. The functions here therefore hide it from listings, counts and stats.
+//!
+//! Spec: `spec/5-service.md`.
 
 use crate::sessions::secret;
 use znode::{Node, Outcome, Stat, Tree, TxnBody, path};
 
-/// The parent of the one that is hidden.
+/// The parent of the hidden znode.
 const PARENT: &str = "/zookeeper";
 
-/// The znode at a path.
+/// Returns the znode at `path`, unless it is hidden.
 pub fn node<'a>(tree: &'a Tree, path: &str) -> Option<Node<'a>> {
     tree.node(path).filter(|_| path != secret::PATH)
 }
 
-/// What is told of the znode at a path.
+/// Returns the stat that clients see for the znode at `path`.
 pub fn stat(tree: &Tree, path: &str, node: &Node<'_>) -> Stat {
     shown(tree, path, node.stat())
 }
 
-/// Makes of what came of a transaction what its client may see.
+/// Adjusts the stats in a transaction's outcome so that they do not reveal the hidden znode.
 pub fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
     match (body, outcome) {
         (
@@ -39,13 +41,14 @@ fn shown(tree: &Tree, path: &str, stat: Stat) -> Stat {
         return stat;
     }
     match tree.node(secret::PATH) {
-        // As if it had never been created.
+        // Report the stat as if the hidden znode had never been created.
         Some(hidden) => Stat {
             num_children: stat.num_children - 1,
             cversion: stat.cversion.wrapping_sub(1),
-            pzxid: match stat.pzxid == hidden.czxid {
-                true => stat.czxid,
-                false => stat.pzxid,
+            pzxid: if stat.pzxid == hidden.czxid {
+                stat.czxid
+            } else {
+                stat.pzxid
             },
             ..stat
         },
@@ -53,7 +56,7 @@ fn shown(tree: &Tree, path: &str, stat: Stat) -> Stat {
     }
 }
 
-/// The names of the children of the znode at a path.
+/// Returns the names of the visible children of `path`.
 pub fn children(tree: &Tree, path: &str) -> Option<Vec<String>> {
     let mut names = tree.children(path)?;
     if path == PARENT {
@@ -62,13 +65,13 @@ pub fn children(tree: &Tree, path: &str) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// The same where they lie; none if there is no such znode.
+/// Iterates over the same names without copying them. Yields nothing if the znode does not exist.
 pub fn names<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     let hidden = (path == PARENT).then(|| path::basename(secret::PATH).as_bytes());
     tree.names(path).filter(move |name| Some(*name) != hidden)
 }
 
-/// How many znodes are below the one at a path.
+/// Returns the number of visible descendants of `path`.
 pub fn descendants(tree: &Tree, path: &str) -> Option<usize> {
     let is_above = path == "/" || path == PARENT;
     let hidden = is_above && tree.contains(secret::PATH);

@@ -1,8 +1,8 @@
-//! What a server knows of one client connection: its session, who the client is, and the requests that
-//! wait for their turn.
+//! The state of one client connection: its session, its identities and its pending requests.
 //!
-//! Spec: `spec/5-service.md`, "The order of answers". What it must never do: answer a request before
-//! one that came earlier on the same connection.
+//! Pending requests form a FIFO queue, so responses are sent in request order.
+//!
+//! Spec: `spec/5-service.md`.
 
 use crate::requests::classify::{Read, ResponseKind};
 use std::net::IpAddr;
@@ -14,54 +14,54 @@ use znode::{AuthId, Identities, SessionId};
 pub struct Connection {
     pub session: SessionId,
     pub stage: SessionStage,
-    /// Where the client is.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// Who the client has proved to be: always `ip` and its address, more with a certificate and
-    /// with each proof.
+    /// The client's identities: its IP address, its certificate if any, and one or more for each
+    /// successful authentication request.
     pub auth: Identities,
-    /// The requests that are not answered yet, in the order in which they came. The first is a write,
-    /// unless the session is not open yet.
+    /// Requests without a response, oldest first. Once the session is open, the first is always a
+    /// write.
     pub pending: Vector<Pending>,
 }
 
-/// How far the opening of the session has come.
+/// Progress of the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SessionStage {
-    /// The session's transaction is under way.
+    /// The transaction that creates or resumes the session is in flight.
     Opening {
         /// The transaction's cxid.
-        ticket: i32,
-        /// Whether the answer must hold the read-only flag.
-        tell_read_only: bool,
+        cxid: i32,
+        /// Whether the handshake response must include the read-only flag.
+        send_read_only_flag: bool,
     },
     Open,
 }
 
-/// A request that waits.
+/// A request that has no response yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Pending {
-    /// The client's number of the request.
+    /// The id that the client gave the request.
     pub xid: i32,
-    /// Who the client had proved to be when it came: what it proves later is for later requests.
+    /// The client's identities when the request arrived. Later authentication does not apply to it.
     pub auth: Identities,
     pub request: Waiting,
 }
 
-/// What a request waits for.
+/// The reason why a request is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Waiting {
-    /// For its transaction.
+    /// A write waits for its transaction to be applied.
     ForTransaction(ResponseKind),
-    /// For the writes before it.
-    ForTurn(Read),
+    /// A read waits for the handshake or for earlier writes on the connection.
+    ForEarlierRequests(Read),
 }
 
 impl Connection {
-    /// A connection whose session is asked for.
+    /// Creates a connection with the identity of its IP address and the given identities.
     pub fn new(
         session: SessionId,
         address: IpAddr,
-        proved: Vec<AuthId>,
+        auth_ids: Vec<AuthId>,
         stage: SessionStage,
     ) -> Self {
         let mut connection = Self {
@@ -71,33 +71,33 @@ impl Connection {
             auth: [AuthId::ip(address)].into(),
             pending: Vector::new(),
         };
-        connection.add_auth(proved);
+        connection.add_auth(auth_ids);
         connection
     }
 
-    /// Puts a request behind those that wait.
+    /// Appends a request to the queue.
     pub fn wait(&mut self, xid: i32, request: Waiting) {
         let auth = self.auth.clone();
         self.pending.push_back(Pending { xid, auth, request });
     }
 
-    /// Whether a read that comes now can be answered at once.
+    /// Returns whether a new read can be served immediately.
     pub fn is_idle(&self) -> bool {
         self.stage == SessionStage::Open && self.pending.is_empty()
     }
 
-    /// Whether the client has asked for the end of its session: what it says after that is void.
+    /// Returns whether the client has requested to close its session. Later requests are ignored.
     pub fn is_closing(&self) -> bool {
         let ends = |request: &Waiting| {
             *request == Waiting::ForTransaction(ResponseKind::Closed)
-                || *request == Waiting::ForTurn(Read::EndLocal)
+                || *request == Waiting::ForEarlierRequests(Read::EndLocal)
         };
         self.pending
             .last()
             .is_some_and(|pending| ends(&pending.request))
     }
 
-    /// Adds what the client has proved to be.
+    /// Adds identities that the client has authenticated as.
     pub fn add_auth(&mut self, ids: Vec<AuthId>) {
         ids.into_iter().for_each(|id| self.auth.add(id));
     }

@@ -1,68 +1,69 @@
-//! Local sessions: sessions that one server opens, watches over and ends alone, without a transaction.
+//! Local sessions, which one server creates, tracks and closes without transactions.
 //!
-//! Spec: `spec/5-service.md`, "Local sessions". What it must never do: let such a session own an ephemeral,
-//! which every server would have to delete with it; or let two connections have one of them.
+//! A local session cannot own ephemerals, because the other servers would not know when to delete
+//! them. It has at most one connection, and it ends with the serving period.
 //!
-//! Departs from ZooKeeper: D35 in `spec/deviations.toml`.
+//! The leader does not track local sessions and trusts the origin to check them. One origin's
+//! writes arrive in order, so the leader does not need to know which connection owns the session.
 //!
-//! They last no longer than a period of serving. The leader takes their writes on the word of the server that
-//! has them: those of one server come in order, so it needs no record of which connection has the session.
+//! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
 
+use crate::hooks::Condition;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::sessions::connection::{Connection, SessionStage};
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
-use crate::variant::Variant;
 use crate::{ClientOutput, Env, Service};
 use jute::{ConnectRequest, ConnectResponse};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
+use zab::mutant;
 use znode::{AuthId, SessionId};
 
 /// The local sessions of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LocalSessions {
     sessions: OrdMap<SessionId, Local>,
-    /// The time that they have left.
+    /// The time that each local session has left.
     expiry: Expiry,
-    /// The timeouts (milliseconds) of those that have become the ensemble's, until the transaction that opens
-    /// them there is applied.
+    /// The timeouts in milliseconds of sessions that are being upgraded to global sessions. An
+    /// entry stays until the transaction that creates the session is applied.
     upgraded: OrdMap<SessionId, i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Local {
     timeout_ms: i32,
-    /// The last connection that has asked for the session.
+    /// The connection that most recently created or resumed the session.
     connection: Id,
 }
 
 impl LocalSessions {
-    /// Whether the session is local to this server.
+    /// Returns whether the session is local to this server.
     pub fn contains(&self, session: SessionId) -> bool {
         self.sessions.contains_key(&session)
     }
 
-    /// The timeout in milliseconds of a session that is local here, or was until a moment ago.
+    /// Returns the timeout in milliseconds of a session that is local or is being upgraded.
     pub fn timeout_ms(&self, session: SessionId) -> Option<i32> {
         let local = self.sessions.get(&session).map(|local| local.timeout_ms);
         local.or_else(|| self.upgraded.get(&session).copied())
     }
 
-    /// Which there are.
+    /// Returns the ids of the local sessions.
     pub fn ids(&self) -> impl Iterator<Item = SessionId> + '_ {
         self.sessions.keys().copied()
     }
 
-    /// The time that they have left.
+    /// Returns the tracker of their timeouts.
     pub(crate) fn expiry(&self) -> &Expiry {
         &self.expiry
     }
 
-    /// How many there are.
+    /// Returns the number of local sessions.
     pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
@@ -78,26 +79,27 @@ impl LocalSessions {
         self.sessions.remove(&session)
     }
 
-    /// The transaction that opens an upgraded session is applied. Says whether it was one of this server.
+    /// Completes an upgrade after its transaction is applied. Returns whether this server was
+    /// upgrading the session.
     pub fn forget_upgraded(&mut self, session: SessionId) -> bool {
         self.upgraded.remove(&session).is_some()
     }
 }
 
 impl Service {
-    /// A client asks for a session, and gets one of this server.
+    /// Creates a local session for a new client.
     pub(crate) fn open_local(
         &mut self,
         env: &mut Env,
         id: Id,
         request: ConnectRequest,
         from: IpAddr,
-        proved: Vec<AuthId>,
+        auth_ids: Vec<AuthId>,
     ) {
         let session = self.next_session(env.config);
         let Some(password) = Secret::of(&self.tree).map(|secret| secret.password(session)) else {
-            // The first transaction has not come here yet: there are no passwords.
-            return env.tell_client(id, ClientOutput::Close);
+            // Passwords need the secret, and this server has not applied the first transaction yet.
+            return env.send_to_client(id, ClientOutput::Close);
         };
         let timeout_ms = tracker::negotiate_timeout(env.config, request.timeout_ms);
         let local = Local {
@@ -111,28 +113,28 @@ impl Service {
             password,
             read_only: request.read_only.map(|_| false),
         };
-        self.connect_at_once(env, id, from, proved, response);
+        self.connect_without_txn(env, id, from, auth_ids, response);
     }
 
-    /// A client has its session without a transaction.
-    pub(crate) fn connect_at_once(
+    /// Completes a handshake that needs no transaction.
+    pub(crate) fn connect_without_txn(
         &mut self,
         env: &mut Env,
         id: Id,
         from: IpAddr,
-        proved: Vec<AuthId>,
+        auth_ids: Vec<AuthId>,
         response: ConnectResponse,
     ) {
         let session = response.session;
-        let connection = Connection::new(session, from, proved, SessionStage::Open);
+        let connection = Connection::new(session, from, auth_ids, SessionStage::Open);
         self.connections.insert(id, connection);
         self.sessions.insert(session, id);
-        env.tell_client(id, ClientOutput::Connected(response));
+        env.send_to_client(id, ClientOutput::Connected(response));
     }
 
-    /// A client resumes a session at a new connection. If the session is local the old connection is closed
-    /// here and now: what it has asked for has its place before the resumption, and nothing comes after.
-    pub(crate) fn take_over_local(
+    /// If `session` is local, moves it to the connection `id` and closes the old connection
+    /// immediately. The old connection's writes are thus all ordered before the resumption.
+    pub(crate) fn resume_local(
         &mut self,
         env: &mut Env,
         id: Id,
@@ -153,8 +155,8 @@ impl Service {
         }
     }
 
-    /// What is to be done with a request of a local session.
-    pub(crate) fn dispose_of_local(
+    /// Adjusts the handling of a request for a local session, and upgrades the session if needed.
+    pub(crate) fn adjust_for_local(
         &mut self,
         env: &mut Env,
         id: Id,
@@ -163,10 +165,13 @@ impl Service {
         match disposition {
             Disposition::Write(Write::CloseSession, _) => Disposition::Read(Read::EndLocal),
             Disposition::Write(write, form) if write.makes_ephemeral() => {
-                // Without upgrading the leader refuses it in its turn, as any other that cannot be.
-                if env.config.local_sessions_upgrading
-                    && env.config.variant != Variant::LocalOwnsEphemerals
-                {
+                // If upgrading is disabled, the leader rejects the write like any invalid write.
+                let may_upgrade = env.config.local_sessions_upgrading;
+                mutant!(
+                    env.config.hooks,
+                    may_upgrade = condition(Condition::MayUpgradeSession)
+                );
+                if may_upgrade {
                     self.upgrade(env, id);
                 }
                 Disposition::Write(write, form)
@@ -175,8 +180,8 @@ impl Service {
         }
     }
 
-    /// The session of a connection becomes one of the ensemble. The transaction that opens it there goes before
-    /// whatever the client asks for from now on; nobody waits for it.
+    /// Upgrades the connection's local session to a global session. The transaction that creates it
+    /// precedes the client's next write, and no request waits for it.
     fn upgrade(&mut self, env: &mut Env, id: Id) {
         let session = self.connections.get(&id).map(|c| c.session);
         let Some((session, local)) = session.and_then(|s| Some((s, self.local.close(s)?))) else {
@@ -187,7 +192,7 @@ impl Service {
         self.submit(env, id, NO_CXID, Write::CreateSession { timeout_ms });
     }
 
-    /// The client of a session was heard of. Says whether the session is local.
+    /// Restarts the timeout of a local session. Returns whether the session is local.
     pub(crate) fn touch_local(&mut self, session: SessionId) -> bool {
         let is_local = self.local.contains(session);
         if is_local {
@@ -196,13 +201,13 @@ impl Service {
         is_local
     }
 
-    /// A client has ended its local session.
+    /// Closes a local session at its client's request.
     pub(crate) fn end_local(&mut self, env: &mut Env, id: Id, session: SessionId) {
         self.local.close(session);
         self.close(env, id);
     }
 
-    /// A session tick has passed: sessions without time are over.
+    /// Counts a session tick and expires local sessions that have timed out.
     pub(crate) fn on_local_tick(&mut self, env: &mut Env) {
         let expired: OrdSet<SessionId> = self.local.expiry.tick();
         for session in expired {
@@ -210,8 +215,8 @@ impl Service {
         }
     }
 
-    /// The time of a local session is over. What its client has under way may have an effect: so it is not
-    /// told that it has none.
+    /// Expires a local session and closes its connection. Pending writes get no error response,
+    /// because they may still take effect.
     pub fn expire_local(&mut self, env: &mut Env, session: SessionId) {
         if let Some(local) = self.local.close(session)
             && self.connections.contains_key(&local.connection)

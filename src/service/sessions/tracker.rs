@@ -1,8 +1,9 @@
-//! Sessions: their ids, their timeouts, and the leader's count of the time they have
-//! left.
+//! Session ids, timeout negotiation and session expiry.
 //!
-//! Spec: `spec/5-service.md`, "Sessions". What it must never do: read a clock, give two sessions one
-//! id, or expire a session before its timeout has passed without a word from its client.
+//! Time is counted in session ticks. A session never expires before its client has been inactive
+//! for the whole timeout.
+//!
+//! Spec: `spec/5-service.md`.
 
 use crate::Config;
 use std::time::Duration;
@@ -10,93 +11,96 @@ use types::ServerId;
 use types::persistent::{OrdMap, OrdSet};
 use znode::SessionId;
 
-/// The id of the `counter`th session that a server opens in one incarnation.
+/// Returns the id of the `counter`th session that a server creates in one incarnation.
 ///
-/// The server's id is in the high 8 bits, as in ZooKeeper. Then comes a one, so that no id looks like the owner of a
-/// container or of a znode with a TTL, and below that the incarnation times 2^16, plus the counter. The
-/// incarnation is random: of two starts that open up to 65,536 sessions each, one in 10^11 has an id of the other's.
+/// The top 8 bits are the server id, as in ZooKeeper. The next bit is always set, so that no id
+/// looks like the owner field of a container or TTL znode. The remaining bits are the incarnation
+/// times 2^16, plus the counter. Incarnations are random: if two of them create up to 65,536
+/// sessions each, the probability of a collision is about 10^-11.
 pub fn session_id(sid: ServerId, incarnation: u64, counter: u64) -> SessionId {
     const ONE: u64 = 1 << 55;
     let low = (incarnation << 16).wrapping_add(counter) & (ONE - 1);
     SessionId((u64::from(sid.0) << 56 | ONE | low) as i64)
 }
 
-/// The timeout that a client gets: the one that it asks for, within the bounds (milliseconds).
-pub fn negotiate_timeout(config: &Config, asked_ms: i32) -> i32 {
-    asked_ms
+/// Clamps a client's requested session timeout to the configured range.
+pub fn negotiate_timeout(config: &Config, requested_ms: i32) -> i32 {
+    requested_ms
         .max(config.min_session_timeout_ms)
         .min(config.max_session_timeout_ms)
 }
 
-/// How many session ticks a session may stay silent. One more than the timeout holds, because the
-/// first tick may come right after the client was last heard of.
+/// Converts a session timeout to session ticks. One tick is added, because the first tick can occur
+/// immediately after the client's last request.
 pub fn timeout_ticks(tick: Duration, timeout_ms: i32) -> u32 {
     let tick_ms = u32::try_from(tick.as_millis()).unwrap_or(u32::MAX).max(1);
     let timeout_ms = timeout_ms.max(0) as u32;
     timeout_ms.div_ceil(tick_ms) + 1
 }
 
-/// The ticks that each session has left: a wheel of slots, one tick apart. What a touch or a tick
-/// costs does not depend on how many sessions there are, and no number grows without bound.
+/// A timing wheel that tracks the remaining ticks of each session.
+///
+/// A tick visits only the sessions that expire. All counters wrap around, which keeps the model
+/// checker's state space finite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Expiry {
-    /// The slot of the present, below `size`.
+    /// The current slot, which is less than `size`.
     now: u32,
-    /// How many slots there are: one more than the longest timeout seen.
+    /// The number of slots, which is one more than the longest timeout so far.
     size: u32,
     slots: OrdMap<u32, OrdSet<SessionId>>,
-    sessions: OrdMap<SessionId, Place>,
+    sessions: OrdMap<SessionId, Position>,
 }
 
-/// Where a session is in the wheel.
+/// A session's slot in the wheel, and its timeout in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Place {
+struct Position {
     slot: u32,
     timeout: u32,
 }
 
 impl Expiry {
-    /// Starts to watch over a session; it has its whole timeout (ticks) before it.
+    /// Starts tracking a session that expires after `timeout` ticks.
     pub fn insert(&mut self, session: SessionId, timeout: u32) {
         self.grow(timeout.saturating_add(1));
         self.remove(session);
         let slot = (self.now + timeout) % self.size;
-        self.place(session, Place { slot, timeout });
+        self.put(session, Position { slot, timeout });
     }
 
-    /// How many sessions are watched over.
+    /// Returns the number of tracked sessions.
     pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Forgets a session.
+    /// Stops tracking a session.
     pub fn remove(&mut self, session: SessionId) {
-        if let Some(place) = self.sessions.remove(&session) {
-            self.leave(session, place.slot);
+        if let Some(position) = self.sessions.remove(&session) {
+            self.leave(session, position.slot);
         }
     }
 
-    /// The client was heard of, so many ticks ago: its session has its whole timeout since then. That can only prolong
-    /// it. Unknown ones are ignored: they have been closed meanwhile.
+    /// Restarts a session's timeout as of `ticks_ago` ticks ago, unless that would shorten it.
+    /// Unknown sessions are ignored, because they have been closed in the meantime.
     pub fn touch(&mut self, session: SessionId, ticks_ago: u32) {
-        let Some(&Place { slot, timeout }) = self.sessions.get(&session) else {
+        let Some(&Position { slot, timeout }) = self.sessions.get(&session) else {
             return;
         };
         let again = timeout.saturating_sub(ticks_ago);
         if again > self.left(slot) {
             self.leave(session, slot);
             let slot = (self.now + again) % self.size;
-            self.place(session, Place { slot, timeout });
+            self.put(session, Position { slot, timeout });
         }
     }
 
-    /// Whether a word of its client would not prolong a session.
+    /// Returns whether touching the session now would have no effect.
     pub(crate) fn is_fresh(&self, session: SessionId) -> bool {
-        let place = self.sessions.get(&session);
-        place.is_none_or(|place| self.left(place.slot) >= place.timeout)
+        let position = self.sessions.get(&session);
+        position.is_none_or(|position| self.left(position.slot) >= position.timeout)
     }
 
-    /// A tick has passed. Returns the sessions that have no time left; they are forgotten.
+    /// Advances by one tick, and removes and returns the sessions that expire.
     pub fn tick(&mut self) -> OrdSet<SessionId> {
         if self.size == 0 {
             return OrdSet::new();
@@ -109,14 +113,14 @@ impl Expiry {
         expired
     }
 
-    /// How many ticks there are until the turn of a slot.
+    /// Returns the number of ticks until `slot` is the current slot.
     fn left(&self, slot: u32) -> u32 {
         (slot + self.size - self.now) % self.size
     }
 
-    fn place(&mut self, session: SessionId, place: Place) {
-        self.slots.entry(place.slot).or_default().insert(session);
-        self.sessions.insert(session, place);
+    fn put(&mut self, session: SessionId, position: Position) {
+        self.slots.entry(position.slot).or_default().insert(session);
+        self.sessions.insert(session, position);
     }
 
     fn leave(&mut self, session: SessionId, slot: u32) {
@@ -128,18 +132,18 @@ impl Expiry {
         }
     }
 
-    /// Makes the wheel at least `size` slots large; everyone keeps the time that they have.
+    /// Grows the wheel to at least `size` slots. Every session keeps its remaining time.
     fn grow(&mut self, size: u32) {
         if size <= self.size {
             return;
         }
         let old = std::mem::take(self);
         self.size = size;
-        for (&session, &Place { slot, timeout }) in &old.sessions {
-            // A slot that equals the present is a whole turn away only for a timeout as long as the
-            // wheel, which is one slot longer: so none is.
+        for (&session, &Position { slot, timeout }) in &old.sessions {
+            // The result is unambiguous: the wheel is longer than any timeout, so no session is a
+            // full rotation away.
             let slot = old.left(slot);
-            self.place(session, Place { slot, timeout });
+            self.put(session, Position { slot, timeout });
         }
     }
 }
@@ -151,7 +155,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_silent_session_expires_after_its_timeout_and_not_before() {
+    fn inactive_session_expires_exactly_at_its_timeout() {
         let mut expiry = Expiry::default();
         expiry.insert(SessionId(1), 2);
         assert!(expiry.tick().is_empty());
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_is_touched_in_time_never_expires() {
+    fn touched_session_does_not_expire() {
         let mut expiry = Expiry::default();
         expiry.insert(SessionId(1), 3);
         for _ in 0..50 {
@@ -183,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_in_ticks_is_never_shorter_than_in_milliseconds() {
+    fn timeout_in_ticks_rounds_up() {
         let tick = Duration::from_millis(1000);
         assert_eq!(timeout_ticks(tick, 4000), 5);
         assert_eq!(timeout_ticks(tick, 4001), 6);
@@ -198,7 +202,7 @@ mod tests {
                 for counter in 1..100 {
                     let id = session_id(ServerId(sid), incarnation, counter);
                     assert!(ids.insert(id));
-                    // The server, and behind it a one.
+                    // The server id is followed by a set bit.
                     assert_eq!(id.0 as u64 >> 55, u64::from(sid) << 1 | 1);
                 }
             }
@@ -206,9 +210,9 @@ mod tests {
     }
 
     proptest! {
-        /// Beside a list that counts down what each session has left.
+        /// Compares the wheel with a map that counts down each session's remaining ticks.
         #[test]
-        fn every_session_expires_when_its_timeout_has_passed_in_silence_and_once(
+        fn wheel_matches_a_simple_countdown(
             steps in prop::collection::vec((0..5, 0..4_i64, 0..12_u32), 0..200),
         ) {
             let mut expiry = Expiry::default();

@@ -1,4 +1,4 @@
-//! The whole actor, driven by its inputs, as the event loop does.
+//! Tests of the whole replica actor, driven through its inputs as the event loop drives it.
 
 use super::*;
 use replica::{State, Timer};
@@ -12,7 +12,7 @@ fn replica(peer_timeout: Duration, tick: Duration) -> Replica {
     replica_of(1, peer_timeout, tick)
 }
 
-/// Server 1 of so many.
+/// Returns server 1 of an ensemble with the given number of voters.
 fn replica_of(voters: u8, peer_timeout: Duration, tick: Duration) -> Replica {
     let voters: ServerSet = (1..=voters).map(ServerId).collect();
     let zab = zab::Config {
@@ -26,27 +26,27 @@ fn replica_of(voters: u8, peer_timeout: Duration, tick: Duration) -> Replica {
     Replica::new(Zab::new(zab), config)
 }
 
-/// A client greets its server.
-pub(super) fn hello() -> ClientInput {
+/// Returns the handshake of a new client.
+pub(super) fn connect_input() -> ClientInput {
     ClientInput::Connect {
-        request: greeting(),
+        request: connect_request(),
         from: IpAddr::V4(Ipv4Addr::LOCALHOST),
-        proved: Vec::new(),
+        auth_ids: Vec::new(),
     }
 }
 
-/// Runs an input, and those that follow from it: what is saved becomes durable, and timers of the protocol fire. Returns what
-/// clients are told.
+/// Runs an input and all inputs that result from it: saves become durable, and the election timer
+/// fires. Returns the outputs to clients.
 fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<ClientOutput> {
     let mut inputs = VecDeque::from([input]);
-    let mut told = Vec::new();
+    let mut actual = Vec::new();
     while let Some(input) = inputs.pop_front() {
         let mut out = Out::new();
         input.run(replica, state, &mut out);
         for command in out {
             match command {
                 Command::Save(_) => inputs.push_back(Input::Saved(1)),
-                Command::Send(_, Msg::ToClient(output)) => told.push(output),
+                Command::Send(_, Msg::ToClient(output)) => actual.push(output),
                 Command::SetTimer(timer @ Timer::Zab(zab::Timer::Finalize), _) => {
                     inputs.push_back(Input::Timeout(timer));
                 }
@@ -54,31 +54,31 @@ fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Client
             }
         }
     }
-    told
+    actual
 }
 
 #[test]
-fn a_server_alone_serves_a_client() {
+fn standalone_server_serves_a_client() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica(second, second), None);
     assert_eq!(run(&replica, &mut state, Input::Start(Box::default())), []);
-    let told = run(&replica, &mut state, Input::Client(1 << 32, hello()));
+    let actual = run(&replica, &mut state, Input::Client(1 << 32, connect_input()));
     assert!(
-        matches!(&told[..], [ClientOutput::Connected(_)]),
-        "{told:?}"
+        matches!(&actual[..], [ClientOutput::Connected(_)]),
+        "{actual:?}"
     );
     let stats = replica.stats(state.as_ref().unwrap());
     assert_eq!(stats.mode, crate::stats::Mode::Standalone);
 }
 
 #[test]
-fn what_is_written_bears_the_time_that_the_clocks_have_told() {
+fn znode_timestamp_comes_from_the_clock_input() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica(second, second), None);
     let request = create("/a", CreateMode::Persistent);
     for input in [
         Input::Start(Box::default()),
-        Input::Client(1 << 32, hello()),
+        Input::Client(1 << 32, connect_input()),
         Input::Clock(Time {
             stamp_ms: 5000,
             elapsed_ms: 1,
@@ -91,7 +91,8 @@ fn what_is_written_bears_the_time_that_the_clocks_have_told() {
     assert_eq!(node.unwrap().ctime, 5000);
 }
 
-/// Server 3 leads an epoch that has begun without transactions, and says what is committed by and by.
+/// Makes the replica follow server 3 in an epoch with an empty history, and sends it the given
+/// commit positions.
 fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed: &[Zxid]) {
     use zab::{Lineage, Message, Notification, PeerState};
     let begin = [
@@ -127,7 +128,7 @@ fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed:
 }
 
 #[test]
-fn who_was_level_with_one_leader_has_to_catch_up_with_the_next() {
+fn follower_must_catch_up_again_with_a_new_leader() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica_of(3, second, second), None);
     run(&replica, &mut state, Input::Start(Box::default()));
@@ -144,7 +145,7 @@ fn who_was_level_with_one_leader_has_to_catch_up_with_the_next() {
 }
 
 #[test]
-fn a_follower_that_lacks_for_sync_limit_what_its_leader_has_committed_serves_nobody() {
+fn follower_stops_serving_after_lagging_for_sync_limit() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica_of(3, 4 * second, second), None);
     run(&replica, &mut state, Input::Start(Box::default()));
@@ -163,10 +164,10 @@ fn a_follower_that_lacks_for_sync_limit_what_its_leader_has_committed_serves_nob
     };
     assert!(serves(&state));
     let mut out = Out::new();
-    Input::Client(1 << 32, hello()).run(&replica, &mut state, &mut out);
+    Input::Client(1 << 32, connect_input()).run(&replica, &mut state, &mut out);
     let is_timer =
         |command: &Command<_, _, _, _>| matches!(command, Command::SetTimer(Timer::Retransmit, _));
-    assert!(out.iter().any(is_timer), "the leader may not hear of it");
+    assert!(out.iter().any(is_timer), "the forwarded write may be lost");
     for _ in 0..2 * replica.lag_limit() {
         run(&replica, &mut state, Input::Timeout(Timer::Session));
     }
@@ -174,34 +175,34 @@ fn a_follower_that_lacks_for_sync_limit_what_its_leader_has_committed_serves_nob
 }
 
 #[test]
-fn the_log_is_told_what_zab_has_ignored() {
+fn ignored_input_is_reported_for_logging() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica(second, second), None);
     run(&replica, &mut state, Input::Start(Box::default()));
-    let mut tells = |timer| {
+    let mut reports = |timer| {
         let mut out = Out::new();
         Input::Timeout(Timer::Zab(timer)).run(&replica, &mut state, &mut out);
-        let is_told =
+        let is_reported =
             |command: &Command<_, _, _, _>| matches!(command, Command::Send(_, Msg::Reaction(_)));
-        out.iter().any(is_told)
+        out.iter().any(is_reported)
     };
-    assert!(!tells(zab::Timer::Heartbeat));
-    assert!(tells(zab::Timer::Establish), "it leads already");
+    assert!(!reports(zab::Timer::Heartbeat));
+    assert!(reports(zab::Timer::Establish), "it leads already");
 }
 
 #[test]
-fn a_learner_may_lag_for_sync_limit_and_at_least_a_tick() {
+fn lag_limit_is_sync_limit_and_at_least_one_tick() {
     let limit = |sync_limit, tick| {
         replica(Duration::from_secs(sync_limit), Duration::from_secs(tick)).lag_limit()
     };
-    // One more tick passes until a lag is noticed.
+    // Detecting the lag takes one more tick.
     assert_eq!(limit(10, 1), 9);
     assert_eq!(limit(10, 2), 4);
     assert_eq!(limit(1, 2), 1);
 }
 
 #[test]
-fn who_is_told_what_the_history_comes_to_is_where_it_is_who_applies_it() {
+fn recovered_state_equals_the_result_of_applying_the_history() {
     let create = |path: &str, lifetime| TxnBody::Create {
         path: path.into(),
         data: b"x".as_slice().into(),
@@ -260,7 +261,8 @@ fn who_is_told_what_the_history_comes_to_is_where_it_is_who_applies_it() {
     let applied = end_with(None);
     assert!(applied.serving() && applied.service().applied() > zxid);
     assert_eq!(end_with(Some(tree.clone())), applied);
-    // Nothing is applied again: what has no part in digests is as the storage says.
+    // The transactions are not applied again. An extra session in the recovered tree survives,
+    // because digests do not cover sessions.
     let (opened, after) = (SessionId(2), Zxid(zxid.0 + 1));
     let txn = Txn {
         session: opened,
@@ -270,16 +272,17 @@ fn who_is_told_what_the_history_comes_to_is_where_it_is_who_applies_it() {
         digest: None,
     };
     assert!(tree.apply(after, &txn).outcome.is_ok());
-    let told = end_with(Some(tree));
-    assert!(told.service().tree().sessions().contains_key(&opened));
-    // This is what another history came to.
+    let actual = end_with(Some(tree));
+    assert!(actual.service().tree().sessions().contains_key(&opened));
+    // A tree that belongs to a different history is ignored.
     assert_eq!(end_with(Some(Tree::default())), applied);
 }
 
-/// What a write costs does not depend on the machine here: that of a server alone, from the request to the answer, for 100 bytes in a
-/// tree of a thousand znodes. Who makes it cheaper lowers the figures; who exceeds them has made every write slower.
+/// Measures the allocations for one write of 100 bytes on a standalone server with 1,000 znodes,
+/// from request to response. Unlike time, this cost is the same on every machine. If you reduce it,
+/// lower the limits.
 #[test]
-fn a_write_allocates_no_more_than_it_did() {
+fn write_stays_within_its_allocation_budget() {
     const WRITES: u64 = 1000;
     const DATA: &str = match std::str::from_utf8(&[b'x'; 100]) {
         Ok(data) => data,
@@ -289,21 +292,21 @@ fn a_write_allocates_no_more_than_it_did() {
     let (replica, mut state) = (replica(second, second), None);
     run(&replica, &mut state, Input::Start(Box::default()));
     let client = |input| Input::Client(1 << 32, input);
-    run(&replica, &mut state, client(hello()));
-    let mut ask = |xid, request| {
-        let told = run(
+    run(&replica, &mut state, client(connect_input()));
+    let mut call = |xid, request| {
+        let actual = run(
             &replica,
             &mut state,
             client(ClientInput::Request { xid, request }),
         );
         assert!(
-            matches!(&told[..], [ClientOutput::Reply { .. }]),
-            "{told:?}"
+            matches!(&actual[..], [ClientOutput::Reply { .. }]),
+            "{actual:?}"
         );
     };
     let path = |number| format!("/{number:04}");
     for xid in 1..=1000 {
-        ask(xid, create(&path(xid), CreateMode::Persistent));
+        call(xid, create(&path(xid), CreateMode::Persistent));
     }
     let requests: Vec<_> = (1..=1000)
         .map(|xid| (1000 + xid, set(&path(xid), DATA, -1)))
@@ -311,7 +314,7 @@ fn a_write_allocates_no_more_than_it_did() {
     let cost = allocation_counter::measure(|| {
         requests
             .into_iter()
-            .for_each(|(xid, request)| ask(xid, request));
+            .for_each(|(xid, request)| call(xid, request));
     });
     let each = [cost.count_total / WRITES, cost.bytes_total / WRITES];
     assert!(

@@ -1,94 +1,94 @@
-//! Clocks that are wrong, jump or are put back, and starts that have the numbers of earlier ones.
+//! Tests with clocks that are wrong or jump, and with incarnation ids that repeat.
 
-use super::cleanup::{extended, is_there, later, with_ttl};
+use super::cleanup::{extended, exists_everywhere, advance, with_ttl};
 use super::*;
 use znode::TxnBody;
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 
-/// A server starts again with what was durable at the beginning, and follows; the log is applied when it settles.
-fn restart(bench: &mut Bench, sid: u8, incarnation: u64) {
-    let (config, service) = bench.servers.get_mut(&sid).unwrap();
+/// Restarts a server as a follower with the initial tree. It applies the log at the next `settle`.
+fn restart(harness: &mut Harness, sid: u8, incarnation: u64) {
+    let (config, service) = harness.servers.get_mut(&sid).unwrap();
     config.incarnation = incarnation;
     *service = Service::new(tree_with_secret(), Zxid::ZERO);
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
 }
 
-/// Another server leads from now on, with all that is in the log.
-fn lead(bench: &mut Bench, sid: u8) {
-    assert_eq!(sid, LEADER, "the bench knows one place for the leader");
-    bench.at(sid, |service, env| {
+/// Starts a new leadership with the whole log.
+fn lead(harness: &mut Harness, sid: u8) {
+    assert_eq!(sid, LEADER, "only server 1 can lead in these tests");
+    harness.at(sid, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());
     });
 }
 
 #[test]
-fn transactions_bear_the_time_of_the_leader_whatever_that_of_the_origin_is() {
-    for wrong_ms in [-HOUR, HOUR] {
-        let mut bench = extended(2);
-        bench.wrong_ms.insert(2, wrong_ms);
-        let client = bench.connect(2, 1);
+fn timestamps_come_from_the_leader_not_the_origin() {
+    for skew_ms in [-HOUR, HOUR] {
+        let mut harness = extended(2);
+        harness.skew_ms.insert(2, skew_ms);
+        let client = harness.connect(2, 1);
         assert!(
-            bench
-                .ask(&client, 1, create("/t", with_ttl(MINUTE)))
+            harness
+                .call(&client, 1, create("/t", with_ttl(MINUTE)))
                 .is_ok()
         );
-        let stat = bench.service(1).tree().stat("/t").unwrap();
-        assert_eq!(stat.ctime, bench.now_ms);
-        later(&mut bench, MINUTE - 1);
-        assert!(is_there(&bench, "/t"));
-        later(&mut bench, 2 * MINUTE);
-        assert!(!is_there(&bench, "/t"));
+        let stat = harness.service(1).tree().stat("/t").unwrap();
+        assert_eq!(stat.ctime, harness.now_ms);
+        advance(&mut harness, MINUTE - 1);
+        assert!(exists_everywhere(&harness, "/t"));
+        advance(&mut harness, 2 * MINUTE);
+        assert!(!exists_everywhere(&harness, "/t"));
     }
 }
 
 #[test]
-fn a_ttl_goes_on_when_a_leader_with_another_clock_is_elected() {
-    // The transactions of the old leader are an hour away from the clock of the new one.
-    for wrong_ms in [-HOUR, HOUR] {
-        let mut bench = extended(1);
-        bench.wrong_ms.insert(1, wrong_ms);
-        let client = bench.connect(1, 1);
+fn ttl_is_unaffected_by_a_new_leader_with_a_different_clock() {
+    // The old leader's timestamps differ from the new leader's clock by an hour.
+    for skew_ms in [-HOUR, HOUR] {
+        let mut harness = extended(1);
+        harness.skew_ms.insert(1, skew_ms);
+        let client = harness.connect(1, 1);
         assert!(
-            bench
-                .ask(&client, 1, create("/t", with_ttl(2 * MINUTE)))
+            harness
+                .call(&client, 1, create("/t", with_ttl(2 * MINUTE)))
                 .is_ok()
         );
-        later(&mut bench, MINUTE);
-        bench.wrong_ms.clear();
-        lead(&mut bench, 1);
-        later(&mut bench, MINUTE - 1);
-        assert!(is_there(&bench, "/t"), "{wrong_ms}");
-        later(&mut bench, MINUTE);
-        assert!(!is_there(&bench, "/t"), "{wrong_ms}");
+        advance(&mut harness, MINUTE);
+        harness.skew_ms.clear();
+        lead(&mut harness, 1);
+        advance(&mut harness, MINUTE - 1);
+        assert!(exists_everywhere(&harness, "/t"), "{skew_ms}");
+        advance(&mut harness, MINUTE);
+        assert!(!exists_everywhere(&harness, "/t"), "{skew_ms}");
     }
 }
 
 #[test]
-fn a_clock_that_jumps_and_is_corrected_ends_no_ttl_early_and_none_late() {
-    let mut bench = extended(1);
-    let client = bench.connect(1, 1);
+fn clock_jump_and_correction_do_not_affect_a_ttl() {
+    let mut harness = extended(1);
+    let client = harness.connect(1, 1);
     assert!(
-        bench
-            .ask(&client, 1, create("/t", with_ttl(2 * MINUTE)))
+        harness
+            .call(&client, 1, create("/t", with_ttl(2 * MINUTE)))
             .is_ok()
     );
-    bench.wrong_ms.insert(1, 1000 * HOUR);
-    later(&mut bench, MINUTE);
-    assert!(is_there(&bench, "/t"), "the jump is no time that passes");
-    bench.wrong_ms.clear();
-    later(&mut bench, MINUTE);
-    later(&mut bench, MINUTE);
+    harness.skew_ms.insert(1, 1000 * HOUR);
+    advance(&mut harness, MINUTE);
+    assert!(exists_everywhere(&harness, "/t"), "the jump does not count as elapsed time");
+    harness.skew_ms.clear();
+    advance(&mut harness, MINUTE);
+    advance(&mut harness, MINUTE);
     assert!(
-        !is_there(&bench, "/t"),
-        "nor is the correction one that does not"
+        !exists_everywhere(&harness, "/t"),
+        "the correction does not delay the expiry"
     );
 }
 
-/// A history: something, an hour later a znode with a TTL of ten minutes, what nobody has asked for and so has no time, and
-/// something else `after` the znode. There is a snapshot after the first `snapshot` of these, and the last is of the second
-/// epoch.
+/// Returns a history of four transactions: a create; one hour later, a znode with a TTL of ten
+/// minutes; a no-op without a timestamp; and a create `after` ms later than the TTL znode. The
+/// snapshot covers the first `snapshot` transactions. The last transaction is in `epochs[1]`.
 fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<ZooKeeper> {
     let txn = |time, path: &str, lifetime| Txn {
         session: SessionId(1),
@@ -130,7 +130,7 @@ fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<ZooKeeper> 
     history
 }
 
-/// How long `/t` has gone unchanged by a server that starts with a history, and applies what follows its snapshot.
+/// Returns the idle time of `/t` on a server that recovers from `history` and applies it.
 fn unchanged(history: &History<ZooKeeper>) -> i64 {
     let config = Config::new(ServerId(1), 7, Duration::from_secs(2));
     let mut service = Service::recover(history);
@@ -141,9 +141,9 @@ fn unchanged(history: &History<ZooKeeper>) -> i64 {
     service.clock.unchanged_ms("/t", &node)
 }
 
-/// The clock of the one who has stamped them may have been corrected in between, and those of two may differ: by no more than a day.
+/// Clocks may differ or be corrected, but by at most one day.
 #[test]
-fn of_the_time_before_a_start_what_is_more_than_a_day_counts() {
+fn idle_time_before_startup_counts_only_beyond_one_day() {
     for epochs in [[1, 1], [1, 2]] {
         for snapshot in 0..=4 {
             assert_eq!(unchanged(&history(5 * HOUR, snapshot, epochs)), 0);
@@ -153,16 +153,16 @@ fn of_the_time_before_a_start_what_is_more_than_a_day_counts() {
 }
 
 #[test]
-fn a_tree_that_another_server_sends_makes_no_znode_older() {
-    let mut bench = extended(1);
-    let client = bench.connect(1, 1);
+fn installing_a_snapshot_does_not_age_znodes() {
+    let mut harness = extended(1);
+    let client = harness.connect(1, 1);
     for (xid, at) in (1..).zip(["/t", "/changed"]) {
-        assert!(bench.ask(&client, xid, create(at, with_ttl(HOUR))).is_ok());
+        assert!(harness.call(&client, xid, create(at, with_ttl(HOUR))).is_ok());
     }
-    later(&mut bench, MINUTE);
-    let mut tree = bench.service(1).tree().clone();
-    let age = |bench: &Bench, path| {
-        let service = bench.service(1);
+    advance(&mut harness, MINUTE);
+    let mut tree = harness.service(1).tree().clone();
+    let age = |harness: &Harness, path| {
+        let service = harness.service(1);
         let node = service.tree().node(path).unwrap();
         service.clock.unchanged_ms(path, &node)
     };
@@ -190,99 +190,99 @@ fn a_tree_that_another_server_sends_makes_no_znode_older() {
         };
         assert!(tree.apply(zxid, &txn).outcome.is_ok());
     }
-    bench.at(1, |service, env| service.restore(env, tree, zxid));
-    let ages = |bench: &Bench| ["/t", "/changed", "/u"].map(|path| age(bench, path));
-    assert_eq!(ages(&bench), [MINUTE, 0, 0]);
-    bench.now_ms += MINUTE;
-    bench.look();
-    assert_eq!(ages(&bench), [2 * MINUTE, MINUTE, MINUTE]);
+    harness.at(1, |service, env| service.restore(env, tree, zxid));
+    let ages = |harness: &Harness| ["/t", "/changed", "/u"].map(|path| age(harness, path));
+    assert_eq!(ages(&harness), [MINUTE, 0, 0]);
+    harness.now_ms += MINUTE;
+    harness.read_clocks();
+    assert_eq!(ages(&harness), [2 * MINUTE, MINUTE, MINUTE]);
 }
 
 #[test]
-fn a_server_that_has_started_again_serves_its_first_client_whatever_number_it_has_drawn() {
-    // The incarnation of its earlier life is 7, and it was in its third period.
+fn restarted_server_serves_with_any_incarnation_id() {
+    // The previous process had incarnation 7 and was in its third serving period.
     for incarnation in [3, 8] {
-        let mut bench = Bench::new(2);
+        let mut harness = Harness::new(2);
         for _ in 0..2 {
-            bench.at(2, |service, env| {
+            harness.at(2, |service, env| {
                 service.begin_following(env, ServerId(LEADER), Epoch(1));
             });
         }
-        bench.connect(2, 1);
-        restart(&mut bench, 2, incarnation);
-        bench.settle();
-        let client = bench.connect(2, 2);
+        harness.connect(2, 1);
+        restart(&mut harness, 2, incarnation);
+        harness.settle();
+        let client = harness.connect(2, 2);
         assert_eq!(
-            bench.ask(&client, 1, create("/a", CreateMode::Persistent)),
+            harness.call(&client, 1, create("/a", CreateMode::Persistent)),
             path("/a")
         );
     }
 }
 
 #[test]
-fn a_word_of_an_earlier_start_does_not_end_the_present_one() {
+fn late_forward_from_an_earlier_incarnation_does_not_end_the_stream() {
     for incarnation in [3, 8] {
-        let mut bench = Bench::new(2);
-        let client = bench.connect(2, 1);
-        bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-        let late = bench.under_way.pop_front().unwrap();
-        restart(&mut bench, 2, incarnation);
-        let client = bench.connect(2, 2);
-        bench.under_way.push_back(late);
-        bench.settle();
-        assert_eq!(bench.hear(client.id), []);
-        assert!(bench.ask(&client, 1, exists("/", false)).is_ok());
-        assert!(!bench.service(1).tree().contains("/a"));
+        let mut harness = Harness::new(2);
+        let client = harness.connect(2, 1);
+        harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+        let late = harness.in_flight.pop_front().unwrap();
+        restart(&mut harness, 2, incarnation);
+        let client = harness.connect(2, 2);
+        harness.in_flight.push_back(late);
+        harness.settle();
+        assert_eq!(harness.receive(client.id), []);
+        assert!(harness.call(&client, 1, exists("/", false)).is_ok());
+        assert!(!harness.service(1).tree().contains("/a"));
     }
 }
 
 #[test]
-fn a_session_that_is_open_is_not_given_out_again_though_the_incarnation_repeats() {
-    let mut bench = Bench::new(2);
-    let old = bench.connect(2, 1);
+fn leader_rejects_a_duplicate_session_id() {
+    let mut harness = Harness::new(2);
+    let old = harness.connect(2, 1);
     assert!(
-        bench
-            .ask(&old, 1, create("/old", CreateMode::Ephemeral))
+        harness
+            .call(&old, 1, create("/old", CreateMode::Ephemeral))
             .is_ok()
     );
-    // It has not applied the opening of that session yet when it gives out the next.
-    restart(&mut bench, 2, 7);
-    let (config, service) = bench.servers.get_mut(&2).unwrap();
-    service.on_refused(
+    // The server generates its next id before it has applied the creation of the old session.
+    restart(&mut harness, 2, 7);
+    let (config, service) = harness.servers.get_mut(&2).unwrap();
+    service.on_stream_rejected(
         &mut Env::new(config),
         ServerId(LEADER),
         service.stream().unwrap(),
     );
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
-    let id = bench.greet(2, 2, greeting());
-    bench.settle();
-    assert_eq!(bench.hear(id).last(), Some(&ClientOutput::Close));
-    let refused = TxnBody::Error(Some(ErrorCode::SessionExpired));
-    assert!(bench.log.iter().any(|(_, txn)| txn.body == refused));
-    let new = bench.connect(2, 3);
+    let id = harness.handshake(2, 2, connect_request());
+    harness.settle();
+    assert_eq!(harness.receive(id).last(), Some(&ClientOutput::Close));
+    let rejected = TxnBody::Error(Some(ErrorCode::SessionExpired));
+    assert!(harness.log.iter().any(|(_, txn)| txn.body == rejected));
+    let new = harness.connect(2, 3);
     assert_ne!(new.session, old.session);
-    bench.say(new.id, 1, Request::CloseSession);
-    bench.settle();
+    harness.send(new.id, 1, Request::CloseSession);
+    harness.settle();
     assert!(
-        !bench
+        !harness
             .service(1)
             .tree()
             .sessions()
             .contains_key(&new.session)
     );
-    assert!(bench.service(1).tree().contains("/old"));
+    assert!(harness.service(1).tree().contains("/old"));
 }
 
 #[test]
-fn a_server_that_knows_of_a_session_does_not_give_it_out_again() {
-    let mut bench = Bench::new(2);
-    let old = bench.connect(2, 1);
-    restart(&mut bench, 2, 7);
-    // The leader takes no second stream of that number.
-    bench.at(2, |service, env| {
+fn server_skips_session_ids_that_are_in_use() {
+    let mut harness = Harness::new(2);
+    let old = harness.connect(2, 1);
+    restart(&mut harness, 2, 7);
+    // Start another period, because the leader rejects a repeated stream id.
+    harness.at(2, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(1));
     });
-    bench.settle();
-    let new = bench.connect(2, 2);
+    harness.settle();
+    let new = harness.connect(2, 2);
     assert_ne!(new.session, old.session);
 }

@@ -1,4 +1,4 @@
-//! ClickHouse Keeper's operations.
+//! Tests of ClickHouse Keeper's operations.
 
 use super::*;
 use jute::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed, opcode};
@@ -7,16 +7,16 @@ use znode::Stat;
 const PERSISTENT: CreateMode = CreateMode::Persistent;
 const OWNER: &str = "bob:secret";
 
-/// A server whose clients may use them.
-fn keeper() -> Bench {
-    let mut bench = Bench::new(1);
-    let (config, _) = bench.servers.get_mut(&1).unwrap();
+/// Returns one server with Keeper's operations enabled.
+fn keeper() -> Harness {
+    let mut harness = Harness::new(1);
+    let (config, _) = harness.servers.get_mut(&1).unwrap();
     config.keeper_operations = true;
-    bench
+    harness
 }
 
-fn write(asked: KeeperWrite) -> Request {
-    Request::KeeperWrite(asked)
+fn write(requested: KeeperWrite) -> Request {
+    Request::KeeperWrite(requested)
 }
 
 fn create_missing(path: &str, mode: CreateMode) -> Request {
@@ -56,26 +56,26 @@ fn with_data(kinds: Kinds) -> KeeperList {
     }
 }
 
-/// A client, and some znodes.
-fn with_znodes(bench: &mut Bench, paths: &[&str]) -> Client {
-    let client = bench.connect(1, 1);
+/// Connects a client and creates znodes at `paths`.
+fn with_znodes(harness: &mut Harness, paths: &[&str]) -> Client {
+    let client = harness.connect(1, 1);
     for path in paths {
-        let created = bench.ask(&client, 1, create(path, PERSISTENT));
+        let created = harness.call(&client, 1, create(path, PERSISTENT));
         assert!(created.is_ok(), "{path}: {created:?}");
     }
     client
 }
 
-/// Every path of the tree but ZooKeeper's own.
-fn paths(bench: &Bench) -> Vec<String> {
-    let tree = bench.service(1).tree().walk();
+/// Returns all paths in the tree outside `/zookeeper`.
+fn paths(harness: &Harness) -> Vec<String> {
+    let tree = harness.service(1).tree().walk();
     let paths = tree.map(|(path, _)| path);
     paths
         .filter(|path| !path.starts_with("/zookeeper"))
         .collect()
 }
 
-/// The owner may do everything.
+/// Returns an ACL entry that gives the owner all permissions.
 fn owners() -> Acl {
     Acl {
         perms: Perms::ALL,
@@ -83,25 +83,25 @@ fn owners() -> Acl {
     }
 }
 
-/// Closes a znode to everybody but its owner.
-fn close(bench: &mut Bench, path: &str) -> Client {
-    let owner = bench.connect(1, 9);
-    bench.authenticate(&owner, OWNER);
+/// Restricts a znode to its owner and returns the owner's client.
+fn close(harness: &mut Harness, path: &str) -> Client {
+    let owner = harness.connect(1, 9);
+    harness.authenticate(&owner, OWNER);
     let request = Request::SetAcl {
         path: path.into(),
         acl: vec![owners()],
         version: -1,
     };
-    assert!(bench.ask(&owner, 1, request).is_ok());
+    assert!(harness.call(&owner, 1, request).is_ok());
     owner
 }
 
 #[test]
-fn what_cannot_be_done_is_no_error_where_the_client_has_said_so() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b"]);
+fn conditional_operations_ignore_the_expected_errors() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b"]);
     let empty = Ok(Response::Empty);
-    for (asked, answer) in [
+    for (requested, response) in [
         (create_missing("/a", PERSISTENT), path("/a")),
         (create_missing("/c", PERSISTENT), path("/c")),
         (
@@ -119,18 +119,18 @@ fn what_cannot_be_done_is_no_error_where_the_client_has_said_so() {
         (try_remove("/a", -1), empty.clone()),
         (try_remove("/c", 7), empty.clone()),
     ] {
-        let context = format!("{asked:?}");
-        assert_eq!(bench.ask(&client, 2, asked), answer, "{context}");
+        let context = format!("{requested:?}");
+        assert_eq!(harness.call(&client, 2, requested), response, "{context}");
     }
-    assert_eq!(paths(&bench), ["/", "/a", "/a/b", "/c"]);
-    assert_eq!(bench.ask(&client, 3, try_remove("/c", 0)), empty);
-    assert_eq!(paths(&bench), ["/", "/a", "/a/b"]);
+    assert_eq!(paths(&harness), ["/", "/a", "/a/b", "/c"]);
+    assert_eq!(harness.call(&client, 3, try_remove("/c", 0)), empty);
+    assert_eq!(paths(&harness), ["/", "/a", "/a/b"]);
 }
 
 #[test]
-fn a_check_of_a_stat_compares_what_is_not_minus_one() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b"]);
+fn check_stat_ignores_fields_set_to_minus_one() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b"]);
     let any = Stat {
         czxid: Zxid(u64::MAX),
         mzxid: Zxid(u64::MAX),
@@ -151,7 +151,7 @@ fn a_check_of_a_stat_compares_what_is_not_minus_one() {
             version,
             stat,
         };
-        bench.ask(&client, 2, write(check))
+        harness.call(&client, 2, write(check))
     };
     let with_children = |num_children| Stat {
         num_children,
@@ -163,20 +163,20 @@ fn a_check_of_a_stat_compares_what_is_not_minus_one() {
 }
 
 #[test]
-fn all_below_a_znode_goes_with_it_or_nothing_does() {
-    let mut bench = keeper();
+fn recursive_removal_is_atomic() {
+    let mut harness = keeper();
     let all = ["/a", "/a/b", "/a/b/c", "/a/d", "/e"];
-    let client = with_znodes(&mut bench, &all);
-    let refused = Err(ErrorCode::NotEmpty);
-    assert_eq!(bench.ask(&client, 2, remove_all("/a", 3)), refused);
+    let client = with_znodes(&mut harness, &all);
+    let rejected = Err(ErrorCode::NotEmpty);
+    assert_eq!(harness.call(&client, 2, remove_all("/a", 3)), rejected);
     for path in ["/", "/zookeeper"] {
-        let refused = Err(ErrorCode::BadArguments);
-        assert_eq!(bench.ask(&client, 2, remove_all(path, 99)), refused);
+        let rejected = Err(ErrorCode::BadArguments);
+        assert_eq!(harness.call(&client, 2, remove_all(path, 99)), rejected);
     }
-    assert_eq!(paths(&bench).len(), 6);
+    assert_eq!(paths(&harness).len(), 6);
     let none = remove_all("/none", 0);
-    assert_eq!(bench.ask(&client, 3, none), Ok(Response::Empty));
-    // In a multi the operations before and behind it have answers of their own.
+    assert_eq!(harness.call(&client, 3, none), Ok(Response::Empty));
+    // In a multi, the operations before and after the removal get their own results.
     let multi = Request::Multi(vec![
         create("/f", PERSISTENT),
         remove_all("/a", 4),
@@ -191,85 +191,85 @@ fn all_below_a_znode_goes_with_it_or_nothing_does() {
         MultiResult::Create("/a/new".into()),
         MultiResult::Done(opcode::TRY_REMOVE),
     ];
-    assert_eq!(bench.ask(&client, 4, multi), Ok(Response::Multi(results)));
-    assert_eq!(paths(&bench), ["/", "/a", "/a/new", "/e", "/f"]);
+    assert_eq!(harness.call(&client, 4, multi), Ok(Response::Multi(results)));
+    assert_eq!(paths(&harness), ["/", "/a", "/a/new", "/e", "/f"]);
 }
 
 #[test]
-fn a_removal_is_refused_if_the_log_would_need_more_than_a_mebibyte_to_name_what_goes() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a"]);
-    // The log has 16 bytes for each path, beside the path.
+fn recursive_removal_is_limited_to_one_mebibyte_of_log() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a"]);
+    // Each deletion takes 16 bytes in the log, plus its path.
     let last = 65_536 - "/a".len() - 16;
     for (number, length) in [65_536; 15].into_iter().chain([last]).enumerate() {
         let digits = length - "/a/".len() - 16;
         let path = format!("/a/{number:0digits$}");
-        assert!(bench.ask(&client, 2, create(&path, PERSISTENT)).is_ok());
+        assert!(harness.call(&client, 2, create(&path, PERSISTENT)).is_ok());
     }
     let one_more = "/a/b";
-    assert!(bench.ask(&client, 2, create(one_more, PERSISTENT)).is_ok());
-    let mut remove = || bench.ask(&client, 3, remove_all("/a", 99));
+    assert!(harness.call(&client, 2, create(one_more, PERSISTENT)).is_ok());
+    let mut remove = || harness.call(&client, 3, remove_all("/a", 99));
     assert_eq!(remove(), Err(ErrorCode::NotEmpty));
-    assert!(bench.ask(&client, 4, delete(one_more)).is_ok());
-    let removed = bench.ask(&client, 5, remove_all("/a", 99));
+    assert!(harness.call(&client, 4, delete(one_more)).is_ok());
+    let removed = harness.call(&client, 5, remove_all("/a", 99));
     assert_eq!(removed, Ok(Response::Empty));
 }
 
 #[test]
-fn a_multi_that_fails_says_which_operation_did_whatever_was_deleted_before() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b", "/a/c"]);
+fn failed_multi_reports_the_operation_after_a_recursive_removal() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b", "/a/c"]);
     let multi = Request::Multi(vec![remove_all("/a", 9), check_missing("/zookeeper", -1)]);
     let results = [None, Some(ErrorCode::NodeExists)].map(MultiResult::Error);
     let results = Ok(Response::Multi(results.to_vec()));
-    assert_eq!(bench.ask(&client, 2, multi), results);
-    assert_eq!(paths(&bench).len(), 4);
+    assert_eq!(harness.call(&client, 2, multi), results);
+    assert_eq!(paths(&harness).len(), 4);
 }
 
 #[test]
-fn nobody_deletes_or_learns_what_an_access_control_list_forbids() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b", "/a/b/c", "/a/d"]);
-    let owner = close(&mut bench, "/a/b");
-    let refused = Err(ErrorCode::NoAuth);
+fn keeper_operations_respect_acls() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b", "/a/b/c", "/a/d"]);
+    let owner = close(&mut harness, "/a/b");
+    let rejected = Err(ErrorCode::NoAuth);
     let all = Kinds::All;
-    for asked in [
+    for requested in [
         remove_all("/a", 99),
-        // Nor how much there is below it.
+        // The error does not reveal the size of the subtree either.
         remove_all("/a/b", 0),
         check_missing("/a/b", -1),
         list("/a/b", false, KeeperList::Filtered(all)),
         list("/a", false, KeeperList::Filtered(Kinds::Ephemeral)),
         list("/a", false, with_data(all)),
     ] {
-        let context = format!("{asked:?}");
-        assert_eq!(bench.ask(&client, 2, asked), refused, "{context}");
+        let context = format!("{requested:?}");
+        assert_eq!(harness.call(&client, 2, requested), rejected, "{context}");
     }
     let below = list("/a", false, KeeperList::Recursive { limit: 99 });
     let seen = Response::Children(vec!["/a/d".into()]);
-    assert_eq!(bench.ask(&client, 3, below), Ok(seen));
-    assert_eq!(paths(&bench).len(), 5);
-    let removed = bench.ask(&owner, 2, remove_all("/a", 99));
+    assert_eq!(harness.call(&client, 3, below), Ok(seen));
+    assert_eq!(paths(&harness).len(), 5);
+    let removed = harness.call(&owner, 2, remove_all("/a", 99));
     assert_eq!(removed, Ok(Response::Empty));
-    assert_eq!(paths(&bench), ["/"]);
+    assert_eq!(paths(&harness), ["/"]);
 }
 
 #[test]
-fn a_removal_needs_the_permission_of_each_znode_that_loses_a_child_and_of_no_other() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b"]);
-    close(&mut bench, "/a/b");
-    let removed = bench.ask(&client, 2, remove_all("/a", 99));
+fn recursive_removal_needs_permission_only_on_parents() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b"]);
+    close(&mut harness, "/a/b");
+    let removed = harness.call(&client, 2, remove_all("/a", 99));
     assert_eq!(removed, Ok(Response::Empty));
 }
 
 #[test]
-fn lists_have_the_kinds_the_stats_and_the_data_that_were_asked_for() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b", "/a/b/c"]);
+fn listings_return_the_requested_kinds_stats_and_data() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b", "/a/b/c"]);
     let ephemeral = create("/a/e", CreateMode::Ephemeral);
-    assert!(bench.ask(&client, 2, ephemeral).is_ok());
-    let stat = |path| bench.service(1).tree().stat(path).unwrap();
+    assert!(harness.call(&client, 2, ephemeral).is_ok());
+    let stat = |path| harness.service(1).tree().stat(path).unwrap();
     let (above, b, e) = (stat("/a"), stat("/a/b"), stat("/a/e"));
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let filtered = |kinds| list("/a", false, KeeperList::Filtered(kinds));
@@ -287,7 +287,7 @@ fn lists_have_the_kinds_the_stats_and_the_data_that_were_asked_for() {
         data: !stats,
     };
     let below = |limit| list("/a", false, KeeperList::Recursive { limit });
-    for (asked, answer) in [
+    for (requested, response) in [
         (
             filtered(Kinds::All),
             Response::ChildrenAndStat(names(&["b", "e"]), above),
@@ -318,49 +318,49 @@ fn lists_have_the_kinds_the_stats_and_the_data_that_were_asked_for() {
         ),
         (below(2), Response::Children(names(&["/a/b", "/a/e"]))),
     ] {
-        let context = format!("{asked:?}");
-        assert_eq!(bench.ask(&client, 3, asked), Ok(answer), "{context}");
+        let context = format!("{requested:?}");
+        assert_eq!(harness.call(&client, 3, requested), Ok(response), "{context}");
     }
 }
 
 #[test]
-fn a_watch_of_a_list_with_data_tells_of_a_child_that_is_set() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b"]);
-    let other = bench.connect(1, 2);
-    for asked in [
+fn listing_with_data_watches_the_data_of_children() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b"]);
+    let other = harness.connect(1, 2);
+    for requested in [
         list("/a", true, with_data(Kinds::All)),
         list("/", true, KeeperList::Filtered(Kinds::All)),
     ] {
-        assert!(bench.ask(&client, 2, asked).is_ok());
+        assert!(harness.call(&client, 2, requested).is_ok());
     }
     for request in [
         set("/a/b", "1", -1),
         set("/a/b", "2", -1),
         set("/a", "3", -1),
     ] {
-        assert!(bench.ask(&other, 2, request).is_ok());
+        assert!(harness.call(&other, 2, request).is_ok());
     }
-    let set = bench.log.len() as u32 - 2;
+    let set = harness.log.len() as u32 - 2;
     let event = event(EventType::ChildrenChanged, "/a", set);
-    assert_eq!(bench.hear(client.id), [event], "once, and only that");
-    // The children of a child are not in the list.
+    assert_eq!(harness.receive(client.id), [event], "exactly one event");
+    // Grandchildren are not part of the listing.
     let again = list("/", true, with_data(Kinds::All));
-    assert!(bench.ask(&client, 3, again).is_ok());
-    assert!(bench.ask(&other, 3, create("/a/c", PERSISTENT)).is_ok());
-    assert_eq!(bench.hear(client.id), []);
+    assert!(harness.call(&client, 3, again).is_ok());
+    assert!(harness.call(&other, 3, create("/a/c", PERSISTENT)).is_ok());
+    assert_eq!(harness.receive(client.id), []);
 }
 
 #[test]
-fn a_watch_of_a_list_with_data_tells_of_no_child_that_its_client_may_not_read() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a", "/a/b"]);
-    let asked = list("/a", true, with_data(Kinds::All));
-    assert!(bench.ask(&client, 2, asked).is_ok());
-    let owner = close(&mut bench, "/a/b");
-    assert!(bench.ask(&owner, 2, set("/a/b", "1", -1)).is_ok());
-    assert_eq!(bench.hear(client.id), []);
-    // Everybody may read it now, though its list is not that of the znode above it.
+fn listing_watch_ignores_unreadable_children() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a", "/a/b"]);
+    let requested = list("/a", true, with_data(Kinds::All));
+    assert!(harness.call(&client, 2, requested).is_ok());
+    let owner = close(&mut harness, "/a/b");
+    assert!(harness.call(&owner, 2, set("/a/b", "1", -1)).is_ok());
+    assert_eq!(harness.receive(client.id), []);
+    // Make the child readable again, with an ACL that differs from its parent's.
     let mut acl = acl::read_unsafe().to_vec();
     acl.push(owners());
     let open = Request::SetAcl {
@@ -368,37 +368,37 @@ fn a_watch_of_a_list_with_data_tells_of_no_child_that_its_client_may_not_read() 
         acl,
         version: -1,
     };
-    assert!(bench.ask(&owner, 3, open).is_ok());
-    assert!(bench.ask(&owner, 4, set("/a/b", "2", -1)).is_ok());
-    let set = bench.log.len() as u32;
+    assert!(harness.call(&owner, 3, open).is_ok());
+    assert!(harness.call(&owner, 4, set("/a/b", "2", -1)).is_ok());
+    let set = harness.log.len() as u32;
     let event = event(EventType::ChildrenChanged, "/a", set);
-    assert_eq!(bench.hear(client.id), [event]);
+    assert_eq!(harness.receive(client.id), [event]);
 }
 
 #[test]
-fn a_list_sets_a_watch_if_one_is_asked_for_and_there_is_an_answer() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a"]);
+fn listing_sets_a_watch_only_if_requested_and_successful() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a"]);
     let names = KeeperList::Filtered(Kinds::All);
     for (path, watch, watches) in [("/a", false, 0), ("/none", true, 0), ("/a", true, 1)] {
-        let answer = bench.ask(&client, 2, list(path, watch, names));
-        assert_eq!(answer.is_ok(), path == "/a");
-        assert_eq!(bench.service(1).watch_count(), watches, "{path} {watch}");
+        let response = harness.call(&client, 2, list(path, watch, names));
+        assert_eq!(response.is_ok(), path == "/a");
+        assert_eq!(harness.service(1).watch_count(), watches, "{path} {watch}");
     }
 }
 
 #[test]
-fn clients_are_told_which_operations_there_are_if_there_are_any() {
-    let mut bench = keeper();
-    let client = bench.connect(1, 1);
-    let version = bench.ask(&client, 1, get("/keeper/api_version", false));
+fn feature_znodes_exist_only_if_keeper_operations_are_enabled() {
+    let mut harness = keeper();
+    let client = harness.connect(1, 1);
+    let version = harness.call(&client, 1, get("/keeper/api_version", false));
     assert!(matches!(version, Ok(Response::Data(data, _)) if *data == *b"3"));
     for (extended_types, flags) in [(false, 0b1111_0100), (true, 0b1111_1100)] {
-        bench.servers.get_mut(&1).unwrap().0.extended_types = extended_types;
-        let told = bench.ask(&client, 2, get("/keeper/feature_flags", false));
+        harness.servers.get_mut(&1).unwrap().0.extended_types = extended_types;
+        let actual = harness.call(&client, 2, get("/keeper/feature_flags", false));
         assert!(
-            matches!(&told, Ok(Response::Data(data, _)) if **data == [0b1111_1111, flags]),
-            "{told:?}"
+            matches!(&actual, Ok(Response::Data(data, _)) if **data == [0b1111_1111, flags]),
+            "{actual:?}"
         );
     }
     let names = || vec!["api_version".to_owned(), "feature_flags".to_owned()];
@@ -415,7 +415,7 @@ fn clients_are_told_which_operations_there_are_if_there_are_any() {
         watch: false,
         with_stat,
     };
-    for (asked, answer) in [
+    for (requested, response) in [
         (exists("/keeper", false), Response::Stat(above)),
         (
             exists("/keeper/api_version", false),
@@ -428,21 +428,21 @@ fn clients_are_told_which_operations_there_are_if_there_are_any() {
             Response::Data(Data::default(), above),
         ),
     ] {
-        let context = format!("{asked:?}");
-        assert_eq!(bench.ask(&client, 3, asked), Ok(answer), "{context}");
+        let context = format!("{requested:?}");
+        assert_eq!(harness.call(&client, 3, requested), Ok(response), "{context}");
     }
-    // Whoever walks through the tree does not meet them.
-    assert_eq!(paths(&bench), ["/"]);
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    let told = bench.ask(&client, 1, get("/keeper/feature_flags", false));
-    assert_eq!(told, Err(ErrorCode::NoNode));
+    // The feature znodes are not in the tree.
+    assert_eq!(paths(&harness), ["/"]);
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    let actual = harness.call(&client, 1, get("/keeper/feature_flags", false));
+    assert_eq!(actual, Err(ErrorCode::NoNode));
 }
 
 #[test]
-fn a_read_that_fails_in_a_multi_read_has_its_own_opcode() {
-    let mut bench = keeper();
-    let client = with_znodes(&mut bench, &["/a"]);
+fn failed_read_in_a_multi_read_keeps_its_opcode() {
+    let mut harness = keeper();
+    let client = with_znodes(&mut harness, &["/a"]);
     let children = |with_stat| Request::GetChildren {
         path: "/none".into(),
         watch: false,
@@ -462,11 +462,11 @@ fn a_read_that_fails_in_a_multi_read_has_its_own_opcode() {
     .unzip();
     let failed = |opcode| MultiResult::Failed(opcode, ErrorCode::NoNode);
     let failed = opcodes.into_iter().map(failed).collect();
-    let answer = bench.ask(&client, 2, Request::MultiRead(reads));
-    assert_eq!(answer, Ok(Response::Multi(failed)));
+    let response = harness.call(&client, 2, Request::MultiRead(reads));
+    assert_eq!(response, Ok(Response::Multi(failed)));
     let there = Request::MultiRead(vec![exists("/a", false)]);
-    let answer = bench.ask(&client, 3, there);
+    let response = harness.call(&client, 3, there);
     assert!(
-        matches!(&answer, Ok(Response::Multi(all)) if matches!(all[..], [MultiResult::Stat(_)]))
+        matches!(&response, Ok(Response::Multi(all)) if matches!(all[..], [MultiResult::Stat(_)]))
     );
 }

@@ -1,33 +1,33 @@
-//! Local sessions: of one server alone, until they make an ephemeral.
+//! Tests of local sessions and their upgrade to global sessions.
 
 use super::*;
 
-/// Three servers whose new sessions are local.
-fn bench(upgrading: bool) -> Bench {
-    let mut bench = Bench::new(3);
-    for (config, _) in bench.servers.values_mut() {
+/// Returns three servers with local sessions enabled.
+fn harness(upgrading: bool) -> Harness {
+    let mut harness = Harness::new(3);
+    for (config, _) in harness.servers.values_mut() {
         config.local_sessions = true;
         config.local_sessions_upgrading = upgrading;
     }
-    bench
+    harness
 }
 
-fn is_local(bench: &Bench, sid: u8, client: &Client) -> bool {
-    bench.service(sid).local_sessions().contains(client.session)
+fn is_local(harness: &Harness, sid: u8, client: &Client) -> bool {
+    harness.service(sid).local_sessions().contains(client.session)
 }
 
-fn is_global(bench: &Bench, client: &Client) -> bool {
+fn is_global(harness: &Harness, client: &Client) -> bool {
     let known = |sid: &u8| {
-        let sessions = bench.service(*sid).tree().sessions();
+        let sessions = harness.service(*sid).tree().sessions();
         sessions.contains_key(&client.session)
     };
-    let count = bench.servers.keys().filter(|sid| known(sid)).count();
+    let count = harness.servers.keys().filter(|sid| known(sid)).count();
     assert!(count == 0 || count == 3, "the trees differ");
     count == 3
 }
 
-fn disconnect(bench: &mut Bench, sid: u8, id: Id) {
-    bench.at(sid, |service, env| {
+fn disconnect(harness: &mut Harness, sid: u8, id: Id) {
+    harness.at(sid, |service, env| {
         service.on_client(env, id, ClientInput::Disconnected);
     });
 }
@@ -37,24 +37,24 @@ fn ephemeral(path: &str) -> Request {
 }
 
 #[test]
-fn a_local_session_reads_writes_and_ends_without_a_transaction_of_its_own() {
+fn local_session_opens_and_closes_without_transactions() {
     for sid in 1..=3 {
-        let mut bench = bench(false);
-        let client = bench.connect(sid, 1);
-        assert!(bench.log.is_empty());
-        assert!(is_local(&bench, sid, &client) && !is_global(&bench, &client));
-        let made = bench.ask(&client, 1, create("/a", CreateMode::Persistent));
+        let mut harness = harness(false);
+        let client = harness.connect(sid, 1);
+        assert!(harness.log.is_empty());
+        assert!(is_local(&harness, sid, &client) && !is_global(&harness, &client));
+        let made = harness.call(&client, 1, create("/a", CreateMode::Persistent));
         assert_eq!(made, path("/a"));
-        assert!(bench.ask(&client, 2, exists("/a", true)).is_ok());
-        assert_eq!(bench.log.len(), 1);
-        bench.say(client.id, 3, set("/a", "y", 0));
-        bench.say(client.id, 4, Request::CloseSession);
-        bench.say(client.id, 5, set("/a", "z", -1));
-        bench.settle();
-        let told = bench.hear(client.id);
+        assert!(harness.call(&client, 2, exists("/a", true)).is_ok());
+        assert_eq!(harness.log.len(), 1);
+        harness.send(client.id, 3, set("/a", "y", 0));
+        harness.send(client.id, 4, Request::CloseSession);
+        harness.send(client.id, 5, set("/a", "z", -1));
+        harness.settle();
+        let outputs = harness.receive(client.id);
         assert!(
             matches!(
-                &told[..],
+                &outputs[..],
                 [
                     ClientOutput::Event(_),
                     ClientOutput::Reply { reply: first, .. },
@@ -62,65 +62,65 @@ fn a_local_session_reads_writes_and_ends_without_a_transaction_of_its_own() {
                     ClientOutput::Close
                 ] if (first.xid, second.xid) == (3, 4)
             ),
-            "{told:?}"
+            "{outputs:?}"
         );
-        assert_eq!(bench.log.len(), 2, "what comes after the end is void");
-        assert!(!is_local(&bench, sid, &client));
+        assert_eq!(harness.log.len(), 2, "requests after the close are ignored");
+        assert!(!is_local(&harness, sid, &client));
     }
 }
 
 #[test]
-fn a_local_session_makes_no_ephemeral() {
-    let mut bench = bench(false);
-    let client = bench.connect(2, 1);
-    let refused = Err(ErrorCode::EphemeralOnLocalSession);
+fn local_session_cannot_create_ephemerals() {
+    let mut harness = harness(false);
+    let client = harness.connect(2, 1);
+    let rejected = Err(ErrorCode::EphemeralOnLocalSession);
     let sequential = create("/e-", CreateMode::EphemeralSequential);
     let multi = Request::Multi(vec![
         create("/a", CreateMode::Persistent),
         ephemeral("/a/e"),
     ]);
-    // It is told so before anything else that is wrong.
+    // This error takes precedence over all others.
     for (xid, request) in (1..).zip([ephemeral("/e"), sequential, ephemeral("no path")]) {
-        assert_eq!(bench.ask(&client, xid, request), refused);
+        assert_eq!(harness.call(&client, xid, request), rejected);
     }
-    // A multi says which of its operations cannot be, as any other that fails.
+    // A multi reports which operation failed, as for any other error.
     let error = |error| MultiResult::Error(Some(error));
-    let told = vec![
+    let outputs = vec![
         MultiResult::Error(None),
         error(ErrorCode::EphemeralOnLocalSession),
     ];
-    assert_eq!(bench.ask(&client, 3, multi), Ok(Response::Multi(told)));
+    assert_eq!(harness.call(&client, 3, multi), Ok(Response::Multi(outputs)));
     let first = Request::Check {
         path: "/none".into(),
         version: -1,
     };
-    let told = vec![
+    let outputs = vec![
         error(ErrorCode::NoNode),
         error(ErrorCode::RuntimeInconsistency),
     ];
     let multi = Request::Multi(vec![first, ephemeral("/e")]);
-    assert_eq!(bench.ask(&client, 4, multi), Ok(Response::Multi(told)));
-    assert_eq!(bench.log.len(), 5, "each has its place in the order");
-    let made = bench.ask(&client, 9, create("/s-", CreateMode::PersistentSequential));
+    assert_eq!(harness.call(&client, 4, multi), Ok(Response::Multi(outputs)));
+    assert_eq!(harness.log.len(), 5, "each failed write has a transaction");
+    let made = harness.call(&client, 9, create("/s-", CreateMode::PersistentSequential));
     assert_eq!(made, path("/s-0000000000"));
-    assert_eq!(bench.service(1).tree().ephemeral_count(), 0);
-    assert!(!is_global(&bench, &client));
+    assert_eq!(harness.service(1).tree().ephemeral_count(), 0);
+    assert!(!is_global(&harness, &client));
 }
 
 #[test]
-fn a_session_that_makes_an_ephemeral_becomes_one_of_the_ensemble() {
+fn creating_an_ephemeral_upgrades_a_local_session() {
     for sid in 1..=3 {
-        let mut bench = bench(true);
-        let client = bench.connect(sid, 1);
-        // Before, in between and after.
-        bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-        bench.say(client.id, 2, exists("/e", false));
-        bench.say(client.id, 3, ephemeral("/e"));
-        bench.say(client.id, 4, set("/a", "y", -1));
-        bench.say(client.id, 5, exists("/e", false));
-        bench.settle();
-        let told = bench.hear(client.id);
-        let results = told.iter().map(|output| match output {
+        let mut harness = harness(true);
+        let client = harness.connect(sid, 1);
+        // Send requests before and after the one that triggers the upgrade.
+        harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+        harness.send(client.id, 2, exists("/e", false));
+        harness.send(client.id, 3, ephemeral("/e"));
+        harness.send(client.id, 4, set("/a", "y", -1));
+        harness.send(client.id, 5, exists("/e", false));
+        harness.settle();
+        let outputs = harness.receive(client.id);
+        let results = outputs.iter().map(|output| match output {
             ClientOutput::Reply { reply, .. } => (reply.xid, reply.result.is_ok()),
             other => panic!("{other:?}"),
         });
@@ -128,122 +128,122 @@ fn a_session_that_makes_an_ephemeral_becomes_one_of_the_ensemble() {
             results.collect::<Vec<_>>(),
             [(1, true), (2, false), (3, true), (4, true), (5, true)]
         );
-        assert!(is_global(&bench, &client) && !is_local(&bench, sid, &client));
-        let sessions = bench.service(1).tree().sessions();
+        assert!(is_global(&harness, &client) && !is_local(&harness, sid, &client));
+        let sessions = harness.service(1).tree().sessions();
         assert_eq!(sessions.get(&client.session), Some(&4000));
-        // Another server resumes it, and it ends for all.
+        // Another server can now resume the session, and closing it affects all servers.
         let elsewhere = sid % 3 + 1;
-        let id = bench.greet(elsewhere, 2, client.resumption());
-        bench.settle();
-        let told = bench.hear(id);
-        assert!(matches!(&told[..], [ClientOutput::Connected(response)]
+        let id = harness.handshake(elsewhere, 2, client.resumption());
+        harness.settle();
+        let outputs = harness.receive(id);
+        assert!(matches!(&outputs[..], [ClientOutput::Connected(response)]
             if response.session == client.session && response.timeout_ms == 4000));
-        assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
+        assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
         let client = Client { id, ..client };
         assert_eq!(
-            bench.ask(&client, 6, ephemeral("/f")),
+            harness.call(&client, 6, ephemeral("/f")),
             path("/f"),
             "it is upgraded once"
         );
-        bench.say(client.id, 7, Request::CloseSession);
-        bench.settle();
-        assert_eq!(bench.service(1).tree().ephemeral_count(), 0);
-        assert!(!is_global(&bench, &client));
+        harness.send(client.id, 7, Request::CloseSession);
+        harness.settle();
+        assert_eq!(harness.service(1).tree().ephemeral_count(), 0);
+        assert!(!is_global(&harness, &client));
     }
 }
 
 #[test]
-fn an_ephemeral_anywhere_in_a_multi_makes_the_session_one_of_the_ensemble() {
-    let mut bench = bench(true);
-    let client = bench.connect(2, 1);
+fn ephemeral_in_a_multi_upgrades_a_local_session() {
+    let mut harness = harness(true);
+    let client = harness.connect(2, 1);
     let multi = Request::Multi(vec![create("/a", CreateMode::Persistent), ephemeral("/e")]);
-    assert!(bench.ask(&client, 1, multi).is_ok());
-    assert!(is_global(&bench, &client) && bench.service(1).tree().contains("/e"));
+    assert!(harness.call(&client, 1, multi).is_ok());
+    assert!(is_global(&harness, &client) && harness.service(1).tree().contains("/e"));
 }
 
 #[test]
-fn an_upgraded_session_is_watched_over_by_the_leader() {
-    let mut bench = bench(true);
-    let client = bench.connect(2, 1);
-    assert_eq!(bench.ask(&client, 1, ephemeral("/e")), path("/e"));
+fn leader_tracks_the_timeout_of_an_upgraded_session() {
+    let mut harness = harness(true);
+    let client = harness.connect(2, 1);
+    assert_eq!(harness.call(&client, 1, ephemeral("/e")), path("/e"));
     for xid in 2..9 {
-        assert_eq!(bench.ask(&client, xid, Request::Ping), Ok(Response::Empty));
-        bench.session_ticks(3);
+        assert_eq!(harness.call(&client, xid, Request::Ping), Ok(Response::Empty));
+        harness.session_ticks(3);
     }
-    assert!(is_global(&bench, &client));
-    bench.session_ticks(7);
-    assert!(!is_global(&bench, &client));
-    assert_eq!(bench.service(1).tree().ephemeral_count(), 0);
+    assert!(is_global(&harness, &client));
+    harness.session_ticks(7);
+    assert!(!is_global(&harness, &client));
+    assert_eq!(harness.service(1).tree().ephemeral_count(), 0);
 }
 
 #[test]
-fn a_local_session_is_resumed_at_its_own_server_alone() {
-    let mut bench = bench(false);
-    let client = bench.connect(2, 1);
-    disconnect(&mut bench, 2, client.id);
+fn local_session_resumes_only_on_its_own_server() {
+    let mut harness = harness(false);
+    let client = harness.connect(2, 1);
+    disconnect(&mut harness, 2, client.id);
     for sid in [1, 3] {
-        let id = bench.greet(sid, 2, client.resumption());
-        bench.settle();
-        assert_eq!(bench.hear(id), refusal());
+        let id = harness.handshake(sid, 2, client.resumption());
+        harness.settle();
+        assert_eq!(harness.receive(id), rejection());
     }
     let wrong = ConnectRequest {
         password: Bytes::from_static(b"wrong"),
         ..client.resumption()
     };
-    let id = bench.greet(2, 3, wrong);
-    assert_eq!(bench.hear(id), refusal());
-    let id = bench.greet(2, 4, client.resumption());
-    bench.settle();
-    let told = bench.hear(id);
+    let id = harness.handshake(2, 3, wrong);
+    assert_eq!(harness.receive(id), rejection());
+    let id = harness.handshake(2, 4, client.resumption());
+    harness.settle();
+    let outputs = harness.receive(id);
     assert!(
-        matches!(&told[..], [ClientOutput::Connected(response)]
+        matches!(&outputs[..], [ClientOutput::Connected(response)]
             if response.session == client.session && response.timeout_ms == 4000),
-        "{told:?}"
+        "{outputs:?}"
     );
-    assert!(is_local(&bench, 2, &client) && !is_global(&bench, &client));
+    assert!(is_local(&harness, 2, &client) && !is_global(&harness, &client));
 }
 
 #[test]
-fn what_the_old_connection_of_a_local_session_has_asked_for_comes_before_its_resumption() {
-    let mut bench = bench(true);
-    let client = bench.connect(2, 1);
-    // On their way when the client comes back by another connection, and again by a third.
-    bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-    let second = bench.greet(2, 2, client.resumption());
-    bench.say(client.id, 2, create("/void", CreateMode::Persistent));
-    bench.say(second, 1, create("/b", CreateMode::Persistent));
-    let third = bench.greet(2, 3, client.resumption());
-    bench.say(second, 2, create("/void", CreateMode::Persistent));
-    // Even a request that makes it a session of the ensemble.
-    bench.say(third, 1, ephemeral("/e"));
-    bench.settle();
-    assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-    assert_eq!(bench.hear(second), [ClientOutput::Close]);
-    let told = bench.hear(third);
+fn local_session_writes_are_ordered_before_its_resumption() {
+    let mut harness = harness(true);
+    let client = harness.connect(2, 1);
+    // Writes are in flight when the client resumes on a second and then a third connection.
+    harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+    let second = harness.handshake(2, 2, client.resumption());
+    harness.send(client.id, 2, create("/void", CreateMode::Persistent));
+    harness.send(second, 1, create("/b", CreateMode::Persistent));
+    let third = harness.handshake(2, 3, client.resumption());
+    harness.send(second, 2, create("/void", CreateMode::Persistent));
+    // The order also holds for a request that upgrades the session.
+    harness.send(third, 1, ephemeral("/e"));
+    harness.settle();
+    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+    assert_eq!(harness.receive(second), [ClientOutput::Close]);
+    let outputs = harness.receive(third);
     assert!(
         matches!(
-            &told[..],
+            &outputs[..],
             [ClientOutput::Connected(_), ClientOutput::Reply { reply, .. }]
                 if (reply.xid, &reply.result) == (1, &path("/e"))
         ),
-        "{told:?}"
+        "{outputs:?}"
     );
-    let tree = bench.service(1).tree();
+    let tree = harness.service(1).tree();
     assert!(tree.contains("/a") && tree.contains("/b") && !tree.contains("/void"));
 }
 
 #[test]
-fn a_local_session_goes_on_where_it_is_though_another_server_refuses_it() {
+fn local_session_survives_a_rejected_resumption_elsewhere() {
     for upgrading in [false, true] {
-        let mut bench = bench(upgrading);
-        let client = bench.connect(2, 1);
-        let elsewhere = bench.greet(3, 2, client.resumption());
-        bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-        bench.say(client.id, 2, ephemeral("/e"));
-        bench.settle();
-        assert_eq!(bench.hear(elsewhere), refusal());
-        let told = bench.hear(client.id);
-        let results = told.iter().map(|output| match output {
+        let mut harness = harness(upgrading);
+        let client = harness.connect(2, 1);
+        let elsewhere = harness.handshake(3, 2, client.resumption());
+        harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+        harness.send(client.id, 2, ephemeral("/e"));
+        harness.settle();
+        assert_eq!(harness.receive(elsewhere), rejection());
+        let outputs = harness.receive(client.id);
+        let results = outputs.iter().map(|output| match output {
             ClientOutput::Reply { reply, .. } => (reply.xid, reply.result.is_ok()),
             other => panic!("{other:?}"),
         });
@@ -252,47 +252,47 @@ fn a_local_session_goes_on_where_it_is_though_another_server_refuses_it() {
 }
 
 #[test]
-fn a_silent_local_session_expires_by_the_ticks_of_its_server() {
+fn inactive_local_session_expires_on_its_server() {
     for sid in [1, 2] {
-        let mut bench = bench(false);
-        let silent = bench.connect(sid, 1);
-        let lively = bench.connect(sid, 2);
-        bench.session_ticks(3);
-        assert_eq!(bench.hear(silent.id), []);
+        let mut harness = harness(false);
+        let silent = harness.connect(sid, 1);
+        let active = harness.connect(sid, 2);
+        harness.session_ticks(3);
+        assert_eq!(harness.receive(silent.id), []);
         for xid in 0..20 {
-            assert_eq!(bench.ask(&lively, xid, Request::Ping), Ok(Response::Empty));
-            bench.session_ticks(2);
+            assert_eq!(harness.call(&active, xid, Request::Ping), Ok(Response::Empty));
+            harness.session_ticks(2);
         }
-        assert_eq!(bench.hear(silent.id), [ClientOutput::Close]);
-        assert_eq!(bench.service(sid).local_sessions().len(), 1);
-        let id = bench.greet(sid, 3, silent.resumption());
-        bench.settle();
-        assert_eq!(bench.hear(id), refusal());
-        assert!(is_local(&bench, sid, &lively));
+        assert_eq!(harness.receive(silent.id), [ClientOutput::Close]);
+        assert_eq!(harness.service(sid).local_sessions().len(), 1);
+        let id = harness.handshake(sid, 3, silent.resumption());
+        harness.settle();
+        assert_eq!(harness.receive(id), rejection());
+        assert!(is_local(&harness, sid, &active));
     }
 }
 
 #[test]
-fn local_sessions_end_with_the_period_of_their_server() {
-    let mut bench = bench(true);
-    let client = bench.connect(2, 1);
-    bench.at(2, |service, env| {
+fn local_sessions_end_with_the_serving_period() {
+    let mut harness = harness(true);
+    let client = harness.connect(2, 1);
+    harness.at(2, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(1));
     });
-    assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-    let id = bench.greet(2, 2, client.resumption());
-    bench.settle();
-    assert_eq!(bench.hear(id), refusal());
+    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+    let id = harness.handshake(2, 2, client.resumption());
+    harness.settle();
+    assert_eq!(harness.receive(id), rejection());
 }
 
 #[test]
-fn a_local_session_whose_client_has_gone_expires_without_a_word() {
-    let mut bench = bench(false);
-    let client = bench.connect(2, 1);
-    disconnect(&mut bench, 2, client.id);
-    bench.session_ticks(4);
-    assert!(is_local(&bench, 2, &client));
-    bench.session_ticks(1);
-    assert!(!is_local(&bench, 2, &client));
-    assert_eq!(bench.hear(client.id), []);
+fn disconnected_local_session_expires_silently() {
+    let mut harness = harness(false);
+    let client = harness.connect(2, 1);
+    disconnect(&mut harness, 2, client.id);
+    harness.session_ticks(4);
+    assert!(is_local(&harness, 2, &client));
+    harness.session_ticks(1);
+    assert!(!is_local(&harness, 2, &client));
+    assert_eq!(harness.receive(client.id), []);
 }

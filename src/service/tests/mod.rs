@@ -1,5 +1,7 @@
-//! The service without Zab: some servers around one list of transactions, which the first server adds
-//! to. What is said between them arrives when the test lets it.
+//! Unit tests of the service, and their harness.
+//!
+//! The harness replaces Zab with a single list of transactions, to which server 1 appends. Messages
+//! between servers are delivered only when a test requests it.
 
 mod actor;
 mod cleanup;
@@ -36,40 +38,40 @@ use znode::{Acl, AuthId, Data, ErrorCode, Perms, acl};
 
 const LEADER: u8 = 1;
 
-struct Bench {
+struct Harness {
     servers: BTreeMap<u8, (Config, Service)>,
     log: Vec<(Zxid, Txn)>,
-    /// How much of the log may be applied.
+    /// The number of transactions in the log that are committed.
     committed: usize,
-    /// Whether everything that is proposed is committed at once.
+    /// Whether proposals are committed immediately.
     commits: bool,
-    under_way: VecDeque<(u8, u8, PeerMsg)>,
-    told: BTreeMap<Id, Vec<ClientOutput>>,
+    in_flight: VecDeque<(u8, u8, PeerMsg)>,
+    outputs: BTreeMap<Id, Vec<ClientOutput>>,
     /// The server of each connection.
     at: BTreeMap<Id, u8>,
     now_ms: i64,
-    /// By how much the time of day is wrong at a server.
-    wrong_ms: BTreeMap<u8, i64>,
+    /// The error of each server's wall clock.
+    skew_ms: BTreeMap<u8, i64>,
     warnings: Vec<String>,
-    /// How often each server has asked for the timer that sends writes again.
+    /// The number of times that each server has set its retransmission timer.
     retransmit_timers: BTreeMap<u8, usize>,
-    /// What Zab would know of the ensemble.
+    /// The ensemble status that Zab would report.
     ensemble: EnsembleStatus,
 }
 
-impl Bench {
+impl Harness {
     fn new(servers: u8) -> Self {
         let tree = tree_with_secret();
-        let mut bench = Self {
+        let mut harness = Self {
             servers: BTreeMap::new(),
             log: Vec::new(),
             committed: 0,
             commits: true,
-            under_way: VecDeque::new(),
-            told: BTreeMap::new(),
+            in_flight: VecDeque::new(),
+            outputs: BTreeMap::new(),
             at: BTreeMap::new(),
             now_ms: 1000,
-            wrong_ms: BTreeMap::new(),
+            skew_ms: BTreeMap::new(),
             warnings: Vec::new(),
             retransmit_timers: BTreeMap::new(),
             ensemble: EnsembleStatus::default(),
@@ -83,26 +85,26 @@ impl Bench {
             } else {
                 service.begin_following(&mut env, ServerId(LEADER), Epoch(1));
             }
-            bench.servers.insert(sid, (config, service));
+            harness.servers.insert(sid, (config, service));
         }
-        bench
+        harness
     }
 
     fn service(&self, sid: u8) -> &Service {
         &self.servers[&sid].1
     }
 
-    /// Does something at a server, and keeps what comes of it.
+    /// Runs one step on a server and records its effects.
     fn at(&mut self, sid: u8, step: impl FnOnce(&mut Service, &mut Env)) {
         let (config, service) = self.servers.get_mut(&sid).unwrap();
         let mut env = Env::new(config);
         step(service, &mut env);
         for effect in env.out {
             match effect {
-                Effect::ToClient(id, output) => self.told.entry(id).or_default().push(output),
-                Effect::ToPeer(peer, message) => self.under_way.push_back((sid, peer.0, message)),
+                Effect::ToClient(id, output) => self.outputs.entry(id).or_default().push(output),
+                Effect::ToPeer(peer, message) => self.in_flight.push_back((sid, peer.0, message)),
                 Effect::SetRetransmitTimer => *self.retransmit_timers.entry(sid).or_default() += 1,
-                Effect::Warn(words) => self.warnings.push(words),
+                Effect::Warn(words) => self.warnings.push(words.to_string()),
             }
         }
     }
@@ -113,7 +115,7 @@ impl Bench {
         });
     }
 
-    /// Proposes and applies.
+    /// Proposes all queued writes and applies the committed transactions on every server.
     fn order(&mut self) {
         let (config, leader) = self.servers.get_mut(&LEADER).unwrap();
         loop {
@@ -122,9 +124,9 @@ impl Bench {
             let proposal = leader.next_proposal(&mut env, zxid, &|| self.ensemble);
             for effect in env.out {
                 match effect {
-                    Effect::Warn(words) => self.warnings.push(words),
+                    Effect::Warn(words) => self.warnings.push(words.to_string()),
                     Effect::ToPeer(peer, message) => {
-                        self.under_way.push_back((LEADER, peer.0, message));
+                        self.in_flight.push_back((LEADER, peer.0, message));
                     }
                     other => panic!("{other:?}"),
                 }
@@ -147,10 +149,10 @@ impl Bench {
         }
     }
 
-    /// Lets everything happen that can.
+    /// Delivers, proposes and applies until nothing is left to do.
     fn settle(&mut self) {
         self.order();
-        while let Some((from, to, message)) = self.under_way.pop_front() {
+        while let Some((from, to, message)) = self.in_flight.pop_front() {
             self.deliver(from, to, message);
             self.order();
         }
@@ -165,56 +167,56 @@ impl Bench {
         }
     }
 
-    /// Every server looks at its clocks.
-    fn look(&mut self) {
+    /// Gives every server a new clock reading.
+    fn read_clocks(&mut self) {
         for sid in self.servers.keys().copied().collect::<Vec<_>>() {
-            let wrong_ms = self.wrong_ms.get(&sid).copied().unwrap_or(0);
+            let skew_ms = self.skew_ms.get(&sid).copied().unwrap_or(0);
             let time = Time {
-                stamp_ms: self.now_ms + wrong_ms,
+                stamp_ms: self.now_ms + skew_ms,
                 elapsed_ms: self.now_ms,
             };
             self.at(sid, |service, _| service.on_clock(time));
         }
     }
 
-    fn greet(&mut self, sid: u8, client: usize, request: ConnectRequest) -> Id {
+    fn handshake(&mut self, sid: u8, client: usize, request: ConnectRequest) -> Id {
         let id = Id::from((1 << 32) + client);
         self.at.insert(id, sid);
-        self.look();
+        self.read_clocks();
         let from = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let input = ClientInput::Connect {
             request,
             from,
-            proved: Vec::new(),
+            auth_ids: Vec::new(),
         };
         self.at(sid, |service, env| service.on_client(env, id, input));
         id
     }
 
-    /// The runtime has checked what a client says of itself.
-    fn prove(&mut self, id: Id, proved: Vec<AuthId>, result: Result<Response, ErrorCode>) {
+    /// Passes the result of an authentication request to the connection's server.
+    fn send_auth_result(&mut self, id: Id, auth_ids: Vec<AuthId>, result: Result<Response, ErrorCode>) {
         let sid = self.at[&id];
         let xid = -4;
         let input = ClientInput::Auth {
             xid,
-            proved,
+            auth_ids,
             result,
         };
         self.at(sid, |service, env| service.on_client(env, id, input));
     }
 
-    /// A client has said a user and a password.
+    /// Authenticates a client with the digest scheme.
     fn authenticate(&mut self, client: &Client, user_and_password: &str) {
         let id = AuthId::digest(user_and_password.as_bytes());
-        self.prove(client.id, vec![id], Ok(Response::Empty));
-        assert_eq!(self.hear(client.id).len(), 1);
+        self.send_auth_result(client.id, vec![id], Ok(Response::Empty));
+        assert_eq!(self.receive(client.id).len(), 1);
     }
 
     /// Opens a session at a server.
     fn connect(&mut self, sid: u8, client: usize) -> Client {
-        let id = self.greet(sid, client, greeting());
+        let id = self.handshake(sid, client, connect_request());
         self.settle();
-        match self.hear(id).as_slice() {
+        match self.receive(id).as_slice() {
             [ClientOutput::Connected(response)] => Client {
                 id,
                 session: response.session,
@@ -224,24 +226,24 @@ impl Bench {
         }
     }
 
-    /// Says a request, and lets nothing happen.
-    fn say(&mut self, id: Id, xid: i32, request: Request) {
+    /// Sends a request without delivering any resulting messages.
+    fn send(&mut self, id: Id, xid: i32, request: Request) {
         let sid = self.at[&id];
-        self.look();
+        self.read_clocks();
         let input = ClientInput::Request { xid, request };
         self.at(sid, |service, env| service.on_client(env, id, input));
     }
 
-    /// What a connection was told since the last time.
-    fn hear(&mut self, id: Id) -> Vec<ClientOutput> {
-        self.told.remove(&id).unwrap_or_default()
+    /// Removes and returns the outputs that a connection has received.
+    fn receive(&mut self, id: Id) -> Vec<ClientOutput> {
+        self.outputs.remove(&id).unwrap_or_default()
     }
 
-    /// Says a request, lets everything happen, and returns the only answer.
-    fn ask(&mut self, client: &Client, xid: i32, request: Request) -> Result<Response, ErrorCode> {
-        self.say(client.id, xid, request);
+    /// Sends a request, settles, and returns the single response.
+    fn call(&mut self, client: &Client, xid: i32, request: Request) -> Result<Response, ErrorCode> {
+        self.send(client.id, xid, request);
         self.settle();
-        match self.hear(client.id).as_slice() {
+        match self.receive(client.id).as_slice() {
             [ClientOutput::Reply { reply, .. }] => {
                 assert_eq!(reply.xid, xid);
                 reply.result.clone()
@@ -251,8 +253,8 @@ impl Bench {
     }
 }
 
-/// The tree that every server begins with: without the first transaction of an ensemble the tests would
-/// have to count it.
+/// Returns the initial tree of every server. It already has the secret, so that tests need not
+/// account for the transaction that creates it.
 fn tree_with_secret() -> Tree {
     let mut tree = Tree::default();
     let config = Config::new(ServerId(LEADER), 7, Duration::from_millis(2000));
@@ -278,7 +280,7 @@ impl Client {
         ConnectRequest {
             session: self.session,
             password: self.password.clone(),
-            ..greeting()
+            ..connect_request()
         }
     }
 
@@ -290,7 +292,7 @@ impl Client {
     }
 }
 
-fn greeting() -> ConnectRequest {
+fn connect_request() -> ConnectRequest {
     ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: Zxid::ZERO,
@@ -301,7 +303,7 @@ fn greeting() -> ConnectRequest {
     }
 }
 
-fn refusal() -> Vec<ClientOutput> {
+fn rejection() -> Vec<ClientOutput> {
     let response = ConnectResponse {
         timeout_ms: 0,
         session: SessionId(0),

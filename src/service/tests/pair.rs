@@ -1,22 +1,22 @@
-//! Two whole servers, one of which leads: what depends on whose disk has something.
+//! Tests with two complete replicas, for behaviour that depends on when saves become durable.
 
-use super::actor::hello;
+use super::actor::connect_input;
 use super::*;
 use replica::{State, Timer};
 use stateright::actor::{Command, Out};
 use types::quorum::{Membership, ServerSet};
 use zab::Zab;
 
-/// What one says to the other arrives at once.
+/// Two replicas whose messages are delivered immediately.
 struct Pair {
     replicas: [Replica; 2],
     states: [Option<State>; 2],
-    /// Whether what they save is on their disks at once, or when the test says so.
+    /// Whether saves become durable immediately. Otherwise the test completes them.
     saves_at_once: bool,
-    told: Vec<ClientOutput>,
+    outputs: Vec<ClientOutput>,
 }
 
-/// Where the one with the higher id stands in a pair: it leads.
+/// The index of the replica with the higher id, which wins the election.
 const LEADER: usize = 1;
 
 impl Pair {
@@ -30,7 +30,7 @@ impl Pair {
             replicas,
             states: [None, None],
             saves_at_once: true,
-            told: Vec::new(),
+            outputs: Vec::new(),
         };
         for server in [0, LEADER] {
             pair.run(server, Input::Start(Box::default()));
@@ -38,7 +38,7 @@ impl Pair {
         pair
     }
 
-    /// Runs an input of a server, and all that follow from it.
+    /// Runs an input on a server, and all inputs that result from it.
     fn run(&mut self, server: usize, input: Input) {
         let mut inputs = VecDeque::from([(server, input)]);
         while let Some((server, input)) = inputs.pop_front() {
@@ -49,7 +49,7 @@ impl Pair {
                     Command::Save(_) if self.saves_at_once => {
                         inputs.push_back((server, Input::Saved(1)));
                     }
-                    Command::Send(_, Msg::ToClient(output)) => self.told.push(output),
+                    Command::Send(_, Msg::ToClient(output)) => self.outputs.push(output),
                     Command::Send(_, Msg::Peer(message)) if self.states[1 - server].is_some() => {
                         let from = self.replicas[server].config().sid;
                         inputs.push_back((1 - server, Input::Peer(from, message)));
@@ -63,35 +63,35 @@ impl Pair {
         }
     }
 
-    /// A client of the leader's says something.
-    fn say(&mut self, client: u64, input: ClientInput) {
+    /// Sends a client input to the leader.
+    fn send(&mut self, client: u64, input: ClientInput) {
         self.run(LEADER, Input::Client((1 << 32) + client, input));
     }
 
-    /// How many transactions the leader has proposed.
+    /// Returns the number of transactions that the leader has proposed.
     fn proposed(&self) -> u32 {
         let leader = self.states[LEADER].as_ref().unwrap().service();
         leader.proposed().expect("it leads").counter()
     }
 }
 
-/// "Large writes" in the specification of the service.
+/// Spec: `spec/5-service.md`.
 #[test]
-fn the_next_large_write_is_proposed_when_the_one_before_is_on_the_leaders_own_disk() {
+fn next_large_write_is_proposed_once_the_leader_has_saved_the_previous_one() {
     let mut pair = Pair::new();
     for client in 1..=3 {
-        pair.say(client, hello());
+        pair.send(client, connect_input());
     }
-    assert_eq!(pair.told.len(), 3, "{:?}", pair.told);
+    assert_eq!(pair.outputs.len(), 3, "{:?}", pair.outputs);
     pair.saves_at_once = false;
     let before = pair.proposed();
     for (client, size) in [(1, 900_000), (2, 1), (3, 900_000)] {
         let request = create(&format!("/{client}"), CreateMode::Persistent);
         let request = with_data(request, vec![0; size].into());
-        pair.say(client, ClientInput::Request { xid: 1, request });
+        pair.send(client, ClientInput::Request { xid: 1, request });
     }
     assert_eq!(pair.proposed(), before + 2, "the second large one waits");
     pair.run(LEADER, Input::Saved(2));
     assert_eq!(pair.proposed(), before + 3);
-    assert_eq!(pair.told.len(), 3, "nothing is on the other disk");
+    assert_eq!(pair.outputs.len(), 3, "the follower has not saved anything");
 }

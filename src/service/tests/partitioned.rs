@@ -1,61 +1,61 @@
-//! Read-only mode: a server without a leader.
+//! Tests of read-only mode.
 
 use super::*;
 
-/// A server that has lost its leader, with read-only mode and a znode `/a`.
-fn partitioned() -> Bench {
-    let mut bench = Bench::new(1);
-    bench.servers.get_mut(&1).unwrap().0.read_only_mode = true;
-    let client = bench.connect(1, 1);
+/// Returns a server that has the znode `/a`, allows read-only mode and has lost its leader.
+fn partitioned() -> Harness {
+    let mut harness = Harness::new(1);
+    harness.servers.get_mut(&1).unwrap().0.read_only_mode = true;
+    let client = harness.connect(1, 1);
     assert!(
-        bench
-            .ask(&client, 1, create("/a", CreateMode::Persistent))
+        harness
+            .call(&client, 1, create("/a", CreateMode::Persistent))
             .is_ok()
     );
-    bench.at(1, |service, env| service.end(env));
-    bench.told.clear();
-    bench
+    harness.at(1, |service, env| service.end(env));
+    harness.outputs.clear();
+    harness
 }
 
-/// A tick of the sessions at a server that leads nobody.
-fn tick(bench: &mut Bench) {
-    bench.at(1, |service, env| service.on_session_timeout(env));
+/// Runs a session tick on the server.
+fn tick(harness: &mut Harness) {
+    harness.at(1, |service, env| service.on_session_timeout(env));
 }
 
-fn read_only_greeting() -> ConnectRequest {
+fn read_only_request() -> ConnectRequest {
     ConnectRequest {
         read_only: Some(true),
-        ..greeting()
+        ..connect_request()
     }
 }
 
 #[test]
-fn a_server_without_a_leader_serves_reads_to_those_that_ask_for_no_more() {
-    let mut bench = partitioned();
+fn leaderless_server_serves_reads_to_read_only_clients() {
+    let mut harness = partitioned();
     for client in 2..6 {
-        let id = bench.greet(1, client, read_only_greeting());
+        let id = harness.handshake(1, client, read_only_request());
         assert_eq!(
-            bench.hear(id),
+            harness.receive(id),
             [ClientOutput::Close],
             "it waits for a leader"
         );
-        tick(&mut bench);
+        tick(&mut harness);
     }
-    assert!(bench.service(1).is_read_only());
-    let id = bench.greet(1, 6, greeting());
-    assert_eq!(bench.hear(id), [ClientOutput::Close], "it wants to write");
+    assert!(harness.service(1).is_read_only());
+    let id = harness.handshake(1, 6, connect_request());
+    assert_eq!(harness.receive(id), [ClientOutput::Close], "the client does not accept read-only mode");
     let ahead = ConnectRequest {
         last_zxid_seen: Zxid::new(Epoch(1), 99),
-        ..read_only_greeting()
+        ..read_only_request()
     };
-    let id = bench.greet(1, 8, ahead);
+    let id = harness.handshake(1, 8, ahead);
     assert_eq!(
-        bench.hear(id),
+        harness.receive(id),
         [ClientOutput::Close],
-        "it would see the past"
+        "the client has seen a later zxid"
     );
-    let id = bench.greet(1, 7, read_only_greeting());
-    let response = match &bench.hear(id)[..] {
+    let id = harness.handshake(1, 7, read_only_request());
+    let response = match &harness.receive(id)[..] {
         [ClientOutput::Connected(response)] => response.clone(),
         other => panic!("{other:?}"),
     };
@@ -68,58 +68,58 @@ fn a_server_without_a_leader_serves_reads_to_those_that_ask_for_no_more() {
         (Request::Ping, true),
     ];
     for (xid, (request, is_read)) in (1..).zip(results) {
-        bench.say(id, xid, request);
-        let heard = bench.hear(id);
-        let [ClientOutput::Reply { reply, .. }] = &heard[..] else {
-            panic!("{heard:?}");
+        harness.send(id, xid, request);
+        let received = harness.receive(id);
+        let [ClientOutput::Reply { reply, .. }] = &received[..] else {
+            panic!("{received:?}");
         };
         assert_eq!(reply.result.is_ok(), is_read, "{reply:?}");
         assert!(is_read || reply.result == Err(ErrorCode::NotReadOnly));
     }
-    bench.say(id, 9, Request::CloseSession);
-    assert_eq!(bench.hear(id)[1..], [ClientOutput::Close]);
-    assert_eq!(bench.service(1).connections().count(), 0);
+    harness.send(id, 9, Request::CloseSession);
+    assert_eq!(harness.receive(id)[1..], [ClientOutput::Close]);
+    assert_eq!(harness.service(1).connections().count(), 0);
 }
 
 #[test]
-fn read_only_mode_ends_with_a_leader_and_takes_no_session_of_the_ensemble() {
-    let mut bench = partitioned();
+fn read_only_mode_rejects_global_sessions_and_ends_with_a_leader() {
+    let mut harness = partitioned();
     for _ in 0..9 {
-        tick(&mut bench);
+        tick(&mut harness);
     }
-    let known = *bench.service(1).tree().sessions().keys().next().unwrap();
-    for (session, told) in [
+    let known = *harness.service(1).tree().sessions().keys().next().unwrap();
+    for (session, outputs) in [
         (known, vec![ClientOutput::Close]),
-        (SessionId(5), refusal()),
+        (SessionId(5), rejection()),
     ] {
         let request = ConnectRequest {
             session,
-            ..read_only_greeting()
+            ..read_only_request()
         };
-        let id = bench.greet(1, 2, request);
-        assert_eq!(bench.hear(id), told);
+        let id = harness.handshake(1, 2, request);
+        assert_eq!(harness.receive(id), outputs);
     }
-    let id = bench.greet(1, 3, read_only_greeting());
-    bench.hear(id);
-    bench.at(1, |service, env| {
+    let id = harness.handshake(1, 3, read_only_request());
+    harness.receive(id);
+    harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(2), std::iter::empty())
     });
-    assert_eq!(bench.hear(id), [ClientOutput::Close]);
-    assert!(!bench.service(1).is_read_only());
+    assert_eq!(harness.receive(id), [ClientOutput::Close]);
+    assert!(!harness.service(1).is_read_only());
 }
 
 #[test]
-fn a_server_that_has_not_served_or_must_not_never_becomes_read_only() {
-    let mut bench = partitioned();
-    bench.servers.get_mut(&1).unwrap().1 = Service::new(tree_with_secret(), Zxid::ZERO);
+fn read_only_mode_needs_the_option_and_an_earlier_serving_period() {
+    let mut harness = partitioned();
+    harness.servers.get_mut(&1).unwrap().1 = Service::new(tree_with_secret(), Zxid::ZERO);
     for _ in 0..9 {
-        tick(&mut bench);
+        tick(&mut harness);
     }
-    assert!(!bench.service(1).is_read_only(), "it has not served");
-    let mut bench = partitioned();
-    bench.servers.get_mut(&1).unwrap().0.read_only_mode = false;
+    assert!(!harness.service(1).is_read_only(), "it has not served");
+    let mut harness = partitioned();
+    harness.servers.get_mut(&1).unwrap().0.read_only_mode = false;
     for _ in 0..9 {
-        tick(&mut bench);
+        tick(&mut harness);
     }
-    assert!(!bench.service(1).is_read_only(), "it must not");
+    assert!(!harness.service(1).is_read_only(), "the mode is disabled");
 }

@@ -1,87 +1,87 @@
-//! The secret of the ensemble: who makes it, and who may not have it.
+//! Tests of the creation and the confidentiality of the ensemble's secret.
 
 use super::*;
 
 #[test]
-fn the_first_transaction_of_an_ensemble_is_its_secret() {
-    let mut bench = Bench::new(2);
+fn first_transaction_creates_the_secret() {
+    let mut harness = Harness::new(2);
     for sid in [1, 2] {
-        let (config, service) = bench.servers.get_mut(&sid).unwrap();
+        let (config, service) = harness.servers.get_mut(&sid).unwrap();
         config.entropy = [sid; secret::SECRET_BYTES];
         *service = Service::new(Tree::default(), Zxid::ZERO);
     }
-    bench.at(2, |service, env| {
+    harness.at(2, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(1))
     });
-    bench.at(LEADER, |service, env| {
+    harness.at(LEADER, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty())
     });
-    // Who cannot judge a password yet does not say that it is wrong.
-    let early = bench.greet(
+    // A server that cannot check passwords yet closes the connection without expiring the session.
+    let early = harness.handshake(
         2,
         1,
         ConnectRequest {
             session: SessionId(7),
-            ..greeting()
+            ..connect_request()
         },
     );
-    assert_eq!(bench.hear(early), [ClientOutput::Close]);
-    let client = bench.connect(2, 2);
-    assert_eq!(bench.log.len(), 2, "the secret and the session");
-    let tree = bench.service(2).tree();
+    assert_eq!(harness.receive(early), [ClientOutput::Close]);
+    let client = harness.connect(2, 2);
+    assert_eq!(harness.log.len(), 2, "the secret and the session");
+    let tree = harness.service(2).tree();
     let own = secret::password(&[LEADER; secret::SECRET_BYTES], client.session);
-    assert_eq!(client.password, own, "it is made of the leader's entropy");
-    // A later leader keeps it.
-    assert_eq!(secret::creation(tree, &bench.servers[&2].0), None);
-    let moved = bench.greet(1, 3, client.resumption());
-    bench.settle();
+    assert_eq!(client.password, own, "the secret is the leader's entropy");
+    // A later leader keeps the secret.
+    assert_eq!(secret::creation(tree, &harness.servers[&2].0), None);
+    let moved = harness.handshake(1, 3, client.resumption());
+    harness.settle();
     assert!(
-        matches!(&bench.hear(moved)[..], [ClientOutput::Connected(r)] if r.session == client.session)
+        matches!(&harness.receive(moved)[..], [ClientOutput::Connected(r)] if r.session == client.session)
     );
 }
 
 #[test]
-fn nobody_reads_changes_or_sees_the_secret() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    bench.prove(
+fn clients_cannot_read_change_or_list_the_secret() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    harness.send_auth_result(
         client.id,
         vec![AuthId::digest(b"a:b"), AuthId::superuser()],
         Ok(Response::Empty),
     );
-    bench.hear(client.id);
+    harness.receive(client.id);
     let children = Request::GetChildren {
         path: "/zookeeper".into(),
         watch: false,
         with_stat: true,
     };
-    let Ok(Response::ChildrenAndStat(names, stat)) = bench.ask(&client, 1, children) else {
+    let Ok(Response::ChildrenAndStat(names, stat)) = harness.call(&client, 1, children) else {
         panic!("they are not listed");
     };
-    // As ZooKeeper shows it that has just begun.
+    // The listing equals that of a new ZooKeeper server.
     assert_eq!(names, ["config", "quota"]);
     let numbers = (stat.num_children, stat.cversion, stat.pzxid);
     assert_eq!(numbers, (2, -2, Zxid::ZERO));
-    // Writes tell of it as reads do.
+    // The stats in responses to writes are adjusted too.
     let change = || set("/zookeeper", "", -1);
-    let Ok(Response::Stat(told)) = bench.ask(&client, 1, change()) else {
+    let Ok(Response::Stat(actual)) = harness.call(&client, 1, change()) else {
         panic!("it was not set");
     };
-    assert_eq!((told.num_children, told.cversion), (2, -2));
-    let Ok(Response::Multi(results)) = bench.ask(&client, 1, Request::Multi(vec![change()])) else {
+    assert_eq!((actual.num_children, actual.cversion), (2, -2));
+    let Ok(Response::Multi(results)) = harness.call(&client, 1, Request::Multi(vec![change()])) else {
         panic!("it was not set");
     };
-    let [MultiResult::SetData(told)] = &results[..] else {
+    let [MultiResult::SetData(actual)] = &results[..] else {
         panic!("{results:?}");
     };
-    assert_eq!((told.num_children, told.cversion), (2, -2));
-    // Of the others nothing is hidden.
-    let made = bench.ask(&client, 2, create("/a", CreateMode::Persistent));
+    assert_eq!((actual.num_children, actual.cversion), (2, -2));
+    // The stats of other znodes are unchanged.
+    let made = harness.call(&client, 2, create("/a", CreateMode::Persistent));
     assert_eq!(made, path("/a"));
     for shown in ["/", "/a", "/zookeeper/quota"] {
-        let stat = bench.service(1).tree().node(shown).unwrap().stat();
-        let told = bench.ask(&client, 2, exists(shown, false));
-        assert_eq!(told, Ok(Response::Stat(stat)), "{shown}");
+        let stat = harness.service(1).tree().node(shown).unwrap().stat();
+        let actual = harness.call(&client, 2, exists(shown, false));
+        assert_eq!(actual, Ok(Response::Stat(stat)), "{shown}");
     }
     let hidden = [
         exists(secret::PATH, false),
@@ -91,13 +91,13 @@ fn nobody_reads_changes_or_sees_the_secret() {
         delete(secret::PATH),
     ];
     for (xid, request) in (2..).zip(hidden) {
-        assert_eq!(bench.ask(&client, xid, request), Err(ErrorCode::NoNode));
+        assert_eq!(harness.call(&client, xid, request), Err(ErrorCode::NoNode));
     }
 }
 
-/// Clients keep their passwords when their servers are replaced by newer ones.
+/// Sessions must keep their passwords across an upgrade of the servers.
 #[test]
-fn a_password_is_the_same_in_every_version() {
+fn password_derivation_is_stable() {
     let password = secret::password(&[7; secret::SECRET_BYTES], SessionId(0x0100_0000_0000_0001));
     let known = [
         162, 186, 126, 146, 223, 98, 7, 252, 251, 62, 3, 190, 174, 43, 105, 72,

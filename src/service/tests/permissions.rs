@@ -1,11 +1,11 @@
-//! Permissions: what a client is told of a znode that it may not read.
+//! Tests of what a client can learn about a znode that it may not read.
 
 use super::*;
 use jute::ClientInfo;
 
 const OWNER: &str = "bob:secret";
 
-/// A create or a setACL for its owner alone.
+/// Changes a create or a setACL request so that only the owner has permissions.
 fn private(mut request: Request) -> Request {
     let (Request::Create { acl, .. } | Request::SetAcl { acl, .. }) = &mut request else {
         panic!("{request:?} has no ACL");
@@ -25,31 +25,31 @@ fn open(path: &str) -> Request {
     }
 }
 
-/// The owner and a stranger.
-fn two_clients(bench: &mut Bench) -> (Client, Client) {
-    let (owner, stranger) = (bench.connect(1, 1), bench.connect(1, 2));
-    bench.authenticate(&owner, OWNER);
-    (owner, stranger)
+/// Connects the owner and an unauthenticated client.
+fn two_clients(harness: &mut Harness) -> (Client, Client) {
+    let (owner, other_client) = (harness.connect(1, 1), harness.connect(1, 2));
+    harness.authenticate(&owner, OWNER);
+    (owner, other_client)
 }
 
-fn do_all(bench: &mut Bench, client: &Client, requests: impl IntoIterator<Item = Request>) {
+fn do_all(harness: &mut Harness, client: &Client, requests: impl IntoIterator<Item = Request>) {
     for request in requests {
         let context = format!("{request:?}");
-        assert!(bench.ask(client, 1, request).is_ok(), "{context}");
+        assert!(harness.call(client, 1, request).is_ok(), "{context}");
     }
 }
 
 #[test]
-fn set_watches_tells_nobody_of_what_he_may_not_read_and_goes_on_watching() {
-    let mut bench = Bench::new(1);
-    let (owner, stranger) = two_clients(&mut bench);
+fn set_watches_hides_unreadable_changes_and_keeps_the_watches() {
+    let mut harness = Harness::new(1);
+    let (owner, other_client) = two_clients(&mut harness);
     let persistent = CreateMode::Persistent;
     do_all(
-        &mut bench,
+        &mut harness,
         &owner,
         ["/data", "/list"].map(|p| create(p, persistent)),
     );
-    let seen = bench.service(1).applied();
+    let seen = harness.service(1).applied();
     let changes = [
         private(open("/data")),
         set("/data", "y", -1),
@@ -57,7 +57,7 @@ fn set_watches_tells_nobody_of_what_he_may_not_read_and_goes_on_watching() {
         create("/list/child", persistent),
         private(create("/new", persistent)),
     ];
-    do_all(&mut bench, &owner, changes);
+    do_all(&mut harness, &owner, changes);
     let request = Request::SetWatches(SetWatches {
         relative_zxid: seen,
         data: vec!["/data".into(), "/gone".into()],
@@ -65,71 +65,71 @@ fn set_watches_tells_nobody_of_what_he_may_not_read_and_goes_on_watching() {
         children: vec!["/list".into()],
         ..SetWatches::default()
     });
-    bench.say(stranger.id, -8, request);
+    harness.send(other_client.id, -8, request);
     let gone = WatchEvent {
         kind: EventType::Deleted,
         path: "/gone".into(),
         zxid: crate::watches::NO_ZXID,
     };
-    // That a znode is not there is no secret: exists tells it to everybody.
-    let heard = bench.hear(stranger.id);
-    assert_eq!(heard.len(), 2, "{heard:?}");
-    assert_eq!(heard[0], ClientOutput::Event(gone));
-    do_all(&mut bench, &owner, ["/data", "/list", "/new"].map(open));
+    // A deletion needs no permission, because exists reveals it to any client.
+    let received = harness.receive(other_client.id);
+    assert_eq!(received.len(), 2, "{received:?}");
+    assert_eq!(received[0], ClientOutput::Event(gone));
+    do_all(&mut harness, &owner, ["/data", "/list", "/new"].map(open));
     assert_eq!(
-        bench.hear(stranger.id),
+        harness.receive(other_client.id),
         [],
         "a change of an ACL fires no watch"
     );
     let changes = [set("/data", "z", -1), delete("/list/child"), delete("/new")];
-    do_all(&mut bench, &owner, changes);
-    let told = [
+    do_all(&mut harness, &owner, changes);
+    let actual = [
         event(EventType::DataChanged, "/data", 13),
         event(EventType::ChildrenChanged, "/list", 14),
         event(EventType::Deleted, "/new", 15),
     ];
-    assert_eq!(bench.hear(stranger.id), told);
+    assert_eq!(harness.receive(other_client.id), actual);
 }
 
 #[test]
-fn a_watch_waits_for_a_change_that_its_client_may_know_of() {
-    let mut bench = Bench::new(1);
-    let (owner, stranger) = two_clients(&mut bench);
-    assert!(bench.ask(&stranger, 1, exists("/p", true)).is_err());
+fn watch_fires_on_the_first_readable_change() {
+    let mut harness = Harness::new(1);
+    let (owner, other_client) = two_clients(&mut harness);
+    assert!(harness.call(&other_client, 1, exists("/p", true)).is_err());
     let changes = [
         private(create("/p", CreateMode::Persistent)),
         set("/p", "y", -1),
         open("/p"),
     ];
-    do_all(&mut bench, &owner, changes);
-    assert_eq!(bench.hear(stranger.id), []);
+    do_all(&mut harness, &owner, changes);
+    assert_eq!(harness.receive(other_client.id), []);
     do_all(
-        &mut bench,
+        &mut harness,
         &owner,
         [set("/p", "z", -1), set("/p", "again", -1)],
     );
-    let told = [event(EventType::DataChanged, "/p", 6)];
-    assert_eq!(bench.hear(stranger.id), told);
+    let actual = [event(EventType::DataChanged, "/p", 6)];
+    assert_eq!(harness.receive(other_client.id), actual);
 }
 
 #[test]
-fn no_answer_tells_of_a_znode_that_its_client_may_not_read_but_that_there_is_one() {
-    let mut bench = Bench::new(1);
-    let (owner, stranger) = two_clients(&mut bench);
+fn responses_reveal_only_the_existence_of_an_unreadable_znode() {
+    let mut harness = Harness::new(1);
+    let (owner, other_client) = two_clients(&mut harness);
     let persistent = CreateMode::Persistent;
     let made = [
         private(create("/p", persistent)),
         create("/p/open", persistent),
         private(create("/p/e", CreateMode::Ephemeral)),
     ];
-    do_all(&mut bench, &owner, made);
+    do_all(&mut harness, &owner, made);
     let path = || "/p".to_owned();
     let (children, with_stat) = ([false, true], |with_stat| Request::GetChildren {
         path: path(),
         watch: true,
         with_stat,
     });
-    let refused = [
+    let rejected = [
         get("/p", true),
         exists("/p", true),
         Request::GetAcl { path: path() },
@@ -141,20 +141,20 @@ fn no_answer_tells_of_a_znode_that_its_client_may_not_read_but_that_there_is_one
         delete("/p/open"),
         delete("/p/none"),
     ];
-    for request in refused.into_iter().chain(children.map(with_stat)) {
+    for request in rejected.into_iter().chain(children.map(with_stat)) {
         let context = format!("{request:?}");
-        let answer = bench.ask(&stranger, 1, request);
-        assert_eq!(answer, Err(ErrorCode::NoAuth), "{context}");
+        let response = harness.call(&other_client, 1, request);
+        assert_eq!(response, Err(ErrorCode::NoAuth), "{context}");
     }
-    assert!(bench.service(1).watches.is_empty());
-    // What is not there is not there for anybody; and each znode has an ACL of its own.
-    let none = bench.ask(&stranger, 1, get("/p/none", false));
+    assert!(harness.service(1).watches.is_empty());
+    // A missing znode gives NoNode to any client, and ACLs are not inherited.
+    let none = harness.call(&other_client, 1, get("/p/none", false));
     assert_eq!(none, Err(ErrorCode::NoNode));
-    assert!(bench.ask(&stranger, 1, get("/p/open", false)).is_ok());
+    assert!(harness.call(&other_client, 1, get("/p/open", false)).is_ok());
     let error = |error| MultiResult::Error(Some(error));
     let reads = Request::MultiRead(vec![get("/p", false), get("/none", false)]);
     let parts = vec![error(ErrorCode::NoAuth), error(ErrorCode::NoNode)];
-    assert_eq!(bench.ask(&stranger, 1, reads), Ok(Response::Multi(parts)));
+    assert_eq!(harness.call(&other_client, 1, reads), Ok(Response::Multi(parts)));
     let check = Request::Check {
         path: path(),
         version: 7,
@@ -164,22 +164,22 @@ fn no_answer_tells_of_a_znode_that_its_client_may_not_read_but_that_there_is_one
         error(ErrorCode::NoAuth),
         error(ErrorCode::RuntimeInconsistency),
     ];
-    assert_eq!(bench.ask(&stranger, 1, multi), Ok(Response::Multi(parts)));
+    assert_eq!(harness.call(&other_client, 1, multi), Ok(Response::Multi(parts)));
     let ephemerals = Request::GetEphemerals { prefix: "/".into() };
-    let own = bench.ask(&stranger, 1, ephemerals);
+    let own = harness.call(&other_client, 1, ephemerals);
     assert_eq!(own, Ok(Response::Ephemerals(vec![])));
     let address = ClientInfo {
         scheme: "ip".into(),
         user: "127.0.0.1".into(),
     };
-    let it = bench.ask(&stranger, 1, Request::WhoAmI);
+    let it = harness.call(&other_client, 1, Request::WhoAmI);
     assert_eq!(it, Ok(Response::WhoAmI(vec![address])));
 }
 
 #[test]
-fn an_acl_is_shown_to_who_may_read_or_change_it_and_password_hashes_to_who_may_change_it() {
-    let mut bench = Bench::new(1);
-    let (owner, reader) = two_clients(&mut bench);
+fn get_acl_hides_password_hashes_without_admin_permission() {
+    let mut harness = Harness::new(1);
+    let (owner, reader) = two_clients(&mut harness);
     let entry = |perms, who| Acl { perms, who };
     let full = vec![
         entry(Perms::ALL, AuthId::digest(OWNER.as_bytes())),
@@ -198,37 +198,37 @@ fn an_acl_is_shown_to_who_may_read_or_change_it_and_password_hashes_to_who_may_c
         mode,
         with_stat: false,
     };
-    do_all(&mut bench, &owner, [made]);
-    let mut told = |client: &Client| {
+    do_all(&mut harness, &owner, [made]);
+    let mut actual = |client: &Client| {
         let path = "/p".to_owned();
-        match bench.ask(client, 2, Request::GetAcl { path }) {
+        match harness.call(client, 2, Request::GetAcl { path }) {
             Ok(Response::Acl(list, _)) => list,
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(told(&owner), full);
+    assert_eq!(actual(&owner), full);
     let hidden = entry(Perms::ALL, AuthId::new("digest", "bob:x"));
-    assert_eq!(told(&reader), [hidden, full[1].clone()]);
+    assert_eq!(actual(&reader), [hidden, full[1].clone()]);
 }
 
 #[test]
-fn what_a_client_has_proved_by_its_certificate_counts_from_the_beginning() {
+fn certificate_identity_applies_from_the_handshake() {
     for local_sessions in [false, true] {
-        let mut bench = Bench::new(1);
-        bench.servers.get_mut(&1).unwrap().0.local_sessions = local_sessions;
+        let mut harness = Harness::new(1);
+        harness.servers.get_mut(&1).unwrap().0.local_sessions = local_sessions;
         let id = Id::from(1 << 32);
-        bench.at.insert(id, 1);
+        harness.at.insert(id, 1);
         let input = ClientInput::Connect {
-            request: greeting(),
+            request: connect_request(),
             from: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            proved: vec![AuthId::new("x509", "CN=bob")],
+            auth_ids: vec![AuthId::new("x509", "CN=bob")],
         };
-        bench.at(1, |service, env| service.on_client(env, id, input));
-        bench.say(id, 1, Request::WhoAmI);
-        bench.settle();
-        let heard = bench.hear(id);
-        let Some(ClientOutput::Reply { reply, .. }) = heard.last() else {
-            panic!("{heard:?}");
+        harness.at(1, |service, env| service.on_client(env, id, input));
+        harness.send(id, 1, Request::WhoAmI);
+        harness.settle();
+        let received = harness.receive(id);
+        let Some(ClientOutput::Reply { reply, .. }) = received.last() else {
+            panic!("{received:?}");
         };
         let Ok(Response::WhoAmI(who)) = &reply.result else {
             panic!("{reply:?}");

@@ -1,14 +1,14 @@
-//! Quotas: counted on every server, enforced by the leader.
+//! Tests of quotas, which every server counts and the leader enforces.
 
 use super::*;
 
-/// A server with a quota on /q, which holds one znode of one byte, and a client.
-fn with_quota(limits: &'static str, enforced: bool) -> (Bench, Client) {
-    let mut bench = Bench::new(3);
-    for (config, _) in bench.servers.values_mut() {
+/// Returns an ensemble and a client. `/q` has a quota and uses one znode and one byte of it.
+fn with_quota(limits: &'static str, enforced: bool) -> (Harness, Client) {
+    let mut harness = Harness::new(3);
+    for (config, _) in harness.servers.values_mut() {
         config.enforce_quota = enforced;
     }
-    let client = bench.connect(2, 1);
+    let client = harness.connect(2, 1);
     let quota = "/zookeeper/quota/q";
     let [limits_at, stats_at] = ["limits", "stats"].map(|name| format!("{quota}/zookeeper_{name}"));
     let limits = with_data(
@@ -22,27 +22,27 @@ fn with_quota(limits: &'static str, enforced: bool) -> (Bench, Client) {
         create(&stats_at, CreateMode::Persistent),
     ];
     for (xid, request) in (1..).zip(all) {
-        assert!(bench.ask(&client, xid, request).is_ok());
+        assert!(harness.call(&client, xid, request).is_ok());
     }
-    (bench, client)
+    (harness, client)
 }
 
-fn stats(bench: &Bench, sid: u8) -> Data {
-    let tree = bench.service(sid).tree();
+fn stats(harness: &Harness, sid: u8) -> Data {
+    let tree = harness.service(sid).tree();
     let node = tree.node("/zookeeper/quota/q/zookeeper_stats").unwrap();
     node.data.into()
 }
 
 #[test]
-fn what_would_exceed_a_hard_quota_is_refused_and_changes_nothing() {
+fn write_beyond_a_hard_quota_fails_without_effect() {
     let limits = "count=1,bytes=-1=;byteHardLimit=6;countHardLimit=2";
-    let (mut bench, client) = with_quota(limits, true);
+    let (mut harness, client) = with_quota(limits, true);
     assert!(
-        bench
-            .ask(&client, 5, create("/q/a", CreateMode::Persistent))
+        harness
+            .call(&client, 5, create("/q/a", CreateMode::Persistent))
             .is_ok()
     );
-    for asked in [
+    for requested in [
         create("/q/b", CreateMode::Persistent),
         set("/q/a", "123456", -1),
         Request::Multi(vec![
@@ -51,80 +51,81 @@ fn what_would_exceed_a_hard_quota_is_refused_and_changes_nothing() {
             create("/q/b", CreateMode::Persistent),
         ]),
     ] {
-        let is_multi = matches!(asked, Request::Multi(_));
+        let is_multi = matches!(requested, Request::Multi(_));
         let exceeded = ErrorCode::QuotaExceeded;
-        let expected = match is_multi {
-            false => Err(exceeded),
-            true => Ok(Response::Multi(
+        let expected = if is_multi {
+            Ok(Response::Multi(
                 [None, None, Some(exceeded)].map(MultiResult::Error).into(),
-            )),
+            ))
+        } else {
+            Err(exceeded)
         };
-        assert_eq!(bench.ask(&client, 6, asked), expected);
+        assert_eq!(harness.call(&client, 6, requested), expected);
     }
-    assert!(bench.ask(&client, 9, set("/q/a", "12345", -1)).is_ok());
+    assert!(harness.call(&client, 9, set("/q/a", "12345", -1)).is_ok());
     for sid in 1..=3 {
-        assert_eq!(&stats(&bench, sid)[..], b"count=2,bytes=6");
+        assert_eq!(&stats(&harness, sid)[..], b"count=2,bytes=6");
     }
-    assert_eq!(bench.warnings, [""; 0]);
+    assert_eq!(harness.warnings, [""; 0]);
 }
 
 #[test]
-fn what_exceeds_a_soft_quota_is_done_with_a_warning() {
-    let (mut bench, client) = with_quota("count=1,bytes=-1", true);
+fn write_beyond_a_soft_quota_succeeds_with_a_warning() {
+    let (mut harness, client) = with_quota("count=1,bytes=-1", true);
     assert!(
-        bench
-            .ask(&client, 5, create("/q/a", CreateMode::Persistent))
+        harness
+            .call(&client, 5, create("/q/a", CreateMode::Persistent))
             .is_ok()
     );
     let warning = "quota exceeded: /q has 2 znodes; its soft limit is 1";
-    assert_eq!(bench.warnings, [warning]);
+    assert_eq!(harness.warnings, [warning]);
 }
 
 #[test]
 fn quotas_that_are_not_enforced_are_only_counted() {
-    let (mut bench, client) = with_quota("count=-1,bytes=-1=;countHardLimit=1", false);
+    let (mut harness, client) = with_quota("count=-1,bytes=-1=;countHardLimit=1", false);
     assert!(
-        bench
-            .ask(&client, 5, create("/q/a", CreateMode::Persistent))
+        harness
+            .call(&client, 5, create("/q/a", CreateMode::Persistent))
             .is_ok()
     );
-    assert_eq!(&stats(&bench, 3)[..], b"count=2,bytes=2");
-    assert_eq!(bench.warnings, [""; 0]);
+    assert_eq!(&stats(&harness, 3)[..], b"count=2,bytes=2");
+    assert_eq!(harness.warnings, [""; 0]);
 }
 
-/// ZooKeeper judges them by what is committed, so all of them pass.
+/// ZooKeeper checks quotas against the committed tree, so it would accept all three.
 #[test]
-fn creates_that_come_together_keep_to_a_hard_quota() {
-    let (mut bench, client) = with_quota("count=-1,bytes=-1=;countHardLimit=2", true);
+fn pipelined_creates_respect_a_hard_quota() {
+    let (mut harness, client) = with_quota("count=-1,bytes=-1=;countHardLimit=2", true);
     for (xid, path) in (5..).zip(["/q/a", "/q/b", "/q/c"]) {
-        bench.say(client.id, xid, create(path, CreateMode::Persistent));
+        harness.send(client.id, xid, create(path, CreateMode::Persistent));
     }
-    bench.settle();
-    let answers = bench
-        .hear(client.id)
+    harness.settle();
+    let responses = harness
+        .receive(client.id)
         .into_iter()
         .map(|output| match output {
             ClientOutput::Reply { reply, .. } => reply.result.map(drop),
             other => panic!("{other:?}"),
         });
     let exceeded = Err(ErrorCode::QuotaExceeded);
-    assert_eq!(answers.collect::<Vec<_>>(), [Ok(()), exceeded, exceeded]);
+    assert_eq!(responses.collect::<Vec<_>>(), [Ok(()), exceeded, exceeded]);
 }
 
 #[test]
-fn a_quota_within_another_counts_the_same_on_every_server() {
-    let (mut bench, client) = with_quota("count=9,bytes=-1", true);
+fn nested_quotas_count_the_same_on_every_server() {
+    let (mut harness, client) = with_quota("count=9,bytes=-1", true);
     let inner = "/zookeeper/quota/q/in";
     let limits = format!("{inner}/zookeeper_limits");
     let stats_at = format!("{inner}/zookeeper_stats");
     let all = ["/q/in", inner, &limits, &stats_at, "/q/in/a", "/q/b"];
     for (xid, path) in (5..).zip(all) {
-        let made = bench.ask(&client, xid, create(path, CreateMode::Persistent));
+        let made = harness.call(&client, xid, create(path, CreateMode::Persistent));
         assert!(made.is_ok(), "{path}: {made:?}");
     }
     let counts = |sid| {
-        let node = bench.service(sid).tree().node(&stats_at);
-        (stats(&bench, sid), node.unwrap().data)
+        let node = harness.service(sid).tree().node(&stats_at);
+        (stats(&harness, sid), node.unwrap().data)
     };
     let first = counts(1);
     assert_eq!((counts(2), counts(3)), (first.clone(), first.clone()));

@@ -1,4 +1,4 @@
-//! Reads beyond getData and getChildren.
+//! Tests of reads other than plain getData and getChildren.
 
 use super::*;
 use jute::{ClientInfo, KeeperList, KeeperRead, Kinds};
@@ -11,7 +11,7 @@ fn children(path: &str, with_stat: bool) -> Request {
     }
 }
 
-/// A list that ClickHouse Keeper has.
+/// Returns a request for one of ClickHouse Keeper's listings.
 fn keeper_list(path: &str, list: KeeperList) -> Request {
     Request::KeeperRead(KeeperRead {
         path: path.into(),
@@ -21,16 +21,16 @@ fn keeper_list(path: &str, list: KeeperList) -> Request {
 }
 
 #[test]
-fn each_read_of_a_multi_read_has_its_own_answer() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn each_read_in_a_multi_read_has_its_own_result() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     assert!(
-        bench
-            .ask(&client, 1, create("/a", CreateMode::Persistent))
+        harness
+            .call(&client, 1, create("/a", CreateMode::Persistent))
             .is_ok()
     );
     let reads = vec![get("/a", false), get("/none", false), children("/", false)];
-    let Ok(Response::Multi(results)) = bench.ask(&client, 2, Request::MultiRead(reads)) else {
+    let Ok(Response::Multi(results)) = harness.call(&client, 2, Request::MultiRead(reads)) else {
         panic!("no results");
     };
     let [
@@ -46,42 +46,42 @@ fn each_read_of_a_multi_read_has_its_own_answer() {
 }
 
 #[test]
-fn the_ephemerals_of_the_own_session_are_told_by_prefix() {
-    let mut bench = Bench::new(1);
-    let (client, other) = (bench.connect(1, 1), bench.connect(1, 2));
+fn get_ephemerals_filters_by_session_and_prefix() {
+    let mut harness = Harness::new(1);
+    let (client, other) = (harness.connect(1, 1), harness.connect(1, 2));
     for (xid, at) in (1..).zip(["/a", "/ab", "/b"]) {
         assert!(
-            bench
-                .ask(&client, xid, create(at, CreateMode::Ephemeral))
+            harness
+                .call(&client, xid, create(at, CreateMode::Ephemeral))
                 .is_ok()
         );
     }
-    let mut told = |client: &Client, prefix: &str| {
+    let mut actual = |client: &Client, prefix: &str| {
         let prefix = prefix.into();
-        match bench.ask(client, 4, Request::GetEphemerals { prefix }) {
+        match harness.call(client, 4, Request::GetEphemerals { prefix }) {
             Ok(Response::Ephemerals(paths)) => paths,
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(told(&client, "/"), ["/a", "/ab", "/b"]);
-    assert_eq!(told(&client, ""), ["/a", "/ab", "/b"]);
-    assert_eq!(told(&client, " / "), ["/a", "/ab", "/b"]);
-    assert_eq!(told(&client, "/a"), ["/a", "/ab"]);
-    assert_eq!(told(&other, "/"), [""; 0]);
+    assert_eq!(actual(&client, "/"), ["/a", "/ab", "/b"]);
+    assert_eq!(actual(&client, ""), ["/a", "/ab", "/b"]);
+    assert_eq!(actual(&client, " / "), ["/a", "/ab", "/b"]);
+    assert_eq!(actual(&client, "/a"), ["/a", "/ab"]);
+    assert_eq!(actual(&other, "/"), [""; 0]);
 }
 
 #[test]
-fn all_znodes_below_one_are_counted_at_any_depth() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn get_all_children_number_counts_all_descendants() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     for (xid, at) in (1..).zip(["/a", "/a/b", "/a/b/c", "/ab"]) {
         assert!(
-            bench
-                .ask(&client, xid, create(at, CreateMode::Persistent))
+            harness
+                .call(&client, xid, create(at, CreateMode::Persistent))
                 .is_ok()
         );
     }
-    // Beside these the root has /zookeeper, and that config and quota.
+    // The root also has /zookeeper with its children config and quota.
     for (at, count) in [
         ("/a", 2),
         ("/a/b", 1),
@@ -89,9 +89,9 @@ fn all_znodes_below_one_are_counted_at_any_depth() {
         ("/zookeeper", 2),
         ("/", 7),
     ] {
-        let asked = Request::GetAllChildrenNumber { path: at.into() };
+        let requested = Request::GetAllChildrenNumber { path: at.into() };
         assert_eq!(
-            bench.ask(&client, 5, asked),
+            harness.call(&client, 5, requested),
             Ok(Response::Count(count)),
             "{at}"
         );
@@ -101,14 +101,14 @@ fn all_znodes_below_one_are_counted_at_any_depth() {
         crate::requests::visible::descendants(&hides_nothing, "/"),
         Some(3)
     );
-    let asked = Request::GetAllChildrenNumber { path: "/no".into() };
-    assert_eq!(bench.ask(&client, 6, asked), Err(ErrorCode::NoNode));
+    let requested = Request::GetAllChildrenNumber { path: "/no".into() };
+    assert_eq!(harness.call(&client, 6, requested), Err(ErrorCode::NoNode));
 }
 
 #[test]
-fn an_empty_path_is_the_roots() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn empty_path_means_the_root() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     let read: [fn(String) -> Request; 6] = [
         |path| Request::Exists { path, watch: false },
         |path| Request::GetData { path, watch: false },
@@ -118,23 +118,23 @@ fn an_empty_path_is_the_roots() {
         |path| keeper_list(&path, KeeperList::Filtered(Kinds::All)),
     ];
     for read in read {
-        let of_root = bench.ask(&client, 1, read("/".to_owned()));
+        let of_root = harness.call(&client, 1, read("/".to_owned()));
         assert!(of_root.is_ok());
-        assert_eq!(bench.ask(&client, 1, read(String::new())), of_root);
+        assert_eq!(harness.call(&client, 1, read(String::new())), of_root);
     }
 }
 
 #[test]
-fn a_list_of_thousands_is_made_later_and_says_what_it_would_have_said_in_its_turn() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn long_listing_shows_the_tree_at_the_time_of_the_request() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     let names: Vec<String> = (0..2_100).map(|n| format!("{n:04}")).collect();
     let creates = names
         .iter()
         .map(|name| create(&format!("/{name}"), CreateMode::Persistent));
     assert!(
-        bench
-            .ask(&client, 1, Request::Multi(creates.collect()))
+        harness
+            .call(&client, 1, Request::Multi(creates.collect()))
             .is_ok()
     );
     let list = Request::GetChildren {
@@ -142,87 +142,87 @@ fn a_list_of_thousands_is_made_later_and_says_what_it_would_have_said_in_its_tur
         watch: true,
         with_stat: false,
     };
-    bench.say(client.id, 2, list);
-    bench.say(client.id, 3, create("/a", CreateMode::Persistent));
-    bench.settle();
-    let heard = bench.hear(client.id);
+    harness.send(client.id, 2, list);
+    harness.send(client.id, 3, create("/a", CreateMode::Persistent));
+    harness.settle();
+    let received = harness.receive(client.id);
     let [
         ClientOutput::LongRead(list),
         ClientOutput::Event(event),
         ClientOutput::Reply { .. },
-    ] = &heard[..]
+    ] = &received[..]
     else {
-        panic!("{heard:?}");
+        panic!("{received:?}");
     };
     assert_eq!(event.kind, EventType::ChildrenChanged);
     let all = names.into_iter().chain(["zookeeper".to_owned()]).collect();
     assert_eq!(
         ClientOutput::Reply {
             session: list.session,
-            reply: list.answer()
+            reply: list.respond()
         },
         client.reply(2, 2, Ok(Response::Children(all)))
     );
 }
 
 #[test]
-fn who_am_i_tells_names_and_no_passwords() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    bench.authenticate(&client, "bob:secret");
+fn who_am_i_omits_passwords() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    harness.authenticate(&client, "bob:secret");
     let info = |scheme: &str, user: &str| ClientInfo {
         scheme: scheme.into(),
         user: user.into(),
     };
     let all = vec![info("digest", "bob"), info("ip", "127.0.0.1")];
     assert_eq!(
-        bench.ask(&client, 1, Request::WhoAmI),
+        harness.call(&client, 1, Request::WhoAmI),
         Ok(Response::WhoAmI(all))
     );
 }
 
 #[test]
-fn a_read_through_the_quorum_waits_for_a_transaction_of_its_own() {
-    let mut bench = Bench::new(3);
-    let client = bench.connect(2, 1);
+fn quorum_read_waits_for_its_own_sync() {
+    let mut harness = Harness::new(3);
+    let client = harness.connect(2, 1);
     assert!(
-        bench
-            .ask(&client, 1, create("/a", CreateMode::Persistent))
+        harness
+            .call(&client, 1, create("/a", CreateMode::Persistent))
             .is_ok()
     );
-    for (config, _) in bench.servers.values_mut() {
+    for (config, _) in harness.servers.values_mut() {
         config.reads_through_quorum = true;
     }
-    bench.commits = false;
-    bench.say(client.id, 2, exists("/a", false));
-    bench.say(client.id, -2, Request::Ping);
-    bench.settle();
-    assert_eq!(bench.hear(client.id), []);
-    // What was proposed before it is committed before it, whoever asked for it.
-    let before = bench.log.len();
-    bench.commits = true;
-    bench.settle();
-    let heard = bench.hear(client.id);
+    harness.commits = false;
+    harness.send(client.id, 2, exists("/a", false));
+    harness.send(client.id, -2, Request::Ping);
+    harness.settle();
+    assert_eq!(harness.receive(client.id), []);
+    // The read's sync is committed after all earlier proposals.
+    let before = harness.log.len();
+    harness.commits = true;
+    harness.settle();
+    let received = harness.receive(client.id);
     let [
         ClientOutput::Reply { reply, .. },
         ClientOutput::Reply { .. },
-    ] = &heard[..]
+    ] = &received[..]
     else {
-        panic!("{heard:?}");
+        panic!("{received:?}");
     };
     assert!(matches!(reply.result, Ok(Response::Stat(_))));
-    assert_eq!((reply.xid, reply.zxid), (2, bench.log[before - 1].0));
-    assert_eq!(bench.log[before - 1].1.body, znode::TxnBody::Error(None));
+    assert_eq!((reply.xid, reply.zxid), (2, harness.log[before - 1].0));
+    assert_eq!(harness.log[before - 1].1.body, znode::TxnBody::Error(None));
 }
 
-/// The runtime asks who the client is while its requests are under way.
+/// A client can authenticate while its earlier requests are pending.
 #[test]
-fn a_read_is_judged_by_what_its_client_had_proved_when_it_was_sent() {
+fn read_uses_the_identities_from_when_it_was_sent() {
     let bob = AuthId::digest(b"bob:secret");
     for through_quorum in [false, true] {
-        let mut bench = Bench::new(2);
-        let owner = bench.connect(1, 1);
-        bench.authenticate(&owner, "bob:secret");
+        let mut harness = Harness::new(2);
+        let owner = harness.connect(1, 1);
+        harness.authenticate(&owner, "bob:secret");
         let mut secret = create("/secret", CreateMode::Persistent);
         if let Request::Create { acl, .. } = &mut secret {
             *acl = vec![Acl {
@@ -233,37 +233,37 @@ fn a_read_is_judged_by_what_its_client_had_proved_when_it_was_sent() {
                 },
             }];
         }
-        assert!(bench.ask(&owner, 1, secret).is_ok());
+        assert!(harness.call(&owner, 1, secret).is_ok());
         let open = create("/open", CreateMode::Persistent);
-        assert!(bench.ask(&owner, 2, open).is_ok());
-        for (config, _) in bench.servers.values_mut() {
+        assert!(harness.call(&owner, 2, open).is_ok());
+        for (config, _) in harness.servers.values_mut() {
             config.reads_through_quorum = through_quorum;
         }
-        let client = bench.connect(2, 2);
+        let client = harness.connect(2, 2);
         let secret = |watch| Request::GetData {
             path: "/secret".into(),
             watch,
         };
-        bench.say(client.id, 1, set("/open", "x", -1));
-        bench.say(client.id, 2, secret(true));
-        bench.say(client.id, 3, Request::MultiRead(vec![secret(false)]));
-        bench.say(client.id, 4, Request::WhoAmI);
-        bench.prove(client.id, vec![bob.clone()], Ok(Response::Empty));
-        bench.say(client.id, 5, secret(false));
-        bench.settle();
-        let told = bench.hear(client.id);
+        harness.send(client.id, 1, set("/open", "x", -1));
+        harness.send(client.id, 2, secret(true));
+        harness.send(client.id, 3, Request::MultiRead(vec![secret(false)]));
+        harness.send(client.id, 4, Request::WhoAmI);
+        harness.send_auth_result(client.id, vec![bob.clone()], Ok(Response::Empty));
+        harness.send(client.id, 5, secret(false));
+        harness.settle();
+        let actual = harness.receive(client.id);
         let result = |xid| {
             let reply = |output: &ClientOutput| match output {
                 ClientOutput::Reply { reply, .. } if reply.xid == xid => Some(reply.result.clone()),
                 _ => None,
             };
-            told.iter().find_map(reply).expect("it was answered")
+            actual.iter().find_map(reply).expect("the request has a response")
         };
         assert_eq!(result(2), Err(ErrorCode::NoAuth));
-        let refused = MultiResult::Error(Some(ErrorCode::NoAuth));
-        assert_eq!(result(3), Ok(Response::Multi(vec![refused])));
+        let rejected = MultiResult::Error(Some(ErrorCode::NoAuth));
+        assert_eq!(result(3), Ok(Response::Multi(vec![rejected])));
         let Ok(Response::WhoAmI(who)) = result(4) else {
-            panic!("nobody");
+            panic!("whoAmI failed");
         };
         assert_eq!(who.len(), 1, "{who:?}");
         assert!(matches!(result(5), Ok(Response::Data(..))));
@@ -271,27 +271,27 @@ fn a_read_is_judged_by_what_its_client_had_proved_when_it_was_sent() {
 }
 
 #[test]
-fn a_multi_read_that_asks_for_too_much_gets_what_fits_and_errors_for_the_rest() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn oversized_multi_read_fails_for_the_remaining_reads() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     let mut large = create("/a", CreateMode::Persistent);
     if let Request::Create { data, .. } = &mut large {
         *data = vec![7; 1 << 20].into();
     }
-    assert!(bench.ask(&client, 1, large).is_ok());
-    // The names of these children take as much as that data.
+    assert!(harness.call(&client, 1, large).is_ok());
+    // The names of these children have the same total size as that data.
     for number in 0..16 {
         let name = format!("/b/{number:065535}x");
         if number == 0 {
             assert!(
-                bench
-                    .ask(&client, 1, create("/b", CreateMode::Persistent))
+                harness
+                    .call(&client, 1, create("/b", CreateMode::Persistent))
                     .is_ok()
             );
         }
         assert!(
-            bench
-                .ask(&client, 1, create(&name, CreateMode::Persistent))
+            harness
+                .call(&client, 1, create(&name, CreateMode::Persistent))
                 .is_ok()
         );
     }
@@ -306,26 +306,26 @@ fn a_multi_read_that_asks_for_too_much_gets_what_fits_and_errors_for_the_rest() 
         keeper_list("/b", with_data),
     ] {
         let reads = Request::MultiRead(vec![read; 100]);
-        let Ok(Response::Multi(results)) = bench.ask(&client, 2, reads) else {
+        let Ok(Response::Multi(results)) = harness.call(&client, 2, reads) else {
             panic!("no results");
         };
-        let is_answered = |result: &&MultiResult| !matches!(result, MultiResult::Error(_));
-        assert_eq!(results.iter().take_while(is_answered).count(), 64);
+        let succeeded = |result: &&MultiResult| !matches!(result, MultiResult::Error(_));
+        assert_eq!(results.iter().take_while(succeeded).count(), 64);
         let error = MultiResult::Error(Some(ErrorCode::MarshallingError));
         assert_eq!(results[64..], vec![error; 36]);
     }
 }
 
 #[test]
-fn how_large_an_answer_will_be_is_known_before() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
+fn response_size_is_estimated_before_the_read() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
     for i in 0..100 {
         let path = format!("/{i}");
-        let created = bench.ask(&client, i, create(&path, CreateMode::Persistent));
+        let created = harness.call(&client, i, create(&path, CreateMode::Persistent));
         assert!(created.is_ok());
     }
-    let size = |request| bench.service(1).response_size(&request);
+    let size = |request| harness.service(1).response_size(&request);
     assert_eq!(size(get("/1", false)), 1);
     assert_eq!(size(get("/none", false)), 0);
     let listing = size(children("/", true));
@@ -336,5 +336,5 @@ fn how_large_an_answer_will_be_is_known_before() {
     assert_eq!(size(keeper_list("/", of_one_kind)), listing);
     assert_eq!(size(Request::Ping), 0);
     let ephemerals = Request::GetEphemerals { prefix: "/".into() };
-    assert_eq!(size(ephemerals), usize::MAX, "nobody knows");
+    assert_eq!(size(ephemerals), usize::MAX, "the size is unknown");
 }

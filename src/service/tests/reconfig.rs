@@ -1,4 +1,4 @@
-//! Requests for other members of the ensemble.
+//! Tests of reconfiguration requests.
 
 use super::super::reconfig::{agreed, change};
 use super::*;
@@ -9,34 +9,34 @@ use znode::{CONFIG, TxnBody};
 const THREE: &str = "server.1=a:1:2;9\nserver.2=b:1:2;9\nserver.3=c:1:2;9\nversion=0";
 const JOINING: &str = "server.4=d:1:2;9";
 
-/// Two servers of an ensemble of three that lets its members be replaced, and a client that may do it.
-fn bench() -> (Bench, Client) {
-    let mut bench = Bench::new(2);
-    for (config, _) in bench.servers.values_mut() {
+/// Returns two servers of a reconfigurable ensemble of three, and a superuser client.
+fn harness() -> (Harness, Client) {
+    let mut harness = Harness::new(2);
+    for (config, _) in harness.servers.values_mut() {
         config.members = Members::parse(THREE).ok();
         config.reconfig = true;
     }
-    bench.ensemble.synchronized = ids(&[1, 2, 3]);
-    lead(&mut bench);
-    let client = bench.connect(2, 1);
-    bench.prove(
+    harness.ensemble.synchronized = ids(&[1, 2, 3]);
+    lead(&mut harness);
+    let client = harness.connect(2, 1);
+    harness.send_auth_result(
         client.id,
         vec![AuthId::new("super", "")],
         Ok(Response::Empty),
     );
-    bench.hear(client.id);
-    (bench, client)
+    harness.receive(client.id);
+    (harness, client)
 }
 
 fn ids(ids: &[u8]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
-fn lead(bench: &mut Bench) {
-    bench.at(LEADER, |service, env| {
+fn lead(harness: &mut Harness) {
+    harness.at(LEADER, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());
     });
-    bench.settle();
+    harness.settle();
 }
 
 fn joining(line: &str) -> Reconfiguration {
@@ -54,21 +54,21 @@ fn leaving(list: &str) -> Reconfiguration {
     }
 }
 
-fn shown(bench: &Bench, sid: u8) -> String {
-    let node = bench.service(sid).tree().node(CONFIG).unwrap();
+fn shown(harness: &Harness, sid: u8) -> String {
+    let node = harness.service(sid).tree().node(CONFIG).unwrap();
     String::from_utf8(node.data.to_vec()).unwrap()
 }
 
 #[test]
-fn a_reconfiguration_is_answered_with_the_new_members_and_watches_tell_of_it() {
-    let (mut bench, client) = bench();
-    assert!(bench.ask(&client, 1, get(CONFIG, true)).is_ok());
-    bench.say(client.id, 2, Request::Reconfig(joining(JOINING)));
-    bench.settle();
-    let zxid = bench.log.len() as u32;
-    let heard = bench.hear(client.id);
-    let [event_received, ClientOutput::Reply { reply, .. }] = &heard[..] else {
-        panic!("{heard:?}");
+fn reconfig_returns_the_new_membership_and_fires_watches() {
+    let (mut harness, client) = harness();
+    assert!(harness.call(&client, 1, get(CONFIG, true)).is_ok());
+    harness.send(client.id, 2, Request::Reconfig(joining(JOINING)));
+    harness.settle();
+    let zxid = harness.log.len() as u32;
+    let received = harness.receive(client.id);
+    let [event_received, ClientOutput::Reply { reply, .. }] = &received[..] else {
+        panic!("{received:?}");
     };
     assert_eq!(*event_received, event(EventType::DataChanged, CONFIG, zxid));
     let Ok(Response::Data(data, stat)) = &reply.result else {
@@ -84,18 +84,18 @@ fn a_reconfiguration_is_answered_with_the_new_members_and_watches_tell_of_it() {
         (&**data, stat.version, stat.mzxid),
         (text.as_bytes(), -1, version)
     );
-    assert_eq!(shown(&bench, 1), text);
-    lead(&mut bench);
+    assert_eq!(shown(&harness, 1), text);
+    lead(&mut harness);
     assert_eq!(
-        shown(&bench, 1),
+        shown(&harness, 1),
         text,
-        "what was agreed on counts more than the file"
+        "a reconfiguration takes precedence over the configuration file"
     );
 }
 
 #[test]
-fn what_cannot_be_agreed_on_is_refused_with_zookeepers_codes() {
-    let (mut bench, client) = bench();
+fn invalid_reconfig_fails_with_zookeepers_error_codes() {
+    let (mut harness, client) = harness();
     let all = |members: &str| Reconfiguration {
         members: members.to_owned(),
         ..joining("")
@@ -121,69 +121,72 @@ fn what_cannot_be_agreed_on_is_refused_with_zookeepers_codes() {
             ErrorCode::NewConfigNoQuorum,
         ),
     ];
-    for (xid, (asked, code)) in (1..).zip(cases) {
-        let context = format!("{asked:?}");
+    for (xid, (requested, code)) in (1..).zip(cases) {
+        let context = format!("{requested:?}");
         assert_eq!(
-            bench.ask(&client, xid, Request::Reconfig(asked)),
+            harness.call(&client, xid, Request::Reconfig(requested)),
             Err(code),
             "{context}"
         );
     }
-    assert!(bench.warnings[0].contains("server.4 has no port for clients; add ;port"));
-    assert!(bench.warnings[1].contains("fewer than two servers would vote"));
-    let eve = bench.connect(2, 2);
+    assert!(harness.warnings[0].contains("server.4 has no port for clients; add ;port"));
+    assert!(harness.warnings[1].contains("fewer than two servers would vote"));
+    let eve = harness.connect(2, 2);
     let without_quorum = joining("server.4=d:1:2;9,server.5=e:1:2;9,server.6=f:1:2;9");
     assert_eq!(
-        bench.ask(&eve, 8, Request::Reconfig(without_quorum)),
+        harness.call(&eve, 8, Request::Reconfig(without_quorum)),
         Err(ErrorCode::NewConfigNoQuorum),
-        "what is wrong with the list comes before who asks"
+        "the membership is checked before the permission"
     );
     let beyond = Request::Reconfig(joining("server.999=d:1:2;9"));
     assert_eq!(
-        bench.ask(&client, 9, beyond.clone()),
+        harness.call(&client, 9, beyond.clone()),
         Err(ErrorCode::BadArguments)
     );
-    assert_eq!(bench.ask(&eve, 9, beyond), Err(ErrorCode::NoAuth));
-    let asked = Request::Reconfig(joining(JOINING));
-    assert_eq!(bench.ask(&eve, 1, asked.clone()), Err(ErrorCode::NoAuth));
-    bench.ensemble.is_changing = true;
+    assert_eq!(harness.call(&eve, 9, beyond), Err(ErrorCode::NoAuth));
+    let requested = Request::Reconfig(joining(JOINING));
     assert_eq!(
-        bench.ask(&client, 20, asked.clone()),
+        harness.call(&eve, 1, requested.clone()),
+        Err(ErrorCode::NoAuth)
+    );
+    harness.ensemble.is_changing = true;
+    assert_eq!(
+        harness.call(&client, 20, requested.clone()),
         Err(ErrorCode::ReconfigInProgress)
     );
-    let leader = &mut bench.servers.get_mut(&LEADER).unwrap().0;
+    let leader = &mut harness.servers.get_mut(&LEADER).unwrap().0;
     leader.members = None;
     assert_eq!(
-        bench.ask(&client, 21, asked.clone()),
+        harness.call(&client, 21, requested.clone()),
         Err(ErrorCode::Unimplemented)
     );
-    let leader = &mut bench.servers.get_mut(&LEADER).unwrap().0;
+    let leader = &mut harness.servers.get_mut(&LEADER).unwrap().0;
     leader.reconfig = false;
     assert_eq!(
-        bench.ask(&client, 22, asked),
+        harness.call(&client, 22, requested),
         Err(ErrorCode::ReconfigDisabled)
     );
 }
 
 #[test]
-fn one_server_may_be_left_where_none_stands_alone() {
-    let (mut bench, client) = bench();
-    bench.servers.get_mut(&LEADER).unwrap().0.standalone = false;
-    let answer = bench.ask(&client, 1, Request::Reconfig(leaving("2, 3")));
-    assert!(answer.is_ok(), "{answer:?}");
-    assert!(shown(&bench, 2).starts_with("server.1=a:1:2:participant;0.0.0.0:9\nversion="));
+fn single_voter_is_allowed_if_standalone_is_disabled() {
+    let (mut harness, client) = harness();
+    harness.servers.get_mut(&LEADER).unwrap().0.standalone = false;
+    let response = harness.call(&client, 1, Request::Reconfig(leaving("2, 3")));
+    assert!(response.is_ok(), "{response:?}");
+    assert!(shown(&harness, 2).starts_with("server.1=a:1:2:participant;0.0.0.0:9\nversion="));
 }
 
 #[test]
-fn a_list_that_was_agreed_on_is_known_from_one_that_zookeeper_wrote() {
-    let (mut bench, client) = bench();
-    assert_eq!(agreed(bench.service(1).tree()), None, "the file's");
+fn membership_from_reconfig_is_distinguished_from_zookeepers() {
+    let (mut harness, client) = harness();
+    assert_eq!(agreed(harness.service(1).tree()), None, "it comes from the configuration file");
     assert!(
-        bench
-            .ask(&client, 1, Request::Reconfig(leaving("3")))
+        harness
+            .call(&client, 1, Request::Reconfig(leaving("3")))
             .is_ok()
     );
-    let known = agreed(bench.service(1).tree()).unwrap();
+    let known = agreed(harness.service(1).tree()).unwrap();
     assert_eq!(known.membership().voters, ids(&[1, 2]));
     let body = |data: &str| TxnBody::Reconfigure {
         data: data.as_bytes().to_vec().into(),
@@ -194,9 +197,9 @@ fn a_list_that_was_agreed_on_is_known_from_one_that_zookeeper_wrote() {
 }
 
 #[test]
-fn a_transaction_of_zabs_own_takes_its_place_among_those_of_the_leader() {
-    let (mut bench, client) = bench();
-    let zxid = Zxid::new(Epoch(1), bench.log.len() as u32 + 1);
+fn leader_continues_after_a_transaction_that_zab_proposed() {
+    let (mut harness, client) = harness();
+    let zxid = Zxid::new(Epoch(1), harness.log.len() as u32 + 1);
     let txn = Txn {
         session: SessionId::default(),
         cxid: i32::MIN,
@@ -204,45 +207,46 @@ fn a_transaction_of_zabs_own_takes_its_place_among_those_of_the_leader() {
         body: TxnBody::Activate,
         digest: None,
     };
-    bench.log.push((zxid, txn.clone()));
-    bench.at(LEADER, |service, _| service.take_in(zxid, &txn));
-    assert_eq!(bench.service(LEADER).proposed(), Some(zxid));
+    harness.log.push((zxid, txn.clone()));
+    harness.at(LEADER, |service, _| service.record_proposal(zxid, &txn));
+    assert_eq!(harness.service(LEADER).proposed(), Some(zxid));
     assert!(
-        bench
-            .ask(&client, 1, create("/a", CreateMode::Persistent))
+        harness
+            .call(&client, 1, create("/a", CreateMode::Persistent))
             .is_ok()
     );
-    assert_eq!(bench.service(2).applied(), Zxid(zxid.0 + 1));
+    assert_eq!(harness.service(2).applied(), Zxid(zxid.0 + 1));
 }
 
 #[test]
-fn who_names_the_version_that_he_has_seen_changes_no_other() {
-    let (mut bench, client) = bench();
+fn conditional_reconfig_checks_the_version() {
+    let (mut harness, client) = harness();
     let at = |version| {
         Request::Reconfig(Reconfiguration {
             version,
             ..leaving("3")
         })
     };
-    // The list of the files has that of the transaction that shows it, in the text and in the stat.
-    let first = bench.service(1).tree().node(CONFIG).unwrap().mzxid.0;
-    let text = shown(&bench, 2);
+    // The version of the configured membership is the zxid that wrote it, in both the text and the
+    // stat.
+    let first = harness.service(1).tree().node(CONFIG).unwrap().mzxid.0;
+    let text = shown(&harness, 2);
     assert!(
         text.ends_with(&format!(";0.0.0.0:9\nversion={first:x}")),
         "{text}"
     );
-    assert_eq!(bench.ask(&client, 1, at(0)), Err(ErrorCode::BadVersion));
-    assert!(bench.ask(&client, 2, at(first as i64)).is_ok());
-    let version = agreed(bench.service(1).tree()).unwrap().version().unwrap();
+    assert_eq!(harness.call(&client, 1, at(0)), Err(ErrorCode::BadVersion));
+    assert!(harness.call(&client, 2, at(first as i64)).is_ok());
+    let version = agreed(harness.service(1).tree()).unwrap().version().unwrap();
     assert_eq!(
-        bench.ask(&client, 3, at(first as i64)),
+        harness.call(&client, 3, at(first as i64)),
         Err(ErrorCode::BadVersion)
     );
-    assert!(bench.ask(&client, 4, at(version.0 as i64)).is_ok());
+    assert!(harness.call(&client, 4, at(version.0 as i64)).is_ok());
 }
 
 #[test]
-fn a_history_tells_the_addresses_of_those_that_decide_and_of_those_that_are_to_replace_them() {
+fn history_provides_addresses_of_active_and_proposed_members() {
     let configured = Members::parse(THREE).unwrap();
     let other = |line: &str, counter| {
         let zxid = Zxid::new(Epoch(1), counter);

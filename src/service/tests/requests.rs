@@ -1,11 +1,11 @@
-//! What requests do, and what they are answered.
+//! Tests of the effects of requests and of their responses.
 
 use super::*;
 
 #[test]
-fn a_multi_does_all_or_nothing() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn multi_is_atomic() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     let request = Request::Multi(vec![
         create("/m", CreateMode::Persistent),
         set("/m", "y", 0),
@@ -15,7 +15,7 @@ fn a_multi_does_all_or_nothing() {
         },
         delete("/m"),
     ]);
-    let Ok(Response::Multi(results)) = bench.ask(&client, 1, request) else {
+    let Ok(Response::Multi(results)) = harness.call(&client, 1, request) else {
         panic!("no results");
     };
     assert!(matches!(
@@ -33,7 +33,7 @@ fn a_multi_does_all_or_nothing() {
         delete("/m"),
     ]);
     assert_eq!(
-        bench.ask(&client, 2, request),
+        harness.call(&client, 2, request),
         Ok(Response::Multi(vec![
             MultiResult::Error(None),
             MultiResult::Error(Some(ErrorCode::NodeExists)),
@@ -46,22 +46,22 @@ fn a_multi_does_all_or_nothing() {
     };
     let request = Request::Multi(vec![create("/m", CreateMode::Persistent), check]);
     assert_eq!(
-        bench.ask(&client, 3, request),
+        harness.call(&client, 3, request),
         Ok(Response::Multi(vec![
             MultiResult::Error(None),
             MultiResult::Error(Some(ErrorCode::BadVersion)),
         ]))
     );
-    assert!(!bench.service(2).tree().contains("/m"));
+    assert!(!harness.service(2).tree().contains("/m"));
 }
 
 #[test]
-fn requests_that_cannot_be_fail_with_zookeepers_codes() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn invalid_requests_get_zookeepers_error_codes() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     assert!(
-        bench
-            .ask(&client, 1, create("/e", CreateMode::Ephemeral))
+        harness
+            .call(&client, 1, create("/e", CreateMode::Ephemeral))
             .is_ok()
     );
     let cases = [
@@ -87,29 +87,29 @@ fn requests_that_cannot_be_fail_with_zookeepers_codes() {
     ];
     for (xid, (request, error)) in (2..).zip(cases) {
         let context = format!("{request:?}");
-        assert_eq!(bench.ask(&client, xid, request), Err(error), "{context}");
+        assert_eq!(harness.call(&client, xid, request), Err(error), "{context}");
     }
 }
 
 #[test]
-fn nobody_writes_over_the_list_of_members() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    let before = bench.ask(&client, 1, get("/zookeeper/config", false));
-    bench.prove(client.id, vec![AuthId::superuser()], Ok(Response::Empty));
-    bench.hear(client.id);
-    let refused = bench.ask(&client, 2, set("/zookeeper/config", "garbage", -1));
-    assert_eq!(refused, Err(ErrorCode::BadArguments));
+fn set_data_cannot_change_the_membership() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    let before = harness.call(&client, 1, get("/zookeeper/config", false));
+    harness.send_auth_result(client.id, vec![AuthId::superuser()], Ok(Response::Empty));
+    harness.receive(client.id);
+    let rejected = harness.call(&client, 2, set("/zookeeper/config", "garbage", -1));
+    assert_eq!(rejected, Err(ErrorCode::BadArguments));
     assert_eq!(
-        bench.ask(&client, 3, get("/zookeeper/config", false)),
+        harness.call(&client, 3, get("/zookeeper/config", false)),
         before
     );
 }
 
 #[test]
 fn null_data_is_read_as_null_and_empty_data_as_empty_on_every_server() {
-    let mut bench = Bench::new(2);
-    let clients = [bench.connect(1, 1), bench.connect(2, 2)];
+    let mut harness = Harness::new(2);
+    let clients = [harness.connect(1, 1), harness.connect(2, 2)];
     let persistent = CreateMode::Persistent;
     let writes = [
         with_data(create("/null", persistent), Data::NULL),
@@ -123,12 +123,12 @@ fn null_data_is_read_as_null_and_empty_data_as_empty_on_every_server() {
         ]),
     ];
     for (xid, request) in (1..).zip(writes) {
-        assert!(bench.ask(&clients[1], xid, request).is_ok());
+        assert!(harness.call(&clients[1], xid, request).is_ok());
     }
     for client in &clients {
         for path in ["/null", "/empty", "/set", "/multi", "/multi/set"] {
-            let Ok(Response::Data(data, stat)) = bench.ask(client, 9, get(path, false)) else {
-                panic!("{path} is not there");
+            let Ok(Response::Data(data, stat)) = harness.call(client, 9, get(path, false)) else {
+                panic!("{path} does not exist");
             };
             let expected = match path {
                 "/empty" => Data::default(),
@@ -140,10 +140,10 @@ fn null_data_is_read_as_null_and_empty_data_as_empty_on_every_server() {
 }
 
 #[test]
-fn who_a_client_is_travels_with_its_writes_and_counts_for_its_reads() {
-    let mut bench = Bench::new(2);
-    let (bob, eve) = (bench.connect(2, 1), bench.connect(2, 2));
-    bench.authenticate(&bob, "bob:secret");
+fn identities_apply_to_forwarded_writes_and_to_reads() {
+    let mut harness = Harness::new(2);
+    let (bob, eve) = (harness.connect(2, 1), harness.connect(2, 2));
+    harness.authenticate(&bob, "bob:secret");
     let who = AuthId::new("auth", "");
     let request = Request::Create {
         path: "/secret".into(),
@@ -155,62 +155,63 @@ fn who_a_client_is_travels_with_its_writes_and_counts_for_its_reads() {
         mode: CreateMode::Persistent,
         with_stat: false,
     };
-    assert_eq!(bench.ask(&bob, 1, request), path("/secret"));
-    assert!(bench.ask(&bob, 2, set("/secret", "y", 0)).is_ok());
-    assert!(bench.ask(&bob, 3, get("/secret", false)).is_ok());
+    assert_eq!(harness.call(&bob, 1, request), path("/secret"));
+    assert!(harness.call(&bob, 2, set("/secret", "y", 0)).is_ok());
+    assert!(harness.call(&bob, 3, get("/secret", false)).is_ok());
     let eves = [set("/secret", "z", -1), get("/secret", false)];
     for (xid, request) in (1..).zip(eves) {
-        assert_eq!(bench.ask(&eve, xid, request), Err(ErrorCode::NoAuth));
+        assert_eq!(harness.call(&eve, xid, request), Err(ErrorCode::NoAuth));
     }
-    bench.prove(eve.id, Vec::new(), Err(ErrorCode::AuthFailed));
+    harness.send_auth_result(eve.id, Vec::new(), Err(ErrorCode::AuthFailed));
     assert_eq!(
-        bench.hear(eve.id)[1..],
+        harness.receive(eve.id)[1..],
         [ClientOutput::Close],
-        "what is refused ends the connection"
+        "failed authentication closes the connection"
     );
 }
 
 #[test]
-fn a_new_leader_shows_the_members_of_the_ensemble_once_and_a_watch_tells_of_another_list() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    let lead = |bench: &mut Bench, members: &str| {
-        bench.servers.get_mut(&LEADER).unwrap().0.members = Members::parse(members).ok();
+fn new_leader_publishes_the_membership_only_if_it_changed() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    let lead = |harness: &mut Harness, members: &str| {
+        harness.servers.get_mut(&LEADER).unwrap().0.members = Members::parse(members).ok();
         let epoch = Epoch(1);
-        bench.at(LEADER, |service, env| {
+        harness.at(LEADER, |service, env| {
             service.begin_leading(env, epoch, std::iter::empty());
         });
-        bench.settle();
+        harness.settle();
     };
     let config = "/zookeeper/config";
-    assert!(bench.ask(&client, 1, get(config, true)).is_ok());
-    lead(&mut bench, "server.1=a:1:2:participant\nversion=0");
-    let zxid = bench.log.len() as u32;
+    assert!(harness.call(&client, 1, get(config, true)).is_ok());
+    lead(&mut harness, "server.1=a:1:2:participant\nversion=0");
+    let zxid = harness.log.len() as u32;
     assert_eq!(
-        bench.hear(client.id),
+        harness.receive(client.id),
         [event(EventType::DataChanged, config, zxid)]
     );
-    lead(&mut bench, "server.1=a:1:2:participant\nversion=0");
-    assert_eq!(bench.log.len() as u32, zxid, "it is shown already");
+    lead(&mut harness, "server.1=a:1:2:participant\nversion=0");
+    assert_eq!(harness.log.len() as u32, zxid, "the znode is up to date");
     for sid in 1..=2 {
-        let node = bench.service(sid).tree().node(config).unwrap();
+        let node = harness.service(sid).tree().node(config).unwrap();
         assert!(node.data.starts_with(b"server.1=a:1:2"));
-        assert_eq!(node.version, -1, "as ZooKeeper has it");
+        assert_eq!(node.version, -1, "as in ZooKeeper");
     }
 }
 
 #[test]
-fn a_leader_keeps_a_znode_once_though_it_has_two_trees() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 0);
-    bench
-        .ask(&client, 1, create("/a", CreateMode::Persistent))
+fn leaders_two_trees_share_their_znodes() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 0);
+    harness
+        .call(&client, 1, create("/a", CreateMode::Persistent))
         .unwrap();
-    bench.ask(&client, 2, set("/a", "data", -1)).unwrap();
-    let service = bench.service(1);
-    let Some(Rank::Leader(leading)) = service.period.as_ref().map(|period| &period.rank) else {
-        panic!("it leads");
+    harness.call(&client, 2, set("/a", "data", -1)).unwrap();
+    let service = harness.service(1);
+    let Some(ServingRole::Leader(leading)) = service.period.as_ref().map(|period| &period.role)
+    else {
+        panic!("server 1 is not the leader");
     };
-    let place = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
-    assert_eq!(place(service.tree()), place(leading.tree()));
+    let position = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
+    assert_eq!(position(service.tree()), position(&leading.tree));
 }

@@ -1,173 +1,173 @@
-//! Sessions: how they open, move, expire and end.
+//! Tests of how sessions are created, resumed, expired and closed.
 
 use super::*;
 use znode::{Node, TreeBuilder, TxnBody};
 
 #[test]
-fn a_session_is_opened_on_every_server_with_a_timeout_within_the_bounds() {
-    let mut bench = Bench::new(3);
-    for (client, (asked, given)) in [(1, 4000), (9999, 9999), (i32::MAX, 40_000)]
+fn session_is_created_on_every_server_with_a_clamped_timeout() {
+    let mut harness = Harness::new(3);
+    for (client, (requested, given)) in [(1, 4000), (9999, 9999), (i32::MAX, 40_000)]
         .into_iter()
         .enumerate()
     {
-        let timeout_ms = asked;
-        let id = bench.greet(
+        let timeout_ms = requested;
+        let id = harness.handshake(
             2,
             client,
             ConnectRequest {
                 timeout_ms,
-                ..greeting()
+                ..connect_request()
             },
         );
-        bench.settle();
-        let [ClientOutput::Connected(response)] = &bench.hear(id)[..] else {
-            panic!("no answer");
+        harness.settle();
+        let [ClientOutput::Connected(response)] = &harness.receive(id)[..] else {
+            panic!("no handshake response");
         };
         assert_eq!(response.timeout_ms, given);
         for sid in 1..=3 {
-            let sessions = bench.service(sid).tree().sessions();
+            let sessions = harness.service(sid).tree().sessions();
             assert_eq!(sessions.get(&response.session), Some(&given));
         }
     }
 }
 
 #[test]
-fn a_session_that_is_unknown_or_whose_password_is_wrong_is_refused() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn unknown_session_or_wrong_password_is_rejected() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     let wrong = ConnectRequest {
         password: Bytes::from_static(b"wrong"),
         ..client.resumption()
     };
-    let id = bench.greet(1, 2, wrong);
-    bench.settle();
-    assert_eq!(bench.hear(id), refusal());
+    let id = harness.handshake(1, 2, wrong);
+    harness.settle();
+    assert_eq!(harness.receive(id), rejection());
 
-    assert_eq!(bench.ask(&client, 1, Request::Ping), Ok(Response::Empty));
-    bench.say(client.id, 2, Request::CloseSession);
-    bench.settle();
+    assert_eq!(harness.call(&client, 1, Request::Ping), Ok(Response::Empty));
+    harness.send(client.id, 2, Request::CloseSession);
+    harness.settle();
     assert_eq!(
-        bench.hear(client.id),
+        harness.receive(client.id),
         [client.reply(2, 2, Ok(Response::Empty)), ClientOutput::Close]
     );
-    let id = bench.greet(1, 3, client.resumption());
-    bench.settle();
-    assert_eq!(bench.hear(id), refusal());
-    assert_eq!(bench.service(1).connections().count(), 0);
+    let id = harness.handshake(1, 3, client.resumption());
+    harness.settle();
+    assert_eq!(harness.receive(id), rejection());
+    assert_eq!(harness.service(1).connections().count(), 0);
 }
 
 #[test]
-fn a_client_that_has_seen_more_than_the_server_is_sent_away() {
-    let mut bench = Bench::new(1);
+fn client_with_a_later_zxid_is_rejected() {
+    let mut harness = Harness::new(1);
     let ahead = ConnectRequest {
         last_zxid_seen: Zxid::new(Epoch(1), 5),
-        ..greeting()
+        ..connect_request()
     };
-    let id = bench.greet(1, 1, ahead);
-    assert_eq!(bench.hear(id), [ClientOutput::Close]);
+    let id = harness.handshake(1, 1, ahead);
+    assert_eq!(harness.receive(id), [ClientOutput::Close]);
 }
 
 #[test]
-fn a_server_that_does_not_serve_sends_clients_away_and_closes_its_connections() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.say(client.id, 1, exists("/a", true));
-    // Nobody can say what becomes of it.
-    bench.say(client.id, 2, create("/a", CreateMode::Persistent));
-    bench.at(2, |service, env| service.end(env));
-    let told = [
+fn server_that_stops_serving_closes_and_rejects_connections() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.send(client.id, 1, exists("/a", true));
+    // The outcome of this write is unknown, so it gets no response.
+    harness.send(client.id, 2, create("/a", CreateMode::Persistent));
+    harness.at(2, |service, env| service.end(env));
+    let outputs = [
         client.reply(1, 1, Err(ErrorCode::NoNode)),
         ClientOutput::Close,
     ];
-    assert_eq!(bench.hear(client.id), told);
-    let id = bench.greet(2, 2, greeting());
-    assert_eq!(bench.hear(id), [ClientOutput::Close]);
-    assert!(bench.service(2).watches.is_empty());
+    assert_eq!(harness.receive(client.id), outputs);
+    let id = harness.handshake(2, 2, connect_request());
+    assert_eq!(harness.receive(id), [ClientOutput::Close]);
+    assert!(harness.service(2).watches.is_empty());
 }
 
 #[test]
-fn a_leader_that_must_not_serve_sends_clients_away_and_they_keep_their_sessions_elsewhere() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(1, 1);
-    let (config, _) = bench.servers.get_mut(&1).unwrap();
+fn leader_without_leader_serves_rejects_clients_but_keeps_their_sessions() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(1, 1);
+    let (config, _) = harness.servers.get_mut(&1).unwrap();
     config.leader_serves = false;
-    // It is elected again.
-    bench.at(1, |service, env| {
+    // The server is re-elected.
+    harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());
     });
-    assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-    for (number, request) in [(2, greeting()), (3, client.resumption())] {
-        let id = bench.greet(1, number, request);
-        assert_eq!(bench.hear(id), [ClientOutput::Close]);
+    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+    for (number, request) in [(2, connect_request()), (3, client.resumption())] {
+        let id = harness.handshake(1, number, request);
+        assert_eq!(harness.receive(id), [ClientOutput::Close]);
     }
-    assert_eq!(bench.service(1).connections().count(), 0);
-    bench.at(2, |service, env| {
+    assert_eq!(harness.service(1).connections().count(), 0);
+    harness.at(2, |service, env| {
         service.begin_following(env, ServerId(LEADER), Epoch(1));
     });
-    let id = bench.greet(2, 4, client.resumption());
-    bench.settle();
+    let id = harness.handshake(2, 4, client.resumption());
+    harness.settle();
     let again = Client { id, ..client };
     assert!(
-        matches!(&bench.hear(id)[..], [ClientOutput::Connected(response)]
+        matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
         if response.session == again.session)
     );
-    let made = bench.ask(&again, 1, create("/e", CreateMode::Ephemeral));
+    let made = harness.call(&again, 1, create("/e", CreateMode::Ephemeral));
     assert_eq!(
         made,
         path("/e"),
-        "the leader takes their writes all the same"
+        "the leader still accepts forwarded writes"
     );
-    // As a follower it serves.
-    bench.at(1, |service, env| {
+    // As a follower, the server accepts clients again.
+    harness.at(1, |service, env| {
         service.begin_following(env, ServerId(2), Epoch(2));
     });
-    let id = bench.greet(1, 5, greeting());
-    assert_eq!(bench.hear(id), []);
+    let id = harness.handshake(1, 5, connect_request());
+    assert_eq!(harness.receive(id), []);
 }
 
-/// Found by `check run service --scenario moves --crashes 1 --reconnects 1`: the transaction that had
-/// opened the session bore the number under which the restarted server waited for the resumption, so the
-/// session was open before what it had asked for elsewhere was applied, and could read the past.
-
+/// Regression test for a bug that `check run service --scenario moves --crashes 1 --reconnects 1`
+/// found. The transaction that created the session had the same cxid as the handshake that resumed
+/// it after a restart. The handshake completed before the client's earlier writes were applied, so
+/// the client could read stale data.
 #[test]
-fn a_transaction_from_before_a_restart_opens_no_session() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.now_ms += 1;
-    let (config, service) = bench.servers.get_mut(&2).unwrap();
+fn transaction_from_before_a_restart_does_not_complete_a_handshake() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.now_ms += 1;
+    let (config, service) = harness.servers.get_mut(&2).unwrap();
     config.incarnation += 1;
     *service = Service::new(tree_with_secret(), Zxid::ZERO);
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
-    let again = bench.greet(2, 2, client.resumption());
-    let (zxid, opening) = bench.log[0].clone();
-    bench.at(2, |service, env| service.apply(env, zxid, &opening));
+    let again = harness.handshake(2, 2, client.resumption());
+    let (zxid, opening) = harness.log[0].clone();
+    harness.at(2, |service, env| service.apply(env, zxid, &opening));
     assert_eq!(
-        bench.hear(again),
+        harness.receive(again),
         [],
-        "its own transaction is still to come"
+        "the handshake's own transaction is not applied yet"
     );
-    bench.settle();
-    let told = bench.hear(again);
+    harness.settle();
+    let outputs = harness.receive(again);
     assert!(
-        matches!(&told[..], [ClientOutput::Connected(_)]),
-        "{told:?}"
+        matches!(&outputs[..], [ClientOutput::Connected(_)]),
+        "{outputs:?}"
     );
 }
 
 #[test]
-fn a_session_resumes_at_another_server_and_leaves_its_old_connection() {
-    let mut bench = Bench::new(3);
-    let client = bench.connect(2, 1);
+fn resuming_on_another_server_closes_the_old_connection() {
+    let mut harness = Harness::new(3);
+    let client = harness.connect(2, 1);
     assert_eq!(
-        bench.ask(&client, 1, create("/e", CreateMode::Ephemeral)),
+        harness.call(&client, 1, create("/e", CreateMode::Ephemeral)),
         path("/e")
     );
-    // A write that is lost on its way, and the resumption elsewhere.
-    bench.say(client.id, 2, create("/late", CreateMode::Persistent));
-    let late = bench.under_way.pop_back().unwrap();
-    let id = bench.greet(3, 2, client.resumption());
-    bench.settle();
-    let ClientOutput::Connected(response) = &bench.hear(id)[0] else {
+    // A write is delayed in the network while the session resumes on another server.
+    harness.send(client.id, 2, create("/late", CreateMode::Persistent));
+    let late = harness.in_flight.pop_back().unwrap();
+    let id = harness.handshake(3, 2, client.resumption());
+    harness.settle();
+    let ClientOutput::Connected(response) = &harness.receive(id)[0] else {
         panic!("not resumed");
     };
     assert_eq!(
@@ -175,213 +175,213 @@ fn a_session_resumes_at_another_server_and_leaves_its_old_connection() {
         (client.session, 4000)
     );
     assert_eq!(
-        bench.hear(client.id),
+        harness.receive(client.id),
         [
             client.reply(2, 3, Err(ErrorCode::SessionMoved)),
             ClientOutput::Close
         ]
     );
-    // The write arrives after all, and has no effect.
-    bench.under_way.push_back(late);
-    bench.settle();
-    assert!(!bench.service(1).tree().contains("/late"));
-    assert!(bench.service(1).tree().contains("/e"));
+    // The write finally arrives and has no effect.
+    harness.in_flight.push_back(late);
+    harness.settle();
+    assert!(!harness.service(1).tree().contains("/late"));
+    assert!(harness.service(1).tree().contains("/e"));
     let resumed = Client { id, ..client };
     assert_eq!(
-        bench.ask(&resumed, 3, create("/f", CreateMode::Persistent)),
+        harness.call(&resumed, 3, create("/f", CreateMode::Persistent)),
         path("/f")
     );
 }
 
 #[test]
-fn a_resumption_is_negotiated_anew_and_its_timeout_counts_from_then_on() {
-    for (elsewhere, asked_ms, given_ms, ticks) in [
+fn resuming_renegotiates_and_restarts_the_timeout() {
+    for (elsewhere, requested_ms, given_ms, ticks) in [
         (3, 20_000, 20_000, 21),
         (2, 20_000, 20_000, 21),
         (1, 4000, 4000, 5),
         (3, 50_000, 40_000, 41),
     ] {
-        let mut bench = Bench::new(3);
-        let client = bench.connect(2, 1);
-        let made = bench.ask(&client, 1, create("/e", CreateMode::Ephemeral));
+        let mut harness = Harness::new(3);
+        let client = harness.connect(2, 1);
+        let made = harness.call(&client, 1, create("/e", CreateMode::Ephemeral));
         assert_eq!(made, path("/e"));
         let request = ConnectRequest {
-            timeout_ms: asked_ms,
+            timeout_ms: requested_ms,
             ..client.resumption()
         };
-        let id = bench.greet(elsewhere, 2, request);
-        bench.settle();
-        let ClientOutput::Connected(response) = &bench.hear(id)[0] else {
+        let id = harness.handshake(elsewhere, 2, request);
+        harness.settle();
+        let ClientOutput::Connected(response) = &harness.receive(id)[0] else {
             panic!("not resumed");
         };
         assert_eq!(response.timeout_ms, given_ms, "at {elsewhere}");
-        // The old connection has lost it, whether or not the timeout has changed.
-        assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-        let told = |bench: &Bench, sid| bench.service(sid).tree().sessions()[&client.session];
-        assert!((1..=3).all(|sid| told(&bench, sid) == given_ms));
-        bench.session_ticks(ticks - 1);
+        // The old connection loses the session, whether or not the timeout changed.
+        assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+        let outputs = |harness: &Harness, sid| harness.service(sid).tree().sessions()[&client.session];
+        assert!((1..=3).all(|sid| outputs(&harness, sid) == given_ms));
+        harness.session_ticks(ticks - 1);
         assert!(
-            bench.service(1).tree().contains("/e"),
+            harness.service(1).tree().contains("/e"),
             "{ticks} ticks are allowed"
         );
-        // A server names whom it has heard of in two ticks.
-        bench.session_ticks(4);
-        assert!(!bench.service(1).tree().contains("/e"));
+        // A follower reports each activity at two consecutive ticks.
+        harness.session_ticks(4);
+        assert!(!harness.service(1).tree().contains("/e"));
     }
 }
 
 #[test]
-fn the_ephemerals_of_a_closed_session_vanish_on_every_server() {
-    let mut bench = Bench::new(3);
-    let client = bench.connect(2, 1);
-    let other = bench.connect(3, 2);
+fn closing_a_session_deletes_its_ephemerals_on_every_server() {
+    let mut harness = Harness::new(3);
+    let client = harness.connect(2, 1);
+    let other = harness.connect(3, 2);
     assert!(
-        bench
-            .ask(&client, 1, create("/e", CreateMode::Ephemeral))
+        harness
+            .call(&client, 1, create("/e", CreateMode::Ephemeral))
             .is_ok()
     );
-    assert!(bench.ask(&other, 1, exists("/e", true)).is_ok());
-    bench.say(client.id, 2, Request::CloseSession);
-    bench.say(client.id, 3, create("/void", CreateMode::Persistent));
-    bench.settle();
+    assert!(harness.call(&other, 1, exists("/e", true)).is_ok());
+    harness.send(client.id, 2, Request::CloseSession);
+    harness.send(client.id, 3, create("/void", CreateMode::Persistent));
+    harness.settle();
     assert_eq!(
-        bench.hear(client.id),
+        harness.receive(client.id),
         [client.reply(2, 4, Ok(Response::Empty)), ClientOutput::Close]
     );
-    assert_eq!(bench.hear(other.id), [event(EventType::Deleted, "/e", 4)]);
+    assert_eq!(harness.receive(other.id), [event(EventType::Deleted, "/e", 4)]);
     for sid in 1..=3 {
-        assert!(!bench.service(sid).tree().contains("/e"));
-        assert!(!bench.service(sid).tree().contains("/void"));
-        assert_eq!(bench.service(sid).tree().sessions().len(), 1);
+        assert!(!harness.service(sid).tree().contains("/e"));
+        assert!(!harness.service(sid).tree().contains("/void"));
+        assert_eq!(harness.service(sid).tree().sessions().len(), 1);
     }
 }
 
 #[test]
-fn a_silent_session_expires_and_one_that_pings_does_not() {
+fn inactive_session_expires_and_pinging_session_does_not() {
     for sid in [1, 2] {
-        let mut bench = Bench::new(2);
-        let silent = bench.connect(sid, 1);
-        let lively = bench.connect(sid, 2);
-        for client in [&silent, &lively] {
+        let mut harness = Harness::new(2);
+        let silent = harness.connect(sid, 1);
+        let active = harness.connect(sid, 2);
+        for client in [&silent, &active] {
             let node = format!("/{}", client.session);
-            let made = bench.ask(client, 1, create(&node, CreateMode::Ephemeral));
+            let made = harness.call(client, 1, create(&node, CreateMode::Ephemeral));
             assert_eq!(made, path(&node));
         }
-        // A timeout of 4 s is 4 session ticks: until then nothing may happen.
-        bench.session_ticks(3);
-        assert_eq!(bench.hear(silent.id), []);
+        // The timeout of 4 s is 4 session ticks. Nothing may expire before that.
+        harness.session_ticks(3);
+        assert_eq!(harness.receive(silent.id), []);
         for xid in 0..20 {
-            assert_eq!(bench.ask(&lively, xid, Request::Ping), Ok(Response::Empty));
-            bench.session_ticks(2);
+            assert_eq!(harness.call(&active, xid, Request::Ping), Ok(Response::Empty));
+            harness.session_ticks(2);
         }
-        assert_eq!(bench.hear(silent.id), [ClientOutput::Close]);
-        assert_eq!(bench.hear(lively.id), []);
-        let sessions = bench.service(sid).tree().sessions();
-        assert_eq!(sessions.keys().collect::<Vec<_>>(), [&lively.session]);
-        assert_eq!(bench.service(sid).tree().ephemeral_count(), 1);
+        assert_eq!(harness.receive(silent.id), [ClientOutput::Close]);
+        assert_eq!(harness.receive(active.id), []);
+        let sessions = harness.service(sid).tree().sessions();
+        assert_eq!(sessions.keys().collect::<Vec<_>>(), [&active.session]);
+        assert_eq!(harness.service(sid).tree().ephemeral_count(), 1);
     }
 }
 
 #[test]
-fn what_waits_when_a_session_expires_is_told_so() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn pending_requests_fail_when_the_session_expires() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     // Its writes do not reach the leader.
-    bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-    bench.say(client.id, 2, exists("/a", false));
-    let lost = bench.under_way.pop_front().unwrap();
-    bench.servers.get_mut(&2).unwrap().1.touched.clear();
-    bench.session_ticks(10);
+    harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+    harness.send(client.id, 2, exists("/a", false));
+    let lost = harness.in_flight.pop_front().unwrap();
+    harness.servers.get_mut(&2).unwrap().1.touched.clear();
+    harness.session_ticks(10);
     assert_eq!(
-        bench.hear(client.id),
+        harness.receive(client.id),
         [
             client.reply(1, 2, Err(ErrorCode::SessionExpired)),
             client.reply(2, 2, Err(ErrorCode::SessionExpired)),
             ClientOutput::Close
         ]
     );
-    bench.under_way.push_back(lost);
-    bench.settle();
-    assert!(!bench.service(1).tree().contains("/a"));
+    harness.in_flight.push_back(lost);
+    harness.settle();
+    assert!(!harness.service(1).tree().contains("/a"));
 }
 
 #[test]
-fn a_new_leader_gives_every_session_its_whole_timeout() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.session_ticks(4);
-    bench.at(1, |service, env| {
+fn new_leader_restarts_every_session_timeout() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.session_ticks(4);
+    harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());
     });
-    bench.session_ticks(4);
-    let is_open = |bench: &Bench| {
-        let sessions = bench.service(1).tree().sessions();
+    harness.session_ticks(4);
+    let is_open = |harness: &Harness| {
+        let sessions = harness.service(1).tree().sessions();
         sessions.contains_key(&client.session)
     };
-    assert!(is_open(&bench));
-    bench.session_ticks(2);
-    assert!(!is_open(&bench));
+    assert!(is_open(&harness));
+    harness.session_ticks(2);
+    assert!(!is_open(&harness));
 }
 
 #[test]
-fn whoever_speaks_just_in_time_keeps_the_session_though_a_follower_tells_of_it_later() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.session_ticks(2);
-    bench.at(1, |service, env| {
+fn last_moment_activity_on_a_follower_keeps_the_session() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.session_ticks(2);
+    harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(1), std::iter::empty());
     });
-    // The first tick may have come at once, so less than the timeout of 4 s has passed.
-    bench.session_ticks(4);
-    assert_eq!(bench.ask(&client, 1, Request::Ping), Ok(Response::Empty));
-    bench.session_ticks(5);
-    let sessions = bench.service(1).tree().sessions();
+    // The first tick can come immediately, so less than the timeout of 4 s has passed.
+    harness.session_ticks(4);
+    assert_eq!(harness.call(&client, 1, Request::Ping), Ok(Response::Empty));
+    harness.session_ticks(5);
+    let sessions = harness.service(1).tree().sessions();
     assert!(sessions.contains_key(&client.session));
 }
 
 #[test]
-fn a_follower_that_repeats_whom_it_has_heard_of_prolongs_nothing() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.session_ticks(4);
-    assert_eq!(bench.ask(&client, 1, Request::Ping), Ok(Response::Empty));
-    // It tells of the client at the first tick.
-    bench.session_ticks(6);
-    assert!(!bench.service(1).tree().sessions().is_empty());
-    bench.session_ticks(1);
-    assert!(bench.service(1).tree().sessions().is_empty());
+fn repeated_touch_does_not_extend_the_timeout() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.session_ticks(4);
+    assert_eq!(harness.call(&client, 1, Request::Ping), Ok(Response::Empty));
+    // The follower reports the activity at the first tick.
+    harness.session_ticks(6);
+    assert!(!harness.service(1).tree().sessions().is_empty());
+    harness.session_ticks(1);
+    assert!(harness.service(1).tree().sessions().is_empty());
 }
 
 #[test]
-fn a_connection_that_is_gone_leaves_nothing_but_its_session() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    assert!(bench.ask(&client, 1, exists("/", true)).is_ok());
-    bench.say(client.id, 2, create("/a", CreateMode::Persistent));
-    bench.at(1, |service, env| {
+fn disconnect_leaves_only_the_session() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    assert!(harness.call(&client, 1, exists("/", true)).is_ok());
+    harness.send(client.id, 2, create("/a", CreateMode::Persistent));
+    harness.at(1, |service, env| {
         service.on_client(env, client.id, ClientInput::Disconnected);
     });
-    bench.settle();
-    assert_eq!(bench.hear(client.id), []);
-    assert!(bench.service(1).tree().contains("/a"));
-    assert_eq!(bench.service(1).connections().count(), 0);
-    assert!(bench.service(1).watches.is_empty());
-    assert_eq!(bench.service(1).tree().sessions().len(), 1);
+    harness.settle();
+    assert_eq!(harness.receive(client.id), []);
+    assert!(harness.service(1).tree().contains("/a"));
+    assert_eq!(harness.service(1).connections().count(), 0);
+    assert!(harness.service(1).watches.is_empty());
+    assert_eq!(harness.service(1).tree().sessions().len(), 1);
 }
 
 #[test]
-fn an_ephemeral_that_is_not_committed_yet_goes_with_its_session_when_that_expires() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(1, 1);
-    bench.commits = false;
-    bench.say(client.id, 1, create("/e", CreateMode::Ephemeral));
-    bench.session_ticks(10);
-    bench.commits = true;
-    bench.settle();
-    let tree = bench.service(2).tree();
+fn expiry_deletes_an_uncommitted_ephemeral() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(1, 1);
+    harness.commits = false;
+    harness.send(client.id, 1, create("/e", CreateMode::Ephemeral));
+    harness.session_ticks(10);
+    harness.commits = true;
+    harness.settle();
+    let tree = harness.service(2).tree();
     assert!(tree.sessions().is_empty() && !tree.contains("/e"));
-    // The log names it, whoever reads that.
-    let named = bench.log.iter().filter_map(|(_, txn)| match &txn.body {
+    // The transaction lists the ephemeral, for other readers of the log.
+    let named = harness.log.iter().filter_map(|(_, txn)| match &txn.body {
         TxnBody::CloseSession { ephemerals } => Some(ephemerals.as_slice()),
         _ => None,
     });
@@ -389,32 +389,32 @@ fn an_ephemeral_that_is_not_committed_yet_goes_with_its_session_when_that_expire
 }
 
 #[test]
-fn a_session_outlives_a_lost_word_of_its_client() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn session_survives_a_lost_touch() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     for xid in 1..=5 {
-        assert_eq!(bench.ask(&client, xid, Request::Ping), Ok(Response::Empty));
+        assert_eq!(harness.call(&client, xid, Request::Ping), Ok(Response::Empty));
         for is_lost in [true, false, false] {
-            bench.at(2, |service, env| service.on_session_timeout(env));
+            harness.at(2, |service, env| service.on_session_timeout(env));
             if is_lost {
-                bench.under_way.clear();
+                harness.in_flight.clear();
             }
-            bench.settle();
-            bench.at(1, |service, env| service.on_session_timeout(env));
-            bench.settle();
+            harness.settle();
+            harness.at(1, |service, env| service.on_session_timeout(env));
+            harness.settle();
         }
     }
-    assert_eq!(bench.service(1).tree().sessions().len(), 1);
+    assert_eq!(harness.service(1).tree().sessions().len(), 1);
 }
 
 #[test]
-fn a_leader_ends_at_once_what_owns_an_ephemeral_and_has_no_session() {
+fn new_leader_deletes_ephemerals_without_a_session() {
     let mut builder = TreeBuilder::new(Zxid(5));
     let [known, unknown, later] = [1, 2, 3].map(|id| SessionId(0x0900_0000_0000_0000 + id));
     for (path, owner) in [
         ("/", SessionId::default()),
         ("/known", known),
-        ("/nobody", unknown),
+        ("/orphan", unknown),
         ("/later", later),
     ] {
         let mut node = Node::initial();
@@ -454,55 +454,56 @@ fn a_leader_ends_at_once_what_owns_an_ephemeral_and_has_no_session() {
         service.apply(&mut env, zxid, txn);
         zxid = Zxid(zxid.0 + 1);
     }
-    let left = ["/known", "/nobody", "/later"].map(|path| service.tree().contains(path));
+    let left = ["/known", "/orphan", "/later"].map(|path| service.tree().contains(path));
     assert_eq!(left, [true, false, true]);
 }
 
 #[test]
-fn who_greets_twice_is_sent_away() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    assert_eq!(bench.greet(1, 1, greeting()), client.id);
-    bench.settle();
-    assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-    assert_eq!(bench.service(1).connections().count(), 0);
+fn second_handshake_closes_the_connection() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    assert_eq!(harness.handshake(1, 1, connect_request()), client.id);
+    harness.settle();
+    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+    assert_eq!(harness.service(1).connections().count(), 0);
 }
 
 #[test]
-fn the_transactions_that_open_sessions_have_numbers_that_no_client_and_no_other_server_uses() {
-    const TICKETS: i32 = 1 << 22;
+fn handshake_cxids_are_unique_across_servers_and_clients() {
+    const CONNECT_CXIDS: i32 = 1 << 22;
     let mut numbers = std::collections::BTreeSet::new();
     let servers = [1, 2, 254, 255];
     for sid in servers {
         for (incarnation, before) in [
             (0, 0),
-            (0, TICKETS - 2),
-            (7, TICKETS - 2),
-            (u64::MAX, TICKETS - 2),
+            (0, CONNECT_CXIDS - 2),
+            (7, CONNECT_CXIDS - 2),
+            (u64::MAX, CONNECT_CXIDS - 2),
         ] {
-            let mut bench = Bench::new(2);
-            let (config, service) = bench.servers.get_mut(&2).unwrap();
+            let mut harness = Harness::new(2);
+            let (config, service) = harness.servers.get_mut(&2).unwrap();
             (config.sid, config.incarnation) = (ServerId(sid), incarnation);
-            // They go round and round, and one is in use.
-            service.tickets = before;
-            let place = (incarnation as i32 + 5) % TICKETS;
-            let in_use = i32::MIN + i32::from(sid) * TICKETS + place.rem_euclid(TICKETS);
-            service.openings.insert(in_use, Id::from(7));
+            // The counter wraps around, and one cxid is already in use.
+            service.handshakes = before;
+            let position = (incarnation as i32 + 5) % CONNECT_CXIDS;
+            let in_use =
+                i32::MIN + i32::from(sid) * CONNECT_CXIDS + position.rem_euclid(CONNECT_CXIDS);
+            service.pending_connects.insert(in_use, Id::from(7));
             let clients = 600;
             for client in 0..clients {
-                bench.greet(2, client, greeting());
+                harness.handshake(2, client, connect_request());
             }
-            let forwarded = bench
-                .under_way
+            let forwarded = harness
+                .in_flight
                 .iter()
                 .flat_map(|(.., message)| match message {
                     PeerMsg::Forward(forward) => &forward.writes[..],
                     other => panic!("{other:?}"),
                 });
             let of_server: std::collections::BTreeSet<i32> = forwarded.map(|w| w.cxid).collect();
-            assert_eq!(of_server.len(), clients, "two openings have one number");
+            assert_eq!(of_server.len(), clients, "two handshakes have the same cxid");
             assert!(!of_server.contains(&in_use));
-            let range = |number: &i32| (number - i32::MIN) / TICKETS;
+            let range = |number: &i32| (number - i32::MIN) / CONNECT_CXIDS;
             assert!(
                 of_server
                     .iter()
@@ -511,188 +512,188 @@ fn the_transactions_that_open_sessions_have_numbers_that_no_client_and_no_other_
             numbers.extend(of_server);
         }
     }
-    // Clients count from 1, and have a few negative numbers for what is no request of theirs.
+    // Clients count from 1, and use a few small negative xids for special messages.
     let (first, last) = (numbers.first().unwrap(), numbers.last().unwrap());
     assert!(*first > leader::NO_CXID && *last < -1000);
 }
 
 #[test]
-fn another_session_that_was_opened_before_a_restart_is_not_the_one_that_is_being_opened() {
-    let mut bench = Bench::new(2);
-    let earlier = bench.connect(2, 1);
-    let (config, service) = bench.servers.get_mut(&2).unwrap();
-    // By chance both lives count their openings from the same place.
+fn other_session_with_the_same_cxid_does_not_complete_a_handshake() {
+    let mut harness = Harness::new(2);
+    let earlier = harness.connect(2, 1);
+    let (config, service) = harness.servers.get_mut(&2).unwrap();
+    // Both incarnations happen to start their cxids at the same offset.
     config.incarnation += 1 << 22;
     *service = Service::new(tree_with_secret(), Zxid::ZERO);
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
-    let id = bench.greet(2, 2, greeting());
-    let (zxid, opening) = bench.log[0].clone();
-    bench.at(2, |service, env| service.apply(env, zxid, &opening));
-    assert_eq!(bench.hear(id), [], "its own transaction is still to come");
-    bench.settle();
+    let id = harness.handshake(2, 2, connect_request());
+    let (zxid, opening) = harness.log[0].clone();
+    harness.at(2, |service, env| service.apply(env, zxid, &opening));
+    assert_eq!(harness.receive(id), [], "the handshake's own transaction is not applied yet");
+    harness.settle();
     assert!(
-        matches!(&bench.hear(id)[..], [ClientOutput::Connected(response)]
+        matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
         if response.session != earlier.session)
     );
 }
 
 #[test]
-fn whatever_a_client_says_keeps_its_session() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn authentication_request_keeps_the_session_alive() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     for _ in 0..5 {
-        bench.session_ticks(3);
-        bench.prove(client.id, Vec::new(), Ok(Response::Empty));
+        harness.session_ticks(3);
+        harness.send_auth_result(client.id, Vec::new(), Ok(Response::Empty));
     }
-    assert_eq!(bench.hear(client.id).len(), 5);
+    assert_eq!(harness.receive(client.id).len(), 5);
 }
 
 #[test]
-fn a_forwarded_write_keeps_its_session_though_the_leader_hears_nothing_else_of_the_client() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn forwarded_write_keeps_the_session_alive_without_touches() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     for xid in 1..=5 {
         for _ in 0..3 {
-            bench.at(2, |service, env| service.on_session_timeout(env));
-            bench.under_way.clear();
-            bench.at(1, |service, env| service.on_session_timeout(env));
-            bench.settle();
+            harness.at(2, |service, env| service.on_session_timeout(env));
+            harness.in_flight.clear();
+            harness.at(1, |service, env| service.on_session_timeout(env));
+            harness.settle();
         }
-        let answer = bench.ask(
+        let response = harness.call(
             &client,
             xid,
             create("/n-", CreateMode::PersistentSequential),
         );
-        assert!(answer.is_ok());
+        assert!(response.is_ok());
     }
 }
 
 #[test]
-fn a_session_has_its_whole_timeout_from_the_answer_that_opens_it() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    let made = bench.ask(&client, 1, create("/e", CreateMode::Ephemeral));
+fn timeout_restarts_at_the_handshake_response() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    let made = harness.call(&client, 1, create("/e", CreateMode::Ephemeral));
     assert_eq!(made, path("/e"));
-    // The resumption takes as long as the leader has no quorum.
-    bench.commits = false;
-    let id = bench.greet(1, 2, client.resumption());
-    bench.session_ticks(4);
-    assert_eq!(bench.hear(id), []);
-    bench.commits = true;
-    bench.settle();
-    assert!(matches!(&bench.hear(id)[..], [ClientOutput::Connected(_)]));
-    bench.session_ticks(5);
-    assert!(bench.service(1).tree().contains("/e"));
-    bench.session_ticks(1);
-    assert!(!bench.service(1).tree().contains("/e"));
+    // The handshake cannot complete while the leader has no quorum.
+    harness.commits = false;
+    let id = harness.handshake(1, 2, client.resumption());
+    harness.session_ticks(4);
+    assert_eq!(harness.receive(id), []);
+    harness.commits = true;
+    harness.settle();
+    assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
+    harness.session_ticks(5);
+    assert!(harness.service(1).tree().contains("/e"));
+    harness.session_ticks(1);
+    assert!(!harness.service(1).tree().contains("/e"));
 }
 
 #[test]
-fn what_a_client_says_after_the_end_of_its_session_is_void() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.say(client.id, 1, Request::CloseSession);
-    bench.prove(client.id, Vec::new(), Err(ErrorCode::AuthFailed));
-    bench.settle();
+fn requests_after_close_session_are_ignored() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.send(client.id, 1, Request::CloseSession);
+    harness.send_auth_result(client.id, Vec::new(), Err(ErrorCode::AuthFailed));
+    harness.settle();
     let last = client.reply(1, 2, Ok(Response::Empty));
-    assert_eq!(bench.hear(client.id), [last, ClientOutput::Close]);
+    assert_eq!(harness.receive(client.id), [last, ClientOutput::Close]);
 }
 
 #[test]
-fn a_write_that_reaches_the_leader_after_the_end_of_its_session_was_proposed_has_no_effect() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    bench.session_ticks(2);
-    bench.commits = false;
-    bench.session_ticks(5);
-    let ended = bench.log.len();
+fn write_after_a_proposed_expiry_has_no_effect() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    harness.session_ticks(2);
+    harness.commits = false;
+    harness.session_ticks(5);
+    let ended = harness.log.len();
     assert!(matches!(
-        bench.log[ended - 1].1.body,
+        harness.log[ended - 1].1.body,
         TxnBody::CloseSession { .. }
     ));
-    bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-    bench.settle();
-    assert_eq!(bench.log.len(), ended);
-    bench.commits = true;
-    bench.settle();
-    let told = client.reply(1, ended as u32, Err(ErrorCode::SessionExpired));
-    assert_eq!(bench.hear(client.id), [told, ClientOutput::Close]);
+    harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+    harness.settle();
+    assert_eq!(harness.log.len(), ended);
+    harness.commits = true;
+    harness.settle();
+    let outputs = client.reply(1, ended as u32, Err(ErrorCode::SessionExpired));
+    assert_eq!(harness.receive(client.id), [outputs, ClientOutput::Close]);
 }
 
 #[test]
-fn a_tree_that_replaces_another_closes_the_connections() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
-    assert!(bench.ask(&client, 1, exists("/a", true)).is_err());
-    // Nobody can say here what happened in between, so no watch can be relied on.
-    let (tree, applied) = (bench.service(1).tree().clone(), Zxid::new(Epoch(1), 50));
-    bench.at(2, |service, env| service.restore(env, tree, applied));
-    assert_eq!(bench.hear(client.id), [ClientOutput::Close]);
-    assert_eq!(bench.service(2).applied(), applied);
-    assert_eq!(bench.service(2).leader(ServerId(2)), None);
+fn installing_a_snapshot_closes_the_connections() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
+    assert!(harness.call(&client, 1, exists("/a", true)).is_err());
+    // The skipped transactions are unknown, so their watch events cannot be sent.
+    let (tree, applied) = (harness.service(1).tree().clone(), Zxid::new(Epoch(1), 50));
+    harness.at(2, |service, env| service.restore(env, tree, applied));
+    assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
+    assert_eq!(harness.service(2).applied(), applied);
+    assert_eq!(harness.service(2).leader(ServerId(2)), None);
 }
 
 #[test]
-fn a_leader_begins_with_all_that_its_history_holds() {
-    let mut bench = Bench::new(1);
-    let client = bench.connect(1, 1);
-    bench.commits = false;
-    bench.say(client.id, 1, create("/a", CreateMode::Persistent));
-    bench.order();
-    let (zxid, txn) = bench.log.last().unwrap().clone();
-    // It is elected again before that is committed.
-    bench.at(1, |service, env| {
+fn new_leader_validates_against_its_uncommitted_history() {
+    let mut harness = Harness::new(1);
+    let client = harness.connect(1, 1);
+    harness.commits = false;
+    harness.send(client.id, 1, create("/a", CreateMode::Persistent));
+    harness.order();
+    let (zxid, txn) = harness.log.last().unwrap().clone();
+    // The server is re-elected before the write is committed.
+    harness.at(1, |service, env| {
         service.begin_leading(env, Epoch(1), [(zxid, &txn)].into_iter());
     });
-    assert_eq!(bench.service(1).proposed(), Some(zxid));
-    bench.hear(client.id);
-    let id = bench.greet(1, 2, client.resumption());
-    bench.say(id, 2, create("/a", CreateMode::Persistent));
-    bench.commits = true;
-    bench.settle();
-    let told = client.reply(2, bench.log.len() as u32, Err(ErrorCode::NodeExists));
-    assert_eq!(bench.hear(id).last(), Some(&told));
+    assert_eq!(harness.service(1).proposed(), Some(zxid));
+    harness.receive(client.id);
+    let id = harness.handshake(1, 2, client.resumption());
+    harness.send(id, 2, create("/a", CreateMode::Persistent));
+    harness.commits = true;
+    harness.settle();
+    let outputs = client.reply(2, harness.log.len() as u32, Err(ErrorCode::NodeExists));
+    assert_eq!(harness.receive(id).last(), Some(&outputs));
 }
 
-/// ZooKeeper takes such a write, so a client that has read once more may see it appear.
+/// ZooKeeper accepts such a write, so it can appear after the client has read that it is absent.
 #[test]
-fn a_write_that_was_under_way_has_no_effect_after_the_first_read_of_the_resumed_session() {
-    // Whether or not the resumption changes its timeout.
+fn in_flight_write_has_no_effect_after_the_session_resumes() {
+    // Test a resumption that keeps the timeout and one that changes it.
     for timeout_ms in [4000, 5000] {
-        let mut bench = Bench::new(3);
-        let client = bench.connect(2, 1);
-        bench.say(client.id, 1, create("/late", CreateMode::Persistent));
-        let late = std::mem::take(&mut bench.under_way);
+        let mut harness = Harness::new(3);
+        let client = harness.connect(2, 1);
+        harness.send(client.id, 1, create("/late", CreateMode::Persistent));
+        let late = std::mem::take(&mut harness.in_flight);
         assert!(!late.is_empty());
         let request = ConnectRequest {
             timeout_ms,
             ..client.resumption()
         };
-        let id = bench.greet(3, 2, request);
-        bench.settle();
-        assert!(matches!(&bench.hear(id)[..], [ClientOutput::Connected(_)]));
+        let id = harness.handshake(3, 2, request);
+        harness.settle();
+        assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
         let resumed = Client { id, ..client };
-        let first = bench.ask(&resumed, 1, exists("/late", false));
+        let first = harness.call(&resumed, 1, exists("/late", false));
         assert_eq!(first, Err(ErrorCode::NoNode));
-        bench.under_way = late;
-        bench.settle();
-        assert!(!bench.service(1).tree().contains("/late"));
+        harness.in_flight = late;
+        harness.settle();
+        assert!(!harness.service(1).tree().contains("/late"));
     }
 }
 
-/// ZooKeeper closes it.
+/// ZooKeeper closes the existing connection in this case.
 #[test]
-fn a_refused_resumption_leaves_the_connection_of_the_session_alone() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn rejected_resumption_keeps_the_existing_connection() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     let wrong = ConnectRequest {
         password: Bytes::from_static(b"wrong"),
         ..client.resumption()
     };
     for (number, sid) in [(2, 1), (3, 2)] {
-        let id = bench.greet(sid, number, wrong.clone());
-        bench.settle();
-        assert_eq!(bench.hear(id), refusal());
+        let id = harness.handshake(sid, number, wrong.clone());
+        harness.settle();
+        assert_eq!(harness.receive(id), rejection());
     }
-    assert_eq!(bench.ask(&client, 1, Request::Ping), Ok(Response::Empty));
+    assert_eq!(harness.call(&client, 1, Request::Ping), Ok(Response::Empty));
 }

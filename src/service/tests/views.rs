@@ -1,20 +1,21 @@
-//! Views: what they answer makes no difference to the service.
+//! Tests that serving a read from a view is equivalent to serving it from the service.
 
 use super::*;
 use crate::requests::view::MAX_RESPONSE_BYTES;
 use proptest::prelude::*;
 
-impl Bench {
-    /// Says a request, and whether a view has answered it: then as the service does, which stays as it is.
-    fn say_beside_view(&mut self, id: Id, xid: i32, request: Request) -> bool {
-        self.look();
-        self.hear(id);
+impl Harness {
+    /// Sends a request and returns whether a view could serve it. If so, asserts that the service
+    /// gives the same response and does not change.
+    fn send_and_compare_view(&mut self, id: Id, xid: i32, request: Request) -> bool {
+        self.read_clocks();
+        self.receive(id);
         let (config, before) = self.servers[&self.at[&id]].clone();
         let view = before.view(&config);
-        let viewed = view.and_then(|view| view.session_view(id)?.answer(xid, &request));
-        self.say(id, xid, request);
-        let Some(answer) = viewed else { return false };
-        assert_eq!(self.hear(id), [answer]);
+        let viewed = view.and_then(|view| view.session_view(id)?.respond(xid, &request));
+        self.send(id, xid, request);
+        let Some(response) = viewed else { return false };
+        assert_eq!(self.receive(id), [response]);
         assert!(*self.service(self.at[&id]) == before);
         true
     }
@@ -34,30 +35,30 @@ fn children(path: &str, watch: bool) -> Request {
 }
 
 #[test]
-fn the_first_read_after_a_session_tick_is_for_the_service_which_prolongs_the_session() {
+fn first_read_after_a_session_tick_goes_to_the_service() {
     for (sid, is_local) in [(LEADER, false), (2, false), (2, true)] {
-        let mut bench = Bench::new(2);
-        bench.configure(|config| config.local_sessions = is_local);
-        let id = bench.connect(sid, 1).id;
-        bench.session_ticks(1);
+        let mut harness = Harness::new(2);
+        harness.configure(|config| config.local_sessions = is_local);
+        let id = harness.connect(sid, 1).id;
+        harness.session_ticks(1);
         for _ in 0..10 {
-            bench.session_ticks(1);
-            let viewed = [1, 2, 3].map(|xid| bench.say_beside_view(id, xid, get("/", false)));
+            harness.session_ticks(1);
+            let viewed = [1, 2, 3].map(|xid| harness.send_and_compare_view(id, xid, get("/", false)));
             assert_eq!(viewed, [false, true, true], "{sid} {is_local}");
         }
     }
 }
 
 #[test]
-fn what_waits_or_watches_or_is_large_is_for_the_service() {
-    let mut bench = Bench::new(2);
-    let client = bench.connect(2, 1);
+fn view_does_not_serve_queued_watching_or_large_reads() {
+    let mut harness = Harness::new(2);
+    let client = harness.connect(2, 1);
     for (path, size) in [
         ("/small", MAX_RESPONSE_BYTES),
         ("/large", MAX_RESPONSE_BYTES + 1),
     ] {
         let request = with_data(create(path, CreateMode::Persistent), vec![0; size].into());
-        bench.ask(&client, 1, request).unwrap();
+        harness.call(&client, 1, request).unwrap();
     }
     let many = |count| Request::MultiRead(vec![get("/", false); count]);
     for (request, is_viewed) in [
@@ -73,13 +74,13 @@ fn what_waits_or_watches_or_is_large_is_for_the_service() {
         (set("/small", "", -1), false),
         (get("/small", false), false),
     ] {
-        let viewed = bench.say_beside_view(client.id, 2, request.clone());
+        let viewed = harness.send_and_compare_view(client.id, 2, request.clone());
         assert_eq!(viewed, is_viewed, "{request:?}");
     }
-    bench.settle();
-    assert!(bench.say_beside_view(client.id, 3, get("/small", false)));
-    bench.configure(|config| config.reads_through_quorum = true);
-    assert!(!bench.say_beside_view(client.id, 4, get("/small", false)));
+    harness.settle();
+    assert!(harness.send_and_compare_view(client.id, 3, get("/small", false)));
+    harness.configure(|config| config.reads_through_quorum = true);
+    assert!(!harness.send_and_compare_view(client.id, 4, get("/small", false)));
 }
 
 fn request() -> impl Strategy<Value = Request> {
@@ -105,22 +106,22 @@ fn request() -> impl Strategy<Value = Request> {
 
 proptest! {
     #[test]
-    fn a_view_answers_as_the_service_does(
+    fn view_responds_like_the_service(
         (keeper, local) in any::<(bool, bool)>(),
         steps in prop::collection::vec((0..2_usize, request(), 0..10), 0..60),
     ) {
-        let mut bench = Bench::new(2);
-        bench.configure(|config| {
+        let mut harness = Harness::new(2);
+        harness.configure(|config| {
             config.keeper_operations = keeper;
             (config.local_sessions, config.local_sessions_upgrading) = (local, local);
         });
-        let ids = [LEADER, 2].map(|sid| bench.connect(sid, sid.into()).id);
+        let ids = [LEADER, 2].map(|sid| harness.connect(sid, sid.into()).id);
         for (xid, (client, request, then)) in (1..).zip(steps) {
-            bench.say_beside_view(ids[client], xid, request);
+            harness.send_and_compare_view(ids[client], xid, request);
             match then {
-                0 => bench.session_ticks(1),
-                1 => bench.prove(ids[client], vec![AuthId::digest(b"ann:secret")], Ok(Response::Empty)),
-                2..6 => bench.settle(),
+                0 => harness.session_ticks(1),
+                1 => harness.send_auth_result(ids[client], vec![AuthId::digest(b"ann:secret")], Ok(Response::Empty)),
+                2..6 => harness.settle(),
                 _ => {}
             }
         }

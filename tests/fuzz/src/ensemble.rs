@@ -112,7 +112,7 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
         let connect = ClientInput::Connect {
             request: connect,
             from: Ipv4Addr::LOCALHOST.into(),
-            proved: Vec::new(),
+            auth_ids: Vec::new(),
         };
         let create = Request::Create {
             path: format!("/{sid}"),

@@ -1,4 +1,5 @@
-//! What the committed transactions have made, step by step: what reads and watch events are held against.
+//! The tree and the events after each committed transaction. Reads and watch events are checked
+//! against them.
 
 use super::oracle::{Log, Transaction};
 use super::state::{Watch, WatchKind};
@@ -12,27 +13,27 @@ use znode::{
 
 use super::script::Op;
 
-/// One committed transaction, and what it made.
-pub struct Moment {
+/// One committed transaction, with its events and the resulting tree.
+pub struct CommittedTxn {
     pub zxid: Zxid,
     pub session: SessionId,
     pub cxid: i32,
     pub closes: bool,
-    /// Whether it is the resumption of a session that the leader does not know.
-    pub refuses: bool,
+    /// Whether the leader rejected the resumption of an unknown session.
+    pub rejects: bool,
     pub events: Vec<TreeEvent>,
     pub tree: Tree,
-    /// Whether the leader has deleted a znode because nobody used it; and if somebody did, how.
+    /// `Some` if the leader deleted a znode as unused. An error explains why the znode was in use.
     pub deletion: Option<Result<(), String>>,
 }
 
-/// All of them, in order.
-pub struct Past(Vec<Moment>);
+/// All committed transactions, in order.
+pub struct CommittedHistory(Vec<CommittedTxn>);
 
-impl Past {
+impl CommittedHistory {
     pub fn of(log: &Log) -> Self {
         let mut tree = Tree::default();
-        let moments = log.committed.iter().map(|entry| {
+        let txns = log.committed.iter().map(|entry| {
             let deleted = deletes_unused(entry);
             let deletion = deleted.map(|path| {
                 let unused = was_unused(&tree, path, entry.txn.time);
@@ -44,77 +45,77 @@ impl Past {
             let before = tree.clone();
             let mut events = tree.apply(entry.zxid, &entry.txn).events;
             for event in &mut events {
-                // Who may know of a change the service learns from the event; here it is looked up.
+                // The service takes the ACL from the event. The check looks it up independently.
                 let node = tree.node(&event.path).or(before.node(&event.path));
                 if let Some(node) = node {
                     event.acl = node.acl.clone();
                 }
             }
-            Moment {
+            CommittedTxn {
                 deletion,
                 zxid: entry.zxid,
                 session: entry.txn.session,
                 cxid: entry.txn.cxid,
                 closes: matches!(entry.txn.body, TxnBody::CloseSession { .. }),
-                refuses: entry.txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
+                rejects: entry.txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
                 events: events.into_vec(),
                 tree: tree.clone(),
             }
         });
-        Self(moments.collect())
+        Self(txns.collect())
     }
 
-    /// The tree at a zxid; `None` if nothing that is committed has it.
+    /// Returns the tree at `zxid`, or `None` if that zxid is not committed.
     pub fn tree(&self, zxid: Zxid) -> Option<&Tree> {
-        let moment = self.0.iter().find(|moment| moment.zxid == zxid);
-        moment.map(|moment| &moment.tree)
+        let txn = self.0.iter().find(|txn| txn.zxid == zxid);
+        txn.map(|txn| &txn.tree)
     }
 
-    /// The zxid of a client's request, if it is committed.
+    /// Returns the zxid of a client's request, if it is committed.
     pub fn zxid_of(&self, session: SessionId, cxid: i32) -> Option<Zxid> {
-        let own = |moment: &&Moment| moment.session == session && moment.cxid == cxid;
-        self.0.iter().find(own).map(|moment| moment.zxid)
+        let own = |txn: &&CommittedTxn| txn.session == session && txn.cxid == cxid;
+        self.0.iter().find(own).map(|txn| txn.zxid)
     }
 
-    /// Whether a client may be told that a session is over: it is closed, or was refused before it was opened, or is
-    /// not one of the ensemble.
+    /// Returns whether the service may report a session as ended: it was closed, was rejected while
+    /// it did not exist, or was never a global session.
     pub fn is_over(&self, session: SessionId) -> bool {
-        let has = |moment: &&Moment| moment.tree.sessions().contains_key(&session);
-        let ends = |moment: &Moment| moment.closes || moment.refuses && !has(&moment);
-        let mut own = self.0.iter().filter(|moment| moment.session == session);
-        own.any(ends) || !self.0.iter().any(|moment| has(&moment))
+        let has = |txn: &&CommittedTxn| txn.tree.sessions().contains_key(&session);
+        let ends = |txn: &CommittedTxn| txn.closes || txn.rejects && !has(&txn);
+        let mut own = self.0.iter().filter(|txn| txn.session == session);
+        own.any(ends) || !self.0.iter().any(|txn| has(&txn))
     }
 
-    /// What has happened after `watch.since` and up to `until` that a watch waits for.
+    /// Returns the changes after `watch.since`, up to `until`, that match the watch.
     fn changes<'a>(&'a self, watch: &'a Watch, until: Zxid) -> impl Iterator<Item = &'a TreeEvent> {
         let since = watch.since;
-        let later = move |moment: &&Moment| moment.zxid > since && moment.zxid <= until;
+        let later = move |txn: &&CommittedTxn| txn.zxid > since && txn.zxid <= until;
         let events = self.0.iter().filter(later).flat_map(|m| &m.events);
         events.filter(|event| covers(watch, &event.path) && concerns(event.kind, watch.kind))
     }
 
-    /// Whether something has happened after `watch.since` and up to `until` that a watch waits for, and that
-    /// its client may know of.
+    /// Returns whether a change up to `until` matches the watch and is visible to the client.
     pub fn fires(&self, watch: &Watch, until: Zxid, client: &Identities) -> bool {
         let mut changes = self.changes(watch, until);
         changes.any(|event| acl::permits(&event.acl, Perms::READ, client))
     }
 
-    /// The same of something that its client may not know of.
+    /// Returns whether a change up to `until` matches the watch but is hidden from the client by an
+    /// ACL.
     pub fn hides(&self, watch: &Watch, until: Zxid, client: &Identities) -> bool {
         let mut changes = self.changes(watch, until);
         changes.any(|event| !acl::permits(&event.acl, Perms::READ, client))
     }
 
-    /// What setWatches must find for a watch in the tree at a zxid.
+    /// Returns the event that setWatches must generate for a watch at the zxid `at`.
     pub fn found(&self, watch: &Watch, at: Zxid, client: &Identities) -> Option<EventType> {
         let node = self.tree(at)?.node(watch.path);
         let has_changed = || self.changes(watch, at).next().is_some();
         match (watch.kind, node) {
-            // What happens while its client is away a watch that stays does not tell.
+            // A persistent watch does not report changes made while its client was disconnected.
             (WatchKind::Persistent | WatchKind::Recursive, _) => None,
-            // A znode that has come and gone while its client was away leaves no trace, as in
-            // ZooKeeper: an exists watch is set again as if nothing had happened.
+            // As in ZooKeeper, an exists watch misses a znode that was created and deleted while
+            // its client was disconnected.
             (WatchKind::Exist, None) => None,
             (WatchKind::Data | WatchKind::Child, None) => Some(EventType::Deleted),
             (_, Some(node)) if !may_read(&node, client) => None,
@@ -124,34 +125,36 @@ impl Past {
         }
     }
 
-    /// The events of this kind, path and zxid.
+    /// Returns the committed changes with the same kind, path and zxid as `event`.
     fn same<'a>(&'a self, event: &'a WatchEvent) -> impl Iterator<Item = &'a TreeEvent> {
-        let at = |moment: &&Moment| moment.zxid == event.zxid;
+        let at = |txn: &&CommittedTxn| txn.zxid == event.zxid;
         let events = self.0.iter().filter(at).flat_map(|m| &m.events);
         events.filter(|other| other.path == event.path && type_of(other.kind) == event.kind)
     }
 
-    /// Whether this has happened.
+    /// Returns whether `event` reports a committed change.
     pub fn has_happened(&self, event: &WatchEvent) -> bool {
         self.same(event).next().is_some()
     }
 
-    /// Whether an event tells a client what it may not know: of a znode that it may not read. `at` is the state that
-    /// setWatches has found it in, if it has.
-    pub fn is_secret(&self, event: &WatchEvent, at: Option<Zxid>, client: &Identities) -> bool {
+    /// Returns whether `event` is about a znode that the client may not read. For an event from
+    /// setWatches, `at` is the zxid at which it was generated.
+    pub fn is_forbidden(&self, event: &WatchEvent, at: Option<Zxid>, client: &Identities) -> bool {
         let found = at.and_then(|at| self.tree(at)?.node(&event.path));
         let mut same = self.same(event);
         found.is_some_and(|node| !may_read(&node, client))
             || same.any(|event| !acl::permits(&event.acl, Perms::READ, client))
     }
 
-    /// Whether the leader has deleted a znode because nobody used it; and each time, how somebody did.
+    /// Returns one result for each znode that the leader deleted as unused. An error explains why
+    /// the znode was in use.
     pub fn deletions(&self) -> impl Iterator<Item = &Result<(), String>> {
-        self.0.iter().filter_map(|moment| moment.deletion.as_ref())
+        self.0.iter().filter_map(|txn| txn.deletion.as_ref())
     }
 
-    /// What a client's read is answered by a tree.
-    pub fn answer(
+    /// Returns the correct result of a read at `zxid`. Returns `None` if the zxid is not committed
+    /// or the tree does not determine the result.
+    pub fn expected_result(
         &self,
         op: Op,
         zxid: Zxid,
@@ -174,7 +177,7 @@ impl Past {
                 .map(Response::Children)
                 .ok_or(ErrorCode::NoNode),
             Op::Watch(..) => Ok(Response::WatchAdded),
-            // That a watch is there is not a matter of the tree.
+            // The result depends on the connection's watches, not on the tree.
             Op::Unwatch(..) => return None,
             Op::Create(..)
             | Op::Set(..)
@@ -195,7 +198,7 @@ fn may_read(node: &Node<'_>, client: &Identities) -> bool {
     acl::permits(node.acl, Perms::READ, client)
 }
 
-/// The path of the znode that a transaction deletes because nobody uses it.
+/// Returns the path that a transaction deletes, if it is the leader's deletion of an unused znode.
 pub fn deletes_unused(entry: &Transaction) -> Option<&str> {
     let by_leader = entry.txn.session == SessionId::default() && entry.txn.cxid == NO_CXID;
     match &entry.txn.body {
@@ -204,10 +207,10 @@ pub fn deletes_unused(entry: &Transaction) -> Option<&str> {
     }
 }
 
-/// Whether nobody uses a znode at a time: a container that had a child and has none, or a znode that was not set
-/// for its TTL and has no child. If not, why.
+/// Checks that a znode is unused at `time`. It must have no children, and be a container that once
+/// had a child or a TTL znode that has expired. An error gives the reason why it is in use.
 fn was_unused(tree: &Tree, path: &str, time: i64) -> Result<(), String> {
-    let node = tree.node(path).ok_or("it was not there")?;
+    let node = tree.node(path).ok_or("it did not exist")?;
     match node.lifetime() {
         _ if node.num_children > 0 => Err("it had a child".to_owned()),
         Lifetime::Container if node.cversion == 0 => Err("it never had a child".to_owned()),
@@ -215,11 +218,13 @@ fn was_unused(tree: &Tree, path: &str, time: i64) -> Result<(), String> {
             Err(format!("it was set {} ms before", time - node.mtime))
         }
         Lifetime::Container | Lifetime::Ttl(_) => Ok(()),
-        Lifetime::Persistent | Lifetime::Ephemeral => Err("it was not mortal".to_owned()),
+        Lifetime::Persistent | Lifetime::Ephemeral => {
+            Err("it was not a container or TTL znode".to_owned())
+        }
     }
 }
 
-/// Whether a watch looks at a path.
+/// Returns whether a watch covers `path`.
 pub fn covers(watch: &Watch, path: &str) -> bool {
     let below = path.strip_prefix(watch.path);
     path == watch.path
@@ -235,10 +240,11 @@ fn type_of(change: TreeEventKind) -> EventType {
     }
 }
 
-/// Whether a watch waits for such a change.
+/// Returns whether this kind of change fires this kind of watch.
 fn concerns(change: TreeEventKind, watch: WatchKind) -> bool {
     match watch {
-        // The first change that a watch for a znode waits for is its creation. If that is hidden from its client, another one is.
+        // An exists watch normally fires on creation. If an ACL hides the creation, a later change
+        // fires it.
         WatchKind::Data | WatchKind::Exist => matches!(
             change,
             TreeEventKind::DataChanged | TreeEventKind::Deleted | TreeEventKind::Created

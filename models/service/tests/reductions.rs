@@ -1,27 +1,29 @@
-//! What the model of the service leaves out loses nothing: reduced and full exploration come to the same verdicts, and
-//! clients observe the same.
+//! Tests that the reductions of the service model change neither verdicts nor client observations.
 //!
-//! Spec: `spec/5-service.md`, "What is checked of it". What it must never do: call a reduction
-//! harmless where it was not compared; what is too large to be explored in full is counted.
+//! Configurations that are too large to explore without reductions are counted, not skipped
+//! silently.
+//!
+//! Spec: `spec/5-service.md`.
 
-use super::bounds::Bounds;
-use super::record::SLOTS;
-use super::state::World;
-use super::successors::has_mail;
-use super::{Action, Model, faithful, mutants, script};
+use crate::service::bounds::Bounds;
+use crate::service::record::SLOTS;
+use crate::service::state::World;
+use crate::service::successors::has_unread;
+use crate::service::{Action, Model, mutants, script, unmodified};
 use console::outln;
 use search::engine::{self, End, Limits, Outcome, Progress};
 use search::intern::fingerprint;
 use stateright::Model as _;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// More states than this are not explored here.
-const MANY: usize = 100_000;
+/// The maximum number of states in one exploration.
+const MAX_STATES: usize = 100_000;
 
-/// The witness that is a state between two messages which a client that will not come back reads at once.
+/// A witness that exists only between two messages to a client. With reductions, a client that
+/// cannot reconnect receives both in one step.
 const BETWEEN_MESSAGES: &str = "write_completed_before_another";
 
-/// Small bounds with each kind of event.
+/// Returns small bounds that together include each kind of event.
 fn small() -> [Bounds; 9] {
     let of = |name| Bounds::new(script::find(name).expect("it is there"));
     [
@@ -40,17 +42,18 @@ fn small() -> [Bounds; 9] {
     ]
 }
 
-/// `None` if there are too many states.
+/// Explores a model. Returns `None` if it has too many states.
 fn explore(model: &Model) -> Option<Outcome> {
     let limits = Limits {
-        max_states: Some(MANY),
+        max_states: Some(MAX_STATES),
         ..Limits::none_in_tests(2)
     };
     let outcome = engine::search(model, limits, &Progress::default());
     (outcome.end != End::Stopped).then_some(outcome)
 }
 
-/// The invariants that fell and the witnesses that were found. (Not their depth: to read a message is a step.)
+/// Returns the violated invariants and the witnesses found. Depths are not compared, because the
+/// reductions merge steps.
 fn found(outcome: &Outcome) -> BTreeSet<&'static str> {
     let all = outcome.discoveries.iter().map(|d| d.property);
     all.filter(|id| *id != BETWEEN_MESSAGES).collect()
@@ -59,9 +62,9 @@ fn found(outcome: &Outcome) -> BTreeSet<&'static str> {
 #[test]
 fn no_reduction_changes_a_verdict_of_the_service() {
     for bounds in small() {
-        let full = explore(&faithful(bounds.without_reductions()));
+        let full = explore(&unmodified(bounds.without_reductions()));
         let full = full.unwrap_or_else(|| panic!("{bounds} is too large"));
-        let reduced = explore(&faithful(bounds)).expect("there are fewer states");
+        let reduced = explore(&unmodified(bounds)).expect("there are fewer states");
         outln!("{bounds}: {} of {}", reduced.distinct, full.distinct);
         assert_eq!(full.end, End::Complete, "{bounds}: {:?}", found(&full));
         assert_eq!(found(&reduced), found(&full), "{bounds}");
@@ -83,8 +86,9 @@ fn every_mutant_of_the_service_is_caught_without_reductions_too() {
     assert!(too_large.len() <= 4, "{too_large:?}");
 }
 
-/// What clients can tell of a state in which they have read everything: what is committed, which answers they have had,
-/// and what they still wait for. In words, so that a difference can be read.
+/// Describes what clients can observe once they have received all messages: the committed
+/// transactions, their results and their watches. The result is text, so that a difference is
+/// readable.
 fn observed(world: &World) -> String {
     let scripted = world
         .log
@@ -95,7 +99,7 @@ fn observed(world: &World) -> String {
         .map(|entry| (entry.zxid, entry.txn.to_owned()))
         .collect();
     let slots = 0..world.clients.len() * usize::from(SLOTS);
-    let answers: BTreeMap<_, _> = slots
+    let results: BTreeMap<_, _> = slots
         .filter_map(|slot| Some((slot, world.record.get().ret(slot)?)))
         .collect();
     let clients = world.clients.iter().map(|client| {
@@ -103,47 +107,47 @@ fn observed(world: &World) -> String {
         let kinds = client.watches.iter().map(|watch| (watch.kind, watch.path));
         let watches: Vec<_> = kinds.collect();
         let ghost = &client.ghost;
-        let heard = (ghost.event, ghost.event_caught_up, ghost.read);
+        let received = (ghost.event, ghost.event_caught_up, ghost.read);
         let connected = client.connection.is_some();
         (
-            client.answered,
+            client.completed,
             client.ended,
             client.seen,
             watches,
-            heard,
+            received,
             connected,
         )
     });
     let clients: Vec<_> = clients.collect();
-    format!("{committed:?} {answers:?} {clients:?}")
+    format!("{committed:?} {results:?} {clients:?}")
 }
 
-/// All that clients can observe within the bounds.
+/// Returns every observation that is possible within the bounds.
 fn observable(bounds: Bounds) -> BTreeSet<String> {
-    let model = faithful(bounds);
+    let model = unmodified(bounds);
     let mut ahead = model.init_states();
     let (mut known, mut all) = (HashSet::new(), BTreeSet::new());
     while let Some(world) = ahead.pop() {
         if !known.insert(fingerprint(&world)) {
             continue;
         }
-        assert!(known.len() < MANY, "{bounds} is too large");
-        if !world.clients.iter().any(|client| has_mail(client.get())) {
+        assert!(known.len() < MAX_STATES, "{bounds} is too large");
+        if !world.clients.iter().any(|client| has_unread(client.get())) {
             all.insert(observed(&world));
         }
         let steps = model.next_steps(&world).into_iter();
-        let steps = steps.filter(|(action, _)| !loses_mail(&model, &world, action));
+        let steps = steps.filter(|(action, _)| !loses_unread(&model, &world, action));
         ahead.extend(steps.map(|(_, next)| next));
     }
     all
 }
 
-/// Whether a client that will not come back loses what a server that has crashed had sent to it. It knows less than if it had
-/// read that, and nothing follows: so every promise that holds for who has read it holds for this one.
-fn loses_mail(model: &Model, world: &World, action: &Action) -> bool {
+/// Returns whether a client that cannot reconnect loses messages from a crashed server. It then
+/// observes less than if it had received them, so the guarantees for that case cover this one.
+fn loses_unread(model: &Model, world: &World, action: &Action) -> bool {
     match action {
-        Action::Break(client) => {
-            has_mail(world.clients[*client].get()) && !model.may_return(world, *client)
+        Action::DetectCrash(client) => {
+            has_unread(world.clients[*client].get()) && !model.may_return(world, *client)
         }
         _ => false,
     }

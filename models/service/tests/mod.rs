@@ -1,11 +1,14 @@
-//! The model of the service, checked against itself and its mutants.
+//! Tests of the service model: its mutants, its state counts and its reductions.
 
-use super::bounds::Bounds;
-use super::{BOUNDS, Model, NAME, faithful, invariants, mutants, script};
+mod pairs;
+mod reductions;
+
+use crate::service::bounds::Bounds;
+use crate::service::{BOUNDS, Model, NAME, invariants, mutants, script, unmodified};
 use search::engine::{self, End, Limits, Outcome, Progress};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Whether a view has answered a request, and was compared with the service.
+/// Set once a read view has served a request and was compared with the service.
 pub(super) static VIEWED: AtomicBool = AtomicBool::new(false);
 
 fn explore(model: &Model, threads: usize) -> Outcome {
@@ -21,14 +24,14 @@ fn of(scenario: &str) -> Bounds {
 }
 
 #[test]
-fn every_mutant_of_the_service_is_caught_by_its_invariant_and_the_service_is_not() {
+fn every_service_mutant_is_caught_and_the_unmodified_service_passes() {
     for mutant in mutants::ALL {
         let case = mutant.case();
         let caught = explore(&case.model(), 2);
         let (name, bounds) = (mutant.name, case.bounds);
         assert_eq!(caught.end, End::Violation, "{name} survives {bounds}");
-        let outcome = explore(&faithful(bounds), 2);
-        assert_eq!(outcome.end, End::Complete, "faithful in {bounds}");
+        let outcome = explore(&unmodified(bounds), 2);
+        assert_eq!(outcome.end, End::Complete, "unmodified service in {bounds}");
     }
     assert!(VIEWED.load(Relaxed));
 }
@@ -43,7 +46,7 @@ fn every_invariant_of_the_service_has_a_mutant() {
 }
 
 #[test]
-fn the_default_bounds_would_have_caught_every_mutant_of_the_service() {
+fn default_bounds_cover_every_service_mutant() {
     for mutant in mutants::ALL {
         let bounds = mutant.case().bounds;
         let covered = BOUNDS.iter().any(|default| default.covers(&bounds));
@@ -52,18 +55,22 @@ fn the_default_bounds_would_have_caught_every_mutant_of_the_service() {
 }
 
 #[test]
-fn the_counts_of_the_service_do_not_depend_on_the_number_of_threads() {
+fn service_state_counts_do_not_depend_on_the_number_of_threads() {
     let bounds = of("watches").with(1, 0, 0, 0);
-    let (one, four) = (explore(&faithful(bounds), 1), explore(&faithful(bounds), 4));
+    let (one, four) = (
+        explore(&unmodified(bounds), 1),
+        explore(&unmodified(bounds), 4),
+    );
     assert_eq!(
         (one.distinct, one.generated, one.depth),
         (four.distinct, four.generated, four.depth)
     );
 }
 
-/// If one of these changes, the service or its environment has: say why in the commit.
+/// A change in these counts means that the service or its model has changed. Explain why in the
+/// commit message.
 #[test]
-fn the_numbers_of_states_of_the_service_are_as_recorded() {
+fn service_state_counts_are_as_recorded() {
     let recorded = [
         (of("moves"), 13, 10),
         (of("streams"), 204, 12),
@@ -71,7 +78,7 @@ fn the_numbers_of_states_of_the_service_are_as_recorded() {
         (of("ephemerals").with(0, 0, 0, 1), 2_463, 17),
     ];
     for (bounds, distinct, depth) in recorded {
-        let outcome = explore(&faithful(bounds), 2);
+        let outcome = explore(&unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{bounds}");
         let found = (outcome.distinct, outcome.depth);
         assert_eq!(found, (distinct, depth), "service {bounds}");
@@ -79,17 +86,17 @@ fn the_numbers_of_states_of_the_service_are_as_recorded() {
 }
 
 #[test]
-fn the_record_of_the_service_is_of_its_default_bounds_and_its_small_counts_are_right() {
-    let record = include_str!("../../spec/checked.txt");
+fn recorded_service_rows_match_the_default_bounds_and_small_counts() {
+    let record = include_str!("../../../spec/checked.txt");
     let mut rows = record.lines().filter(|line| line.starts_with(NAME));
     for bounds in BOUNDS {
         let row = rows.next().expect("a row for each of the default bounds");
         let start = format!("{NAME} | {bounds} | ");
         let counts = row.strip_prefix(&start);
-        let counts = counts.unwrap_or_else(|| panic!("{row} is not of {start}"));
+        let counts = counts.unwrap_or_else(|| panic!("{row} does not start with {start}"));
         let distinct = counts.split(' ').next().and_then(|word| word.parse().ok());
         if distinct.is_none_or(|distinct: usize| distinct < 50_000) {
-            let outcome = explore(&faithful(*bounds), 2);
+            let outcome = explore(&unmodified(*bounds), 2);
             let found = format!("{} | {}", outcome.distinct, outcome.depth);
             assert_eq!(found, counts, "{start}");
         }

@@ -1,0 +1,310 @@
+//! The deliberate bugs that the checker injects into the service.
+//!
+//! Each mutant changes one decision, through the hooks that the service declares.
+//!
+//! Spec: `spec/invariants.toml`.
+
+use jute::Response;
+use service::hooks::{Condition, Hooks, watches_mut};
+use service::leader::{LeaderState, Receipt};
+use service::requests::classify::{Disposition, Read, ResponseKind, Write};
+use service::requests::forward::Forward;
+use service::watches::{WatchKind, Watches};
+use service::{Env, Service};
+use stateright::actor::Id;
+use types::persistent::OrdMap;
+use types::{ServerId, Zxid};
+use znode::{ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
+
+/// A deliberate bug in the service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Mutant {
+    /// The production code, without any change.
+    #[default]
+    Unmodified,
+    /// The origin responds to a write when it forwards it, before it is committed.
+    ReplyWhenForwarded,
+    /// A read is served immediately, ahead of the connection's pending writes.
+    ReadOvertakesWrite,
+    /// The leader accepts forwarded writes in arrival order and ignores their sequence numbers.
+    ForwardsUnnumbered,
+    /// The leader accepts streams that began before its leadership.
+    StaleStreamAccepted,
+    /// The leader accepts writes from a connection whose session has moved to another one.
+    StaleConnectionAccepted,
+    /// The leader accepts writes from a closed session.
+    EndedSessionWrites,
+    /// A session is resumed immediately, even if the client has seen a later zxid.
+    ResumeWithoutSync,
+    /// Handshake cxids repeat after a restart, so an old transaction can complete a new handshake.
+    ConnectCxidReused,
+    /// A restarted server reuses its previous incarnation id.
+    IncarnationRepeats,
+    /// A completed handshake leaves the session without a connection.
+    ResumeUnbindsSession,
+    /// Forwarded writes are never retransmitted.
+    NoForwardRetransmit,
+    /// The watches of a closed connection are not removed.
+    WatchesLeaked,
+    /// A new leader does not track the timeouts of existing sessions.
+    OldSessionsUntracked,
+    /// The response to a write is sent before its watch events.
+    ReplyBeforeEvents,
+    /// A one-time watch stays after it fires.
+    WatchKept,
+    /// A persistent watch is removed when it fires.
+    PersistentFiresOnce,
+    /// setWatches ignores persistent watches.
+    PersistentNotRestored,
+    /// setWatches assumes that the client has seen the server's latest zxid.
+    SetWatchesFromNow,
+    /// Installing a snapshot leaves the client connections open.
+    RestoreKeepsConnections,
+    /// A sequence number counts the current children instead of all children ever created.
+    SequenceCountsChildren,
+    /// The leader validates writes against the committed tree and ignores its own proposals.
+    ValidateAgainstCommitted,
+    /// The leader looks for unused znodes in the committed tree and ignores its own proposals.
+    CleanupAgainstCommitted,
+    /// The leader deletes a container that never had a child.
+    NewContainerDeleted,
+    /// A failed multi keeps the operations before the one that failed.
+    PartialMulti,
+    /// A local session creates ephemerals without becoming global.
+    LocalOwnsEphemerals,
+    /// Installing a snapshot does not advance the last applied zxid.
+    RestoreKeepsZxid,
+    /// Watch events are sent without checking the read permission.
+    WatchIgnoresAcl,
+    /// A server responds to a sync without contacting the leader.
+    SyncIsLocal,
+    /// setWatches assumes that the client has seen nothing.
+    SetWatchesFromZero,
+    /// setWatches sets a watch on a deleted znode instead of reporting the deletion.
+    MissedDeletionUnreported,
+    /// A write with an unknown outcome gets an error that means "no effect".
+    InDoubtWriteFails,
+    /// The origin does not apply its own clients' writes to its tree.
+    OriginSkipsWrite,
+    /// removeRecursive checks the parent's ACL, but no ACL inside the subtree.
+    RemovalIgnoresAcl,
+    /// removeRecursive deletes the leaves found so far when it exceeds its limit.
+    PartialRemoval,
+}
+
+impl Hooks for Mutant {
+    fn condition(&self, value: bool, condition: Condition) -> bool {
+        match (self, condition) {
+            (Self::ReadOvertakesWrite, Condition::ConnectionIsIdle)
+            | (Self::EndedSessionWrites, Condition::SessionIsOpen)
+            | (Self::StaleConnectionAccepted, Condition::ConnectionOwnsSession)
+            | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
+            | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
+            | (Self::NewContainerDeleted, Condition::ContainerWasUsed) => true,
+            (Self::ResumeWithoutSync, Condition::ServerIsBehind)
+            | (Self::NoForwardRetransmit, Condition::OutboxIsEmpty)
+            | (Self::StaleStreamAccepted, Condition::StreamIsStale)
+            | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
+            | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
+            _ => value,
+        }
+    }
+
+    fn first_connect_cxid(&self, first: i32) -> i32 {
+        if *self == Self::ConnectCxidReused {
+            0
+        } else {
+            first
+        }
+    }
+
+    fn handshake_submitted(&self, service: &mut Service, env: &mut Env, id: Id, is_new: bool) {
+        if *self == Self::ResumeWithoutSync && !is_new {
+            service.finish_handshake(env, id, Ok(()));
+        }
+    }
+
+    fn session_bound(&self, sessions: &mut OrdMap<SessionId, Id>, session: SessionId) {
+        if *self == Self::ResumeUnbindsSession {
+            sessions.remove(&session);
+        }
+    }
+
+    fn before_removing_watches(&self) -> Option<()> {
+        (*self == Self::WatchesLeaked).then_some(())
+    }
+
+    fn classified(&self, disposition: Disposition) -> Disposition {
+        match disposition {
+            Disposition::Write(Write::Sync, ResponseKind::Synced(path))
+                if *self == Self::SyncIsLocal =>
+            {
+                let response = path.map_or(Response::NoPath, Response::Path);
+                Disposition::Read(Read::Authenticated(response))
+            }
+            disposition => disposition,
+        }
+    }
+
+    fn before_read(&self, mut read: Read, service: &Service) -> Read {
+        if let Read::SetWatches(watches) = &mut read {
+            match self {
+                Self::SetWatchesFromNow => watches.relative_zxid = service.applied(),
+                Self::SetWatchesFromZero => watches.relative_zxid = Zxid::ZERO,
+                Self::PersistentNotRestored => {
+                    watches.persistent.clear();
+                    watches.recursive.clear();
+                }
+                Self::MissedDeletionUnreported => {
+                    // Treat the watch as if the client were waiting for the znode's creation.
+                    let deleted = watches
+                        .data
+                        .extract_if(.., |path| !service.tree().contains(path));
+                    watches.exists.extend(deleted);
+                }
+                _ => {}
+            }
+        }
+        read
+    }
+
+    fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32) {
+        if *self == Self::ReplyWhenForwarded {
+            service.reply_to_write(env, id, service.applied(), cxid, Ok(Outcome::Deleted));
+        }
+    }
+
+    fn forward_received(
+        &self,
+        leader: &mut LeaderState,
+        origin: ServerId,
+        message: &Forward,
+    ) -> Option<Receipt> {
+        (*self == Self::ForwardsUnnumbered).then(|| {
+            for write in &message.writes {
+                leader.submit(origin, message.stream.incarnation, write.clone());
+            }
+            let through = message.first;
+            Receipt::Accepted { through }
+        })
+    }
+
+    fn leader_started(&self, leader: &mut LeaderState) {
+        if *self == Self::OldSessionsUntracked {
+            leader.expiry = Default::default();
+        }
+    }
+
+    fn before_prepare(&self, proposed: &mut Tree, committed: &Tree) {
+        if *self == Self::ValidateAgainstCommitted {
+            *proposed = committed.clone();
+        }
+    }
+
+    fn sequence_number(&self, sequence: i32, parent: &Node<'_>) -> i32 {
+        if *self == Self::SequenceCountsChildren {
+            parent.num_children as i32
+        } else {
+            sequence
+        }
+    }
+
+    fn multi_failed(&self, prepared: &[TxnBody]) -> Option<TxnBody> {
+        (*self == Self::PartialMulti).then(|| TxnBody::Multi(prepared.to_vec()))
+    }
+
+    fn removal_too_large(
+        &self,
+        tree: &Tree,
+        paths: &[String],
+    ) -> Option<Result<TxnBody, ErrorCode>> {
+        (*self == Self::PartialRemoval).then(|| {
+            let is_leaf = |path: &&String| tree.node(path).is_some_and(|n| n.num_children == 0);
+            let leaves = paths.iter().rev().filter(is_leaf).cloned();
+            let deletions = leaves.map(|path| TxnBody::Delete { path });
+            let end = TxnBody::Check {
+                path: "/".to_owned(),
+                version: -1,
+            };
+            Ok(TxnBody::Multi(deletions.chain([end]).collect()))
+        })
+    }
+
+    fn cleanup_tree<'a>(&self, proposed: &'a Tree, committed: &'a Tree) -> &'a Tree {
+        if *self == Self::CleanupAgainstCommitted {
+            committed
+        } else {
+            proposed
+        }
+    }
+
+    fn before_apply(
+        &self,
+        service: &mut Service,
+        env: &mut Env,
+        zxid: Zxid,
+        txn: &Txn,
+    ) -> Option<()> {
+        let is_origin = || {
+            service
+                .connections()
+                .any(|c| c.session == Some(txn.session))
+        };
+        (*self == Self::OriginSkipsWrite && is_origin()).then(|| {
+            let applied = service.tree().clone().apply(zxid, txn);
+            service.on_applied(env, zxid, txn, applied);
+        })
+    }
+
+    fn before_events(
+        &self,
+        service: &mut Service,
+        env: &mut Env,
+        zxid: Zxid,
+        txn: &Txn,
+        outcome: &Result<Outcome, ErrorCode>,
+        events: &[TreeEvent],
+    ) -> Option<()> {
+        match self {
+            Self::ReplyBeforeEvents => {
+                service.complete(env, zxid, txn, outcome.clone());
+                service.fire_watches(env, zxid, events);
+            }
+            Self::WatchKept => {
+                let kept = service.watches().clone();
+                service.fire_watches(env, zxid, events);
+                *watches_mut(service) = kept;
+                service.complete(env, zxid, txn, outcome.clone());
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id) {
+        if *self == Self::PersistentFiresOnce {
+            watches.remove(WatchKind::Persistent, path, id);
+        }
+    }
+
+    fn restored_zxid(&self, zxid: Zxid, previous: Zxid) -> Zxid {
+        if *self == Self::RestoreKeepsZxid {
+            previous
+        } else {
+            zxid
+        }
+    }
+
+    fn restored(&self) -> Option<()> {
+        (*self == Self::RestoreKeepsConnections).then_some(())
+    }
+
+    fn period_ending(&self, service: &mut Service, env: &mut Env) {
+        if *self == Self::InDoubtWriteFails {
+            let ids: Vec<Id> = service.connections().map(|c| c.id).collect();
+            for id in ids {
+                service.fail_connection(env, id, ErrorCode::SessionMoved);
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Hooks through which the model checker injects deliberate bugs into the service.
+//!
+//! Handlers call them with [`zab::mutant!`] statements, which a reader can skip. This crate only
+//! declares the hooks. Their implementations are in `models/service`, so a server contains no
+//! mutant code.
+//!
+//! A hook whose first argument is a value returns its replacement. A hook that returns an `Option`
+//! ends the calling function if the result is `Some`.
+
+use crate::leader::{LeaderState, Receipt};
+use crate::requests::classify::{Disposition, Read};
+use crate::requests::forward::Forward;
+use crate::watches::Watches;
+use crate::{Env, Service};
+use stateright::actor::Id;
+use std::fmt::Debug;
+use types::persistent::OrdMap;
+use types::{ServerId, Zxid};
+use znode::{ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
+
+/// A condition in the service that a mutant can override.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// A connecting client has seen a later zxid than this server.
+    ServerIsBehind,
+    /// A read has no earlier request to wait for.
+    ConnectionIsIdle,
+    /// No forwarded write is in flight, so the retransmission timer must be started.
+    OutboxIsEmpty,
+    /// A stream of forwarded writes began before the current leadership.
+    StreamIsStale,
+    /// The session of a write is open.
+    SessionIsOpen,
+    /// The connection that sent a write still owns its session.
+    ConnectionOwnsSession,
+    /// A local session becomes global before it creates an ephemeral.
+    MayUpgradeSession,
+    /// A session may own ephemerals.
+    MayOwnEphemerals,
+    /// A watcher may read the znode that changed.
+    WatcherMayRead,
+    /// A container has had a child.
+    ContainerWasUsed,
+    /// A znode in a recursive removal has children, so its ACL must allow deleting them.
+    RemovalHasChildren,
+}
+
+/// The points at which a mutant can change the behaviour of the service.
+pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
+    /// Replaces the value of a condition.
+    fn condition(&self, value: bool, condition: Condition) -> bool;
+    /// Replaces the offset at which this incarnation starts to number its handshakes.
+    fn first_connect_cxid(&self, first: i32) -> i32;
+    /// Runs after the transaction for a handshake has been submitted.
+    fn handshake_submitted(&self, service: &mut Service, env: &mut Env, id: Id, is_new: bool);
+    /// Runs after a handshake has bound `session` to its connection.
+    fn session_bound(&self, sessions: &mut OrdMap<SessionId, Id>, session: SessionId);
+    /// Runs before the watches of a closed connection are removed.
+    fn before_removing_watches(&self) -> Option<()>;
+    /// Replaces the classification of a request.
+    fn classified(&self, disposition: Disposition) -> Disposition;
+    /// Replaces a read just before it is served.
+    fn before_read(&self, read: Read, service: &Service) -> Read;
+    /// Runs after a write has been forwarded to the leader.
+    fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32);
+    /// Runs on the leader before forwarded writes are put in sequence.
+    fn forward_received(
+        &self,
+        leader: &mut LeaderState,
+        origin: ServerId,
+        message: &Forward,
+    ) -> Option<Receipt>;
+    /// Runs after a new leader has started to track the open sessions.
+    fn leader_started(&self, leader: &mut LeaderState);
+    /// Runs before the leader validates a write against `proposed`.
+    fn before_prepare(&self, proposed: &mut Tree, committed: &Tree);
+    /// Replaces the counter in the name of a sequential znode.
+    fn sequence_number(&self, sequence: i32, parent: &Node<'_>) -> i32;
+    /// Runs when an operation of a multi fails after those in `prepared` succeeded.
+    fn multi_failed(&self, prepared: &[TxnBody]) -> Option<TxnBody>;
+    /// Runs when a recursive removal exceeds its limit after finding `paths`.
+    fn removal_too_large(
+        &self,
+        tree: &Tree,
+        paths: &[String],
+    ) -> Option<Result<TxnBody, ErrorCode>>;
+    /// Replaces the tree in which the leader looks for unused znodes.
+    fn cleanup_tree<'a>(&self, proposed: &'a Tree, committed: &'a Tree) -> &'a Tree;
+    /// Runs before a committed transaction is applied to the tree.
+    fn before_apply(
+        &self,
+        service: &mut Service,
+        env: &mut Env,
+        zxid: Zxid,
+        txn: &Txn,
+    ) -> Option<()>;
+    /// Runs after a transaction is applied, before its watches fire.
+    fn before_events(
+        &self,
+        service: &mut Service,
+        env: &mut Env,
+        zxid: Zxid,
+        txn: &Txn,
+        outcome: &Result<Outcome, ErrorCode>,
+        events: &[TreeEvent],
+    ) -> Option<()>;
+    /// Runs after a change to `path` has fired a watch of the connection `id`.
+    fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id);
+    /// Replaces the zxid of a snapshot that is being installed.
+    fn restored_zxid(&self, zxid: Zxid, previous: Zxid) -> Zxid;
+    /// Runs after a snapshot is installed, before the serving period ends.
+    fn restored(&self) -> Option<()>;
+    /// Runs before the end of a serving period closes the connections.
+    fn period_ending(&self, service: &mut Service, env: &mut Env);
+}
+
+/// Gives a mutant write access to the watches of a service.
+pub fn watches_mut(service: &mut Service) -> &mut Watches {
+    &mut service.watches
+}
