@@ -129,9 +129,9 @@ impl Server {
     fn try_word(&self, word: &str) -> io::Result<String> {
         let mut stream = self.connect()?;
         stream.write_all(word.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     }
 
     fn client(&mut self) -> Client {
@@ -140,7 +140,7 @@ impl Server {
 
     /// Waits until the server serves, and connects. Fails if an election starts in between.
     fn try_to_be_client(&mut self) -> io::Result<Client> {
-        let serves = |answer: String| answer.contains("Mode: ");
+        let serves = |response: String| response.contains("Mode: ");
         self.wait_until(|server| server.try_word("srvr").is_ok_and(serves));
         Client::try_to_connect(self.connect()?)
     }
@@ -318,22 +318,22 @@ fn expired_ttl_and_container_znodes_are_deleted_and_trigger_a_persistent_watch()
         };
         assert_eq!(stat.ephemeral_owner, SessionId(0));
     };
-    let mut told = || {
+    let mut next_event = || {
         let event = decode_event(&read_message(&mut watcher.stream).unwrap()).unwrap();
         (event.kind, event.path)
     };
     let is = |kind, path: &str| (kind, path.to_owned());
     make("/kept", CreateMode::Ttl(3_600_000));
-    assert_eq!(told(), is(EventType::Created, "/kept"));
+    assert_eq!(next_event(), is(EventType::Created, "/kept"));
     make("/t", CreateMode::Ttl(1));
-    assert_eq!(told(), is(EventType::Created, "/t"));
-    assert_eq!(told(), is(EventType::Deleted, "/t"));
+    assert_eq!(next_event(), is(EventType::Created, "/t"));
+    assert_eq!(next_event(), is(EventType::Deleted, "/t"));
     make("/c", CreateMode::Container);
     make("/c/x", CreateMode::Ttl(1));
-    assert_eq!(told(), is(EventType::Created, "/c"));
-    assert_eq!(told(), is(EventType::Created, "/c/x"));
-    assert_eq!(told(), is(EventType::Deleted, "/c/x"));
-    assert_eq!(told(), is(EventType::Deleted, "/c"));
+    assert_eq!(next_event(), is(EventType::Created, "/c"));
+    assert_eq!(next_event(), is(EventType::Created, "/c/x"));
+    assert_eq!(next_event(), is(EventType::Deleted, "/c/x"));
+    assert_eq!(next_event(), is(EventType::Deleted, "/c"));
     server.restart(Signal::SIGKILL);
     let mut client = server.client();
     assert!(client.ask(&get("/kept")).result.is_ok());
@@ -352,8 +352,8 @@ fn garbage_closes_only_its_own_connection() {
         let mut stream = server.connect().unwrap();
         stream.write_all(nonsense).unwrap();
         stream.shutdown(std::net::Shutdown::Write).unwrap();
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
     }
     assert!(server.word("srvr").contains("Mode: standalone"));
 }
@@ -385,16 +385,16 @@ fn only_so_many_connections(key: &str) {
             _ => std::thread::sleep(Duration::from_millis(10)),
         }
     };
-    let mut refused = server.connect().unwrap();
-    assert_eq!(refused.read(&mut [0]).unwrap_or(0), 0);
+    let mut rejected = server.connect().unwrap();
+    assert_eq!(rejected.read(&mut [0]).unwrap_or(0), 0);
     assert!(server.log().contains(&format!("({key})")));
     assert!(first.ask(&Request::Ping).result.is_ok());
     drop((second, third));
     server.wait_until(|server| {
         let mut stream = server.connect().unwrap();
-        let mut answer = String::new();
+        let mut response = String::new();
         let _ = stream.write_all(b"ruok");
-        stream.read_to_string(&mut answer).is_ok() && answer == "imok"
+        stream.read_to_string(&mut response).is_ok() && response == "imok"
     });
 }
 
@@ -501,9 +501,9 @@ fn the_connection_rate_is_limited() {
     let options = "connection_throttle_tokens=2\nconnection_throttle_fill_time=3600000\n";
     let mut server = Server::start(options);
     let mut clients = [server.client(), server.client()];
-    let mut refused = server.connect().unwrap();
-    refused.write_all(&encode_connect(&new_session())).unwrap();
-    assert!(read_message(&mut refused).is_err());
+    let mut rejected = server.connect().unwrap();
+    rejected.write_all(&encode_connect(&new_session())).unwrap();
+    assert!(read_message(&mut rejected).is_err());
     server.wait_until(|server| server.log().contains("(connection_throttle_tokens)"));
     for client in &mut clients {
         assert!(client.ask(&Request::Ping).result.is_ok());

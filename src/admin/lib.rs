@@ -56,11 +56,11 @@ struct Secure {
 }
 
 /// Loads the AdminServer's TLS settings, if TLS is configured.
-fn secure(admin: &AdminServer) -> Result<Option<Secure>, String> {
+fn secure(admin: &AdminServer) -> Result<Option<Secure>, tls::TlsError> {
     let Some(tls) = &admin.tls else {
         return Ok(None);
     };
-    let acceptor = ReloadingAcceptor::new(tls).map_err(|error| error.to_string())?;
+    let acceptor = ReloadingAcceptor::new(tls)?;
     acceptor.watch_files();
     let allow_plaintext = admin.allow_plaintext;
     Ok(Some(Secure {
@@ -77,9 +77,9 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
         Ok(secure) => {
             let page = Rc::new(StatusPage::default());
             page.start(&port);
-            let (place, protocol) = (admin.address.clone(), admin.protocol());
+            let (endpoint, protocol) = (admin.address.clone(), admin.protocol());
             let site = Site::Admin(admin, page);
-            Some((place, "AdminServer", protocol, site, secure))
+            Some((endpoint, "AdminServer", protocol, site, secure))
         }
         Err(error) => {
             tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server");
@@ -87,14 +87,14 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
         }
     });
     let metrics = metrics.map(|metrics| {
-        let place = metrics.address.clone();
-        (place, "Prometheus", "HTTP", Site::Metrics(metrics), None)
+        let endpoint = metrics.address.clone();
+        (endpoint, "Prometheus", "HTTP", Site::Metrics(metrics), None)
     });
-    for (place, name, protocol, site, secure) in admin.into_iter().chain(metrics) {
-        match listen(place.port, place.host.as_deref()).await {
+    for (endpoint, name, protocol, site, secure) in admin.into_iter().chain(metrics) {
+        match listen(endpoint.port, endpoint.host.as_deref()).await {
             Ok(listener) => {
                 let at = listener.local_addr();
-                let at = at.map_or(place.port, |address| address.port());
+                let at = at.map_or(endpoint.port, |address| address.port());
                 tracing::info!(server = %name, ?protocol, port = at, "started HTTP server");
                 tokio::task::spawn_local(accept(
                     Arc::clone(&port),
@@ -102,17 +102,18 @@ pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
                     Rc::new((site, secure)),
                 ));
             }
-            Err(error) => log_bind_error(name, &place, &error),
+            Err(error) => log_bind_error(name, &endpoint, &error),
         }
     }
 }
 
-fn log_bind_error(name: &str, place: &HttpAddress, error: &std::io::Error) {
-    let HttpAddress { port, key, .. } = place;
-    if place.is_explicit {
+fn log_bind_error(name: &str, endpoint: &HttpAddress, error: &std::io::Error) {
+    let HttpAddress { port, key, .. } = endpoint;
+    if endpoint.is_explicit {
         tracing::warn!(server = %name, port, %error, %key, "cannot start HTTP server; configure another port");
     } else {
-        // The operator did not ask for this port, and another server on this machine probably has it.
+        // The operator did not ask for this port, and another server on this machine probably has
+        // it.
         tracing::info!(server = %name, port, %error, %key, "cannot start HTTP server: the default port is in use");
     }
 }

@@ -425,9 +425,9 @@ fn endpoint(host: &str, port: u16) -> String {
 
 /// Returns the quorum addresses and the election addresses of a server.
 fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
-    let places = || server.addresses.iter();
-    let of_peers = places().map(|place| endpoint(&place.peer.host, place.peer.port));
-    let of_elections = places().map(|place| endpoint(&place.peer.host, place.election_port));
+    let all = || server.addresses.iter();
+    let of_peers = all().map(|address| endpoint(&address.peer.host, address.peer.port));
+    let of_elections = all().map(|address| endpoint(&address.peer.host, address.election_port));
     [of_peers.collect(), of_elections.collect()]
 }
 

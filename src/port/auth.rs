@@ -119,28 +119,28 @@ impl<'a> Authenticator<'a> {
     }
 
     fn on_sasl(&mut self, token: &[u8]) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
-        let answer = |token: Data| Ok(Response::Sasl(token));
+        let respond = |token: Data| Ok(Response::Sasl(token));
         if self.security.sasl_users.is_empty() {
             // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
             // failure.
-            return (Vec::new(), answer(Data::NULL));
+            return (Vec::new(), respond(Data::NULL));
         }
         match self.sasl.step(&self.security.sasl_users, token, nonce) {
-            Ok(TokenOutcome::Challenge(token)) => (Vec::new(), answer(token.into())),
-            Ok(TokenOutcome::Nothing) => (Vec::new(), answer(Data::NULL)),
+            Ok(TokenOutcome::Challenge(token)) => (Vec::new(), respond(token.into())),
+            Ok(TokenOutcome::Nothing) => (Vec::new(), respond(Data::NULL)),
             Ok(TokenOutcome::Authenticated { user, token }) => {
                 tracing::debug!(client = %self.from, ?user, "SASL authentication succeeded");
                 let is_super = self.security.super_user.as_ref() == Some(&user);
                 let superuser = is_super.then(AuthId::superuser);
                 let ids = [AuthId::new("sasl", user)].into_iter().chain(superuser);
-                (ids.collect(), answer(token.into()))
+                (ids.collect(), respond(token.into()))
             }
             Err(error) => {
                 let required = self.security.enforced.contains("sasl");
                 let stays = self.security.allow_sasl_failed && !required;
                 tracing::warn!(client = %self.from, %error, closed = !stays, "SASL authentication failed");
                 let result = match (stays, required) {
-                    (true, _) => answer(Data::NULL),
+                    (true, _) => respond(Data::NULL),
                     (false, true) => Err(ErrorCode::SessionClosedRequireSaslAuth),
                     (false, false) => Err(ErrorCode::AuthFailed),
                 };
@@ -306,13 +306,13 @@ mod tests {
                 authenticator.admit(sasl(b"")),
                 Admission::Authentication { result: Ok(_), .. }
             ));
-            let answer = authenticator.admit(sasl(b"username=\"ann\""));
+            let respond = authenticator.admit(sasl(b"username=\"ann\""));
             assert_eq!(
                 authenticator.schemes.len(),
                 1,
                 "only the `ip` identity remains"
             );
-            answer
+            respond
         };
         let mut security = with_sasl();
         assert_eq!(rejected_with(&security), failure(ErrorCode::AuthFailed));

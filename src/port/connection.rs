@@ -239,7 +239,7 @@ impl Connection<'_> {
             .map_err(|error| invalid(format!("malformed connect request: {error}")))?;
         let size = LENGTH_PREFIX_BYTES + message.len();
         drop(message);
-        if !self.port.admits(self.arrival(&request)) {
+        if !self.port.admits(self.session_kind(&request)) {
             self.port.stats.lock().bytes_received += size as u64;
             let problem = "connection rate limit exceeded (connection_throttle_tokens)";
             return Err(invalid(problem));
@@ -368,7 +368,7 @@ impl Connection<'_> {
     }
 
     /// Classifies a connect request for the connection throttle.
-    fn arrival(&self, request: &ConnectRequest) -> SessionKind {
+    fn session_kind(&self, request: &ConnectRequest) -> SessionKind {
         let is_new = request.session == SessionId::default();
         match (is_new, self.port.config.service.local_sessions) {
             (false, _) => SessionKind::Renewed,
@@ -453,8 +453,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Runs I/O during which the client holds server memory. Fails with `problem` after [`STALL_TIMEOUT`],
-    /// or sooner if other clients need the memory.
+    /// Runs I/O during which the client holds server memory. Fails with `problem` after
+    /// [`STALL_TIMEOUT`], or sooner if other clients need the memory.
     async fn with_stall_timeout<T>(
         &self,
         work: impl Future<Output = io::Result<T>>,

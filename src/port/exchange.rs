@@ -5,8 +5,8 @@
 //! the read would overtake it. The view also expires if the loop stalls, because a client takes any
 //! response as evidence that its session is alive.
 //!
-//! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the locks of
-//! a [`Handle`].
+//! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
+//! locks of a [`Handle`].
 //!
 //! Spec: `spec/6-server.md`.
 

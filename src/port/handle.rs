@@ -173,8 +173,8 @@ impl Handle {
         reply: &Reply,
         now: Instant,
     ) {
-        let answered = stats.on_reply(server, reply, now);
-        if let (Some(traces), Some((received, operation))) = (&self.traces, answered) {
+        let completed = stats.on_reply(server, reply, now);
+        if let (Some(traces), Some((received, operation))) = (&self.traces, completed) {
             traces.on_response(&CompletedRequest {
                 client: stats.address,
                 session,

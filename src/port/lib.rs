@@ -187,8 +187,8 @@ impl fmt::Display for Listener {
 }
 
 impl ClientPort {
-    /// Creates a port that sends its status requests to `status_requests`. It accepts no connections before
-    /// [`Self::open`].
+    /// Creates a port that sends its status requests to `status_requests`. It accepts no
+    /// connections before [`Self::open`].
     ///
     /// # Errors
     /// Fails if the TLS key or certificate files cannot be used.
@@ -197,12 +197,12 @@ impl ClientPort {
         status_requests: mpsc::UnboundedSender<StatusRequest>,
         traces: Option<Arc<Traces>>,
         dispatcher: Dispatcher,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, tls::TlsError> {
         let tls = config.security.tls.as_ref().map(ReloadingAcceptor::new);
         let throttling = &config.throttling;
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
-            tls: tls.transpose().map_err(|error| error.to_string())?,
+            tls: tls.transpose()?,
             status_requests,
             traces,
             dispatcher,
@@ -403,12 +403,12 @@ impl ClientPort {
     }
 
     /// Returns whether the connection throttle admits a connect request now.
-    fn admits(&self, arrival: SessionKind) -> bool {
+    fn admits(&self, session_kind: SessionKind) -> bool {
         let mut throttle = self.throttle.lock();
-        let deficit = throttle.deficit(Instant::now(), arrival);
+        let deficit = throttle.deficit(Instant::now(), session_kind);
         let connects = &mut self.stats.lock().connects;
         connects.sessions += 1;
-        connects.renewed += u64::from(arrival == SessionKind::Renewed);
+        connects.renewed += u64::from(session_kind == SessionKind::Renewed);
         connects.deficit.add(deficit);
         connects.throttled += u64::from(deficit > 0);
         deficit == 0

@@ -38,7 +38,7 @@ impl Throttle {
 
     /// Takes the tokens for a connection and returns 0. If there are too few, takes none and
     /// returns the number that is missing.
-    pub(super) fn deficit(&mut self, now: Instant, arrival: SessionKind) -> u64 {
+    pub(super) fn deficit(&mut self, now: Instant, session_kind: SessionKind) -> u64 {
         let config = &self.config;
         if config.tokens == 0 {
             return 0;
@@ -52,7 +52,7 @@ impl Throttle {
         } else {
             self.filled + config.fill_time * periods
         };
-        let needed = match (&config.weights, arrival) {
+        let needed = match (&config.weights, session_kind) {
             (None, _) => 1,
             (Some(Weights { global, .. }), SessionKind::Global) => *global,
             (Some(Weights { local, .. }), SessionKind::Local) => *local,

@@ -130,11 +130,11 @@ fn the_audit_log_records_writes() {
         "session=0x{:x}\tuser=127.0.0.1,ann\tip=127.0.0.1\toperation=create\tznode=/a\tznode_type=persistent",
         client.session.id.0
     );
-    let (done, refused) = (
+    let (done, rejected) = (
         format!("{who}\tresult=success"),
         format!("{who}\tresult=failure"),
     );
-    server.wait_until(|server| server.log().contains(&refused));
+    server.wait_until(|server| server.log().contains(&rejected));
     let log = server.log();
     assert!(log.contains(&done), "{log}");
     assert_eq!(
@@ -158,9 +158,9 @@ fn a_truncated_request_gets_an_error_in_order_and_the_connection_stays_open() {
         .write_all(&[&length[..], cut].concat())
         .unwrap();
     assert!(client.receive(&write).result.is_ok());
-    let refused = client.receive(&write);
+    let rejected = client.receive(&write);
     assert_eq!(
-        (refused.xid, refused.result),
+        (rejected.xid, rejected.result),
         (77, Err(ErrorCode::MarshallingError))
     );
     assert!(client.ask(&get("/a")).result.is_ok());
@@ -179,9 +179,12 @@ fn a_full_stdout_is_an_error_and_a_closed_pipe_is_silent() {
     };
     let full = || fs::File::options().write(true).open("/dev/full").unwrap();
     for argument in ["--help", "--version", "keygen"] {
-        let (code, said) = run(argument, full().into());
-        assert_eq!(code, Some(3), "{argument}: {said}");
-        assert!(said.contains("cannot write to standard output"), "{said}");
+        let (code, output) = run(argument, full().into());
+        assert_eq!(code, Some(3), "{argument}: {output}");
+        assert!(
+            output.contains("cannot write to standard output"),
+            "{output}"
+        );
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
         assert_eq!(run(argument, writer.into()), (Some(141), String::new()));
@@ -260,15 +263,15 @@ fn clickhouse_keeper_operations_work_only_if_enabled() {
         ("", Err(ErrorCode::Unimplemented)),
         ("keeper.operations=true\n", Ok(Response::Empty)),
     ];
-    for (line, answer) in served {
+    for (line, response) in served {
         let (mut client, _server) = Server::start(line).client_and_server();
         for path in ["/a", "/a/b"] {
             assert!(client.ask(&create(path, b"")).result.is_ok());
         }
-        assert_eq!(client.ask(&remove).result, answer);
-        assert_eq!(client.ask(&get("/a/b")).result.is_err(), answer.is_ok());
+        assert_eq!(client.ask(&remove).result, response);
+        assert_eq!(client.ask(&get("/a/b")).result.is_err(), response.is_ok());
         let flags = client.ask(&get("/keeper/feature_flags")).result;
-        assert_eq!(flags.is_ok(), answer.is_ok());
+        assert_eq!(flags.is_ok(), response.is_ok());
     }
 }
 
@@ -307,14 +310,14 @@ fn the_trace_mask_selects_the_logged_requests() {
 fn skip_acl_disables_acl_checks() {
     for (lines, expected) in [("", Err(ErrorCode::NoAuth)), ("skipACL=yes\n", Ok(()))] {
         let (mut client, _server) = Server::start(lines).client_and_server();
-        let nobody = Acl {
+        let restricted = Acl {
             perms: Perms::READ,
             who: AuthId::new("ip", "192.0.2.1"),
         };
         let request = Request::Create {
             path: "/theirs".to_owned(),
             data: Vec::new().into(),
-            acl: vec![nobody],
+            acl: vec![restricted],
             mode: CreateMode::Persistent,
             with_stat: false,
         };

@@ -18,9 +18,9 @@ pub fn ask(port: u16, request: &str) -> (u16, String) {
     stream.set_read_timeout(Some(LIMIT)).unwrap();
     let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, body.to_owned())
 }
@@ -44,9 +44,9 @@ fn ask_securely(port: u16, request: &str) -> io::Result<String> {
     stream.set_read_timeout(Some(LIMIT))?;
     let mut stream = StreamOwned::new(connection, stream);
     stream.write_all(format!("{request} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 #[test]
@@ -61,17 +61,17 @@ fn the_admin_server_uses_tls_and_reloads_its_certificate() {
     );
     let mut server = Server::start(&keys);
     server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
-    let answer = ask_securely(port, "GET /commands/ruok").unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+    let response = ask_securely(port, "GET /commands/ruok").unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
     let mut clear = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     clear.set_read_timeout(Some(LIMIT)).unwrap();
     clear
         .write_all(b"GET /commands/ruok HTTP/1.1\r\n\r\n")
         .unwrap();
-    let mut answer = String::new();
+    let mut response = String::new();
     // The connection may also be reset.
-    let _ = clear.read_to_string(&mut answer);
-    assert_eq!(answer, "", "a plaintext request gets no response");
+    let _ = clear.read_to_string(&mut response);
+    assert_eq!(response, "", "a plaintext request gets no response");
 
     // An invalid file is ignored. The client certificate is loaded, but is not for `localhost`.
     fs::write(&own, "half of a file").unwrap();
@@ -79,8 +79,8 @@ fn the_admin_server_uses_tls_and_reloads_its_certificate() {
     assert!(ask_securely(port, "GET /live").is_ok());
     fs::copy(tls_file("client.pem"), &own).unwrap();
     server.wait_until(|server| server.log().contains("loaded new certificate"));
-    let refused = ask_securely(port, "GET /live").unwrap_err().to_string();
-    assert!(refused.contains("invalid peer certificate"), "{refused}");
+    let rejected = ask_securely(port, "GET /live").unwrap_err().to_string();
+    assert!(rejected.contains("invalid peer certificate"), "{rejected}");
 }
 
 #[test]
@@ -350,8 +350,8 @@ fn idle_http_connections_do_not_block_clients() {
     server.wait_until(|_| {
         let mut stream = connect();
         let _ = stream.write_all(b"GET /live HTTP/1.0\r\n\r\n");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).is_ok() && answer.contains(" 200 ")
+        let mut response = String::new();
+        stream.read_to_string(&mut response).is_ok() && response.contains(" 200 ")
     });
 }
 

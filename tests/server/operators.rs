@@ -88,10 +88,10 @@ fn status_finds_the_ensemble_through_a_removed_server() {
     ensemble.all_serve();
     let ports: Vec<u16> = ensemble.servers.iter().map(|server| server.port).collect();
     let [host, other] = [ports[0], ports[1]].map(|port| format!("127.0.0.1:{port}"));
-    let told = |command: &[&str]| run(&[&["shell", &other][..], command].concat(), "").0;
+    let output = |command: &[&str]| run(&[&["shell", &other][..], command].concat(), "").0;
     ensemble.servers[1].wait_until(|_| {
-        told(&["reconfig", "-remove", "1"]);
-        let members = told(&["config"]);
+        output(&["reconfig", "-remove", "1"]);
+        let members = output(&["config"]);
         !members.is_empty() && !members.contains("server.1=")
     });
     ensemble.servers[0].wait_until(|_| {
@@ -106,30 +106,36 @@ fn status_finds_the_ensemble_through_a_removed_server() {
 fn znodes_are_read_and_changed_by_the_commands_of_zookeeper() {
     let mut server = Server::start("extendedTypesEnabled=true\n");
     drop(server.client());
-    let say = |arguments: &[&str]| shell(&server, arguments);
-    assert_eq!(say(&["create", "/a", "some text"]), "Created /a");
+    let shell_output = |arguments: &[&str]| shell(&server, arguments);
+    assert_eq!(shell_output(&["create", "/a", "some text"]), "Created /a");
     assert_eq!(
-        say(&["create", "-s", "/a/n-", "-1"]),
+        shell_output(&["create", "-s", "/a/n-", "-1"]),
         "Created /a/n-0000000000"
     );
-    assert_eq!(say(&["create", "-t", "100000", "/a/t"]), "Created /a/t");
-    assert_eq!(say(&["create", "-e", "/a/e"]), "Created /a/e");
-    assert_eq!(say(&["get", "/a"]), "some text");
-    assert_eq!(say(&["get", "/a/t"]), "null");
+    assert_eq!(
+        shell_output(&["create", "-t", "100000", "/a/t"]),
+        "Created /a/t"
+    );
+    assert_eq!(shell_output(&["create", "-e", "/a/e"]), "Created /a/e");
+    assert_eq!(shell_output(&["get", "/a"]), "some text");
+    assert_eq!(shell_output(&["get", "/a/t"]), "null");
     // The ephemeral znode was deleted when its session closed.
-    assert_eq!(say(&["ls", "/a"]), "[n-0000000000, t]");
-    assert_eq!(say(&["ls", "-R", "/a"]), "/a\n/a/n-0000000000\n/a/t");
-    assert_eq!(say(&["set", "-v", "0", "/a", "{\"b\": 1}"]), "");
-    assert!(say(&["stat", "/a"]).contains("dataVersion = 1\n"));
-    assert_eq!(say(&["setquota", "-n", "9", "-B", "99", "/a"]), "");
+    assert_eq!(shell_output(&["ls", "/a"]), "[n-0000000000, t]");
+    assert_eq!(
+        shell_output(&["ls", "-R", "/a"]),
+        "/a\n/a/n-0000000000\n/a/t"
+    );
+    assert_eq!(shell_output(&["set", "-v", "0", "/a", "{\"b\": 1}"]), "");
+    assert!(shell_output(&["stat", "/a"]).contains("dataVersion = 1\n"));
+    assert_eq!(shell_output(&["setquota", "-n", "9", "-B", "99", "/a"]), "");
     let quota = "Output quota for /a count=9,bytes=-1=;byteHardLimit=99\nOutput stat for /a count=3,bytes=10";
-    assert_eq!(say(&["listquota", "/a"]), quota);
-    assert_eq!(say(&["delquota", "/a"]), "");
-    assert_eq!(say(&["ls", "/zookeeper/quota"]), "[]");
-    assert_eq!(say(&["setAcl", "/a", "world:anyone:cdr"]), "");
-    assert_eq!(say(&["getAcl", "/a"]), "'world,'anyone\n: cdr");
-    assert_eq!(say(&["deleteall", "/a"]), "");
-    assert_eq!(say(&["ls", "/"]), "[zookeeper]");
+    assert_eq!(shell_output(&["listquota", "/a"]), quota);
+    assert_eq!(shell_output(&["delquota", "/a"]), "");
+    assert_eq!(shell_output(&["ls", "/zookeeper/quota"]), "[]");
+    assert_eq!(shell_output(&["setAcl", "/a", "world:anyone:cdr"]), "");
+    assert_eq!(shell_output(&["getAcl", "/a"]), "'world,'anyone\n: cdr");
+    assert_eq!(shell_output(&["deleteall", "/a"]), "");
+    assert_eq!(shell_output(&["ls", "/"]), "[zookeeper]");
 }
 
 #[test]
@@ -160,9 +166,9 @@ fn a_persistent_watch_reports_every_change_until_it_is_removed() {
     let host = format!("127.0.0.1:{}", server.port);
     let script = "create /a\naddWatch /a\ncreate /a/b\nset /a/b 1\nremovewatches /a\nset /a/b 2\nsync\n\
                   addWatch -m PERSISTENT /a\nset /a/b 3\nset /a 1\nsync\n";
-    let (_, told, code) = run(&["shell", &host], script);
-    assert_eq!(code, 0, "{told}");
-    let events = told.lines().filter_map(|line| line.split_once("type:"));
+    let (_, output, code) = run(&["shell", &host], script);
+    assert_eq!(code, 0, "{output}");
+    let events = output.lines().filter_map(|line| line.split_once("type:"));
     let events: Vec<&str> = events.map(|(_, event)| event).collect();
     let expected = [
         "NodeCreated path:/a/b",
@@ -179,23 +185,23 @@ fn shell_errors_use_the_text_of_zookeeper_and_stop_a_script() {
     let mut server = Server::start("");
     drop(server.client());
     let host = format!("127.0.0.1:{}", server.port);
-    let refused = |arguments: &[&str]| {
+    let rejected = |arguments: &[&str]| {
         let (_, error, code) = run(&[&["shell", host.as_str()][..], arguments].concat(), "");
         (error, code)
     };
     let expected = |message: &str, code| (message.to_owned(), code);
     assert_eq!(
-        refused(&["get", "/no"]),
+        rejected(&["get", "/no"]),
         expected("Node does not exist: /no", 1)
     );
     assert_eq!(
-        refused(&["create", "/zookeeper"]),
+        rejected(&["create", "/zookeeper"]),
         expected("Node already exists: /zookeeper", 1)
     );
     let path = "Path must start with / character: no";
-    assert_eq!(refused(&["get", "no"]), expected(path, 64));
-    assert_eq!(refused(&["setAcl", "/", "world:anyone"]).1, 64);
-    assert!(refused(&["frob"]).0.contains("Usage: COMMAND"));
+    assert_eq!(rejected(&["get", "no"]), expected(path, 64));
+    assert_eq!(rejected(&["setAcl", "/", "world:anyone"]).1, 64);
+    assert!(rejected(&["frob"]).0.contains("Usage: COMMAND"));
 
     // Use a chroot.
     assert_eq!(shell(&server, &["create", "/app"]), "Created /app");
@@ -204,7 +210,7 @@ fn shell_errors_use_the_text_of_zookeeper_and_stop_a_script() {
     assert_eq!((error.as_str(), code), ("Node does not exist: /b", 1));
     let last: Value = serde_json::from_str(out.lines().last().unwrap()).unwrap();
     assert_eq!((&last["path"], &last["data"]), (&"/a".into(), &"1".into()));
-    let private = refused(&["get", "/app/a"]);
+    let private = rejected(&["get", "/app/a"]);
     assert_eq!(private, expected("Insufficient permission : /app/a", 1));
 }
 

@@ -7,12 +7,12 @@ use std::os::unix::net::UnixDatagram;
 
 /// Receives notifications until one has the line `expected`, and returns all of them.
 fn until(supervisor: &UnixDatagram, expected: &str) -> String {
-    let (mut all, mut word) = (String::new(), [0; 1024]);
+    let (mut all, mut buffer) = (String::new(), [0; 1024]);
     let start = Instant::now();
     while !all.lines().any(|line| line == expected) {
-        let length = supervisor.recv(&mut word);
+        let length = supervisor.recv(&mut buffer);
         let length = length.unwrap_or_else(|error| panic!("no {expected}: {error}: {all}"));
-        all += std::str::from_utf8(&word[..length]).unwrap();
+        all += std::str::from_utf8(&buffer[..length]).unwrap();
         assert!(start.elapsed() < LIMIT, "no {expected}: {all}");
     }
     all
@@ -52,7 +52,7 @@ fn a_server_notifies_readiness_watchdog_and_shutdown() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_supervisor_may_listen_without_a_file_and_need_not_read() {
+fn an_abstract_socket_works_and_a_full_one_does_not_block_the_server() {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::SocketAddr;
     let name = format!("keepright-test-{}", std::process::id());
@@ -61,7 +61,7 @@ fn a_supervisor_may_listen_without_a_file_and_need_not_read() {
     supervisor.set_read_timeout(Some(LIMIT)).unwrap();
     let mut program = Command::new(PROGRAM);
     program.env("NOTIFY_SOCKET", format!("@{name}"));
-    // A word each millisecond: what the system keeps for who does not read is soon full.
+    // One notification per millisecond quickly fills the socket of a manager that does not read.
     program.env("WATCHDOG_USEC", "3000");
     let mut server = Server::start_by(program, tempfile::tempdir().unwrap(), "");
     server.wait_until(|server| server.log().contains("cannot notify service manager"));

@@ -23,7 +23,7 @@ fn a_benchmark_counts_its_responses_and_leaves_no_znode() {
         serde_json::from_str::<Value>(&json).unwrap()
     };
     let closed = bench(&["--clients", "3", "--outstanding", "4", "--reads", "75"]);
-    let count = |figures: &Value, kind: &str| figures[kind]["count"].as_u64().unwrap();
+    let count = |results: &Value, kind: &str| results[kind]["count"].as_u64().unwrap();
     let (reads, writes) = (count(&closed, "reads"), count(&closed, "writes"));
     assert!(writes > 0 && reads.abs_diff(3 * writes) <= 9, "{closed}");
     // The server counted the same reads. Its write count also includes sessions and setup.
@@ -79,15 +79,15 @@ fn a_configuration_is_examined_without_a_start() {
     let check = |text: &str, more: &[&str]| {
         fs::write(&file, format!("dataDir={}\n{text}", dir.path().display())).unwrap();
         let all = [&["config", "check", file.to_str().unwrap()], more].concat();
-        let (said, error, code) = run(&all, "");
+        let (output, error, code) = run(&all, "");
         assert_eq!(error, "");
-        (said, code)
+        (output, code)
     };
-    let (said, code) = check("clientPort=2181\n", &[]);
+    let (output, code) = check("clientPort=2181\n", &[]);
     let places =
         "clients: TCP, port 2181, all addresses\nthe AdminServer: HTTP, port 8080, all addresses";
     assert_eq!(
-        (said, code),
+        (output, code),
         (
             format!("{places}\nserver 1 would start in standalone mode"),
             0
@@ -96,40 +96,44 @@ fn a_configuration_is_examined_without_a_start() {
 
     let lines =
         "server.1=127.0.0.1:2888:3888;2181\nserver.2=127.0.0.1:2889:3889;2182\nforceSync=no\n";
-    let (said, code) = check(lines, &["-D", "myid=2"]);
-    assert_eq!(code, 0, "{said}");
+    let (output, code) = check(lines, &["-D", "myid=2"]);
+    assert_eq!(code, 0, "{output}");
     let strictly = check(lines, &["-D", "myid=2", "--strict"]);
-    assert_eq!(strictly, (said.clone(), 1));
+    assert_eq!(strictly, (output.clone(), 1));
     assert!(
-        said.contains("warning: ") && said.contains("line 4: forceSync has no effect"),
-        "{said}"
+        output.contains("warning: ") && output.contains("line 4: forceSync has no effect"),
+        "{output}"
     );
     assert!(
-        said.contains("other servers: UDP, 127.0.0.1:2889\n"),
-        "{said}"
+        output.contains("other servers: UDP, 127.0.0.1:2889\n"),
+        "{output}"
     );
     assert!(
-        said.ends_with("server 2 would start as one of 2 servers"),
-        "{said}"
+        output.ends_with("server 2 would start as one of 2 servers"),
+        "{output}"
     );
 
-    let (said, _) = check(&lines.replace("2888:3888", "2888:2888"), &["-D", "myid=2"]);
+    let (output, _) = check(&lines.replace("2888:3888", "2888:2888"), &["-D", "myid=2"]);
     assert!(
-        said.contains("warning: server.1 has port 2888 twice"),
-        "{said}"
+        output.contains("warning: server.1 has port 2888 twice"),
+        "{output}"
     );
 
     // All errors are reported, not only the first.
-    let (said, code) = check("clientPort=http\ntickTime=0\n", &[]);
-    assert_eq!((code, said.matches("error: ").count()), (2, 2), "{said}");
+    let (output, code) = check("clientPort=http\ntickTime=0\n", &[]);
+    assert_eq!(
+        (code, output.matches("error: ").count()),
+        (2, 2),
+        "{output}"
+    );
     let tls = format!(
         "secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location={}\n",
         pem("ca.pem")
     );
-    let (said, code) = check(&tls, &[]);
+    let (output, code) = check(&tls, &[]);
     assert!(
-        code == 2 && said.contains("contains no private key"),
-        "{said}"
+        code == 2 && output.contains("contains no private key"),
+        "{output}"
     );
     assert!(!dir.path().join("version-2").exists());
 }
@@ -171,9 +175,9 @@ fn a_cluster_that_is_killed_takes_its_servers_with_it() {
         program.args([option, &port.to_string()]);
     }
     let mut cluster = program.stdout(Stdio::piped()).spawn().unwrap();
-    let mut said = io::BufReader::new(cluster.stdout.take().unwrap()).lines();
+    let mut output = io::BufReader::new(cluster.stdout.take().unwrap()).lines();
     let page = format!("status page: http://127.0.0.1:{admin}/");
-    assert!(said.by_ref().take(4).any(|line| line.unwrap() == page));
+    assert!(output.by_ref().take(4).any(|line| line.unwrap() == page));
     let is_there = || TcpStream::connect((Ipv4Addr::LOCALHOST, client)).is_ok();
     let wait_until = |expected: bool| {
         let start = Instant::now();

@@ -46,8 +46,8 @@ fn collect(stream: TcpStream, spans: &Sender<Sent>) -> io::Result<()> {
                 let _ = spans.send((server.clone(), span));
             }
         }
-        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-        reader.get_mut().write_all(answer)?;
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+        reader.get_mut().write_all(response)?;
     }
 }
 

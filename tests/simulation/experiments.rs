@@ -151,7 +151,7 @@ pub fn count_dropped_followers(seed: u64, loss: u64) -> Result<usize, Failure> {
         };
         (0..1200).filter(lacks_one).count()
     };
-    simulate(seed, &of(Settings::PLAIN), act).map(|(given_up, _)| given_up)
+    simulate(seed, &of(Settings::PLAIN), act).map(|(dropped, _)| dropped)
 }
 
 /// Returns the time to commit `values` values of 900 KB while `loss` of 1,000 peer datagrams are

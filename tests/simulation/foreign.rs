@@ -87,8 +87,8 @@ impl World {
     /// Gives another ensemble's data to `member` or, at random, to a new server that is configured
     /// to contact this ensemble.
     pub(super) fn add_foreign_server(&mut self, member: u8) {
-        let (seed, takes_place) = (self.rng.next_u64(), self.rng.below(2) == 0);
-        let copy = self.root.path().join(format!("stranger-{seed}"));
+        let (seed, replaces_member) = (self.rng.next_u64(), self.rng.below(2) == 0);
+        let copy = self.root.path().join(format!("foreign-{seed}"));
         // Use the same directory layout, so that the server finds the copied data.
         let options = Options {
             logs_apart: Some(self.settings.logs_apart),
@@ -98,9 +98,10 @@ impl World {
         else {
             return;
         };
-        let sid = match takes_place && self.is_member(member) {
-            true => member,
-            false => self.machines.len() as u8 + 1,
+        let sid = if replaces_member && self.is_member(member) {
+            member
+        } else {
+            self.machines.len() as u8 + 1
         };
         self.start_with_foreign_data(sid, &copy, foreign);
     }

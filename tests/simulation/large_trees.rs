@@ -27,8 +27,8 @@ const ENCODING: Duration = Duration::from_secs(3);
 /// to `report`.
 ///
 /// First the tree grows while a follower is down that the quorum later needs. Then each fault of
-/// [`SINGLE_FAULTS`] hits a follower and the leader. Finally a member loses its disk. All experiments share
-/// one run, because growing the tree takes the most time.
+/// [`SINGLE_FAULTS`] hits a follower and the leader. Finally a member loses its disk. All
+/// experiments share one run, because growing the tree takes the most time.
 ///
 /// # Errors
 /// Fails if latency is more than doubled one second after a fault, if the leader drops a

@@ -74,8 +74,8 @@ impl Network {
     ) -> [Option<(Duration, Vec<u8>)>; 2] {
         *self.sent_to.entry(link.1).or_default() += datagram.len();
         let swallows = |(sid, longest)| sid == link.1 && datagram.len() > longest;
-        let is_cut = self.cut.contains(&link) || self.black_hole.is_some_and(swallows);
-        if is_cut || rng.below(1000) < self.loss {
+        let is_down = self.cut.contains(&link) || self.black_hole.is_some_and(swallows);
+        if is_down || rng.below(1000) < self.loss {
             return [None, None];
         }
         let Some(wait) = self.wait(now, link, datagram.len()) else {

@@ -248,7 +248,7 @@ impl World {
     /// voter and observer.
     pub(super) fn replace_members(&mut self) {
         let members = self.members();
-        // A joining server has an empty disk. Together with a wiped one, it could leave no quorum
+        // A joining server has an empty disk. Combined with a wiped one, it could leave no quorum
         // of intact disks.
         if self.operator.is_busy() || self.has_wiped_disk && !self.all_disks_intact(&members) {
             return;

@@ -37,7 +37,7 @@ pub const MARKS: [&str; 22] = [
     "were empty, and too few others",
     "it has no vote any more",
     "ran out of zxids",
-    "nobody uses",
+    "deleted unused znode",
     "transaction logs have diverged",
     "both servers have a leader",
     "it is of an earlier round",

@@ -30,8 +30,8 @@ impl Server {
     fn iteration(&self, number: u8) {
         let deliver =
             |client: &Mutex<Vec<Delivered>>| client.lock().unwrap().push(Delivered::Event(number));
-        let tell_all = || self.clients.iter().for_each(deliver);
-        self.view_slot.publish(tell_all, || Some(number));
+        let deliver_all = || self.clients.iter().for_each(deliver);
+        self.view_slot.publish(deliver_all, || Some(number));
     }
 
     fn read(&self, client: usize) -> Option<u8> {

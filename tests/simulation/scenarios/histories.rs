@@ -128,7 +128,7 @@ pub fn wiped_voter(world: &mut World) {
     world.advance(SOON);
 }
 
-/// A server misses its own removal. Together with a wiped server it forms a majority of the
+/// A server misses its own removal. Combined with a wiped server it forms a majority of the
 /// original membership, and both are partitioned from the others.
 pub fn stale_and_wiped(world: &mut World) {
     let (leader, [stale, wiped]) = (world.leader(), world.followers());
