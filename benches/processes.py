@@ -36,7 +36,7 @@ def search(command):
     report = json.loads(done.stdout)
     runs = [{name: value for name, value in run.items() if "second" not in name} for run in report["runs"]]
     time = sum(run["seconds"] for run in report["runs"])
-    cost = re.search(r"sent each other ([0-9.]+) bytes for each state, and taken ([0-9.]+)", done.stderr)
+    cost = re.search(r"sent ([0-9.]+) bytes and used ([0-9.]+)", done.stderr)
     return Search(runs, report["invariants"], time, processor_seconds() - before, *(cost.groups() if cost else ("", "")))
 
 

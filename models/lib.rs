@@ -1,6 +1,10 @@
-//! `check`: explores small ensembles of the production actor exhaustively, with every fault.
+//! The model checker of keepright, and the `check` program.
+//!
+//! The models run the production Zab actor and service in small ensembles and search every
+//! interleaving of messages and faults. [`main`] is the command line, and [`playground`] is the
+//! interactive model that runs in a browser.
 
-// In a browser there is the playground alone.
+// The WebAssembly build uses only the playground.
 #![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
 
 mod bugs;
@@ -19,7 +23,7 @@ mod tests;
 mod unbounded;
 mod zab;
 
-/// Runs the program `check` with the arguments of this process.
+/// Runs `check` with the arguments of this process and returns its exit code.
 #[cfg(not(target_family = "wasm"))]
 pub fn main() -> std::process::ExitCode {
     use clap::Parser as _;
@@ -31,7 +35,7 @@ pub fn main() -> std::process::ExitCode {
         if let Some(hint) = cli::hint(&error) {
             errln!("{hint}\n");
         }
-        // Help and version are an output like any other.
+        // A write error while printing the help or the version gets the usual exit code.
         console::exit_on_write_error(error.print());
         std::process::exit(error.exit_code())
     });
@@ -39,10 +43,11 @@ pub fn main() -> std::process::ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            // A program that reads it gets one line.
-            match std::io::stderr().is_terminal() {
-                true => errln!("{}", display::style::wrapped("check: ", 4, &error)),
-                false => errln!("check: {error}"),
+            // Wrap the message only for people. Scripts get a single line.
+            if std::io::stderr().is_terminal() {
+                errln!("{}", display::style::wrapped("check: ", 4, &error));
+            } else {
+                errln!("check: {error}");
             }
             ExitCode::from(2)
         }

@@ -17,7 +17,7 @@ export PATH="$PATH:$PWD/target/tools/bin"
 # Each with what it does, the quick ones first.
 parts=(
     "tests: cargo test --locked"
-    "models: check"
+    "models: check --all"
     "bugs: check bugs"
     "mutants: check mutants"
     "convergence: check live"

@@ -200,20 +200,16 @@ struct Bug {
 
 /// The bugs of the past that are found again.
 fn bugs() -> Vec<Bug> {
-    let word = |file: &str, label: &str| {
-        let (_, after) = file.split_once(label)?;
-        Some(after.split('"').nth(1)?.to_owned())
+    let source = read("models/bugs/cases.rs");
+    // The strings of a row are the name, the model and the invariant.
+    let bug = |row: &str| {
+        let strings: Vec<&str> = row.split('"').skip(1).step_by(2).collect();
+        Bug {
+            name: strings[0].to_owned(),
+            invariant: strings[2].to_owned(),
+        }
     };
-    let bug = |file: String| {
-        Some(Bug {
-            name: word(&file, "    name: ")?,
-            invariant: word(&file, "        invariant: ")?,
-        })
-    };
-    files("models/bugs", "rs")
-        .into_iter()
-        .filter_map(|file| bug(read(file)))
-        .collect()
+    source.split("    case(").skip(1).map(bug).collect()
 }
 
 /// The variants that bring back a bug of the past, in snake case.

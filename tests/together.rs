@@ -40,7 +40,7 @@ fn what_is_counted_does_not_depend_on_how_many_processes_search() {
         let workers = format!("{options} --workers 3");
         let together = check(&workers).output().expect("it can be started");
         let told = String::from_utf8_lossy(&together.stderr);
-        assert!(told.contains("3 processes have sent"), "{told}");
+        assert!(told.contains("3 processes sent"), "{told}");
         assert!(told.contains("of memory"), "{told}");
         assert_eq!(found(&together), alone, "{options}");
     }
@@ -129,8 +129,8 @@ fn a_search_whose_process_was_killed_says_so_and_goes_on_later() {
     assert!(!others.status.success());
     let told = String::from_utf8_lossy(&others.stderr);
     for difference in [
-        "timeouts: 1 there, 2 here",
-        "processes: 2 there, 1 here",
+        "timeouts: 1 in the checkpoint, 2 now",
+        "processes: 2 in the checkpoint, 1 now",
         "check run zab --servers 3 --writes 2",
     ] {
         assert!(told.contains(difference), "{told}");

@@ -1,4 +1,4 @@
-//! The program `check`.
+//! The `check` program.
 
 fn main() -> std::process::ExitCode {
     checker::main()

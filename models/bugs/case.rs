@@ -1,15 +1,15 @@
-//! A broken variant of the protocol, and where it is caught.
+//! The test case of a mutant of the Zab actor.
 
 use crate::zab::bounds::Bounds;
 use zab::Mutant;
 
-/// A variant within bounds that suffice to show the one invariant that must fall.
+/// A mutant, the invariant that it must violate, and bounds that are large enough to show that.
 #[derive(Clone, Copy)]
 pub struct Case {
     pub variant: Mutant,
-    /// The model, by name.
+    /// The name of the model.
     pub model: &'static str,
     pub bounds: Bounds,
-    /// The invariant that must fall.
+    /// The id of the invariant that the mutant must violate.
     pub invariant: &'static str,
 }

@@ -1,64 +1,53 @@
-//! The bugs that implementations of Zab, and its paper, once had, found again: one file each.
+//! Historical bugs of ZooKeeper, of the Zab paper and of other consensus systems.
 //!
-//! Spec: `spec/bugs.md`. Each file says what happened, which one decision of the production actor its
-//! variant changes, which invariant must fall, and the smallest bounds that show it. What it must
-//! never do: count a by-product as the find. The invariant is the one that the bug is about. May use: `zab`.
+//! `spec/bugs.toml` and `spec/elsewhere.toml` describe the bugs. Each belongs to one [`Category`].
+//!
+//! Spec: `spec/bugs.md`.
 
 pub mod case;
-pub mod elsewhere;
-mod paper1;
-mod paper2;
-mod paper3;
-mod zk1154;
-mod zk1264;
-mod zk1291;
-mod zk1319;
-mod zk1419;
-mod zk1514;
-mod zk1549;
-mod zk1653;
-mod zk2845;
-mod zk3023;
-mod zk3104;
-mod zk335;
-mod zk3642;
-mod zk3769;
-mod zk3911;
-mod zk4394;
-mod zk4643;
-mod zk4646;
-mod zk4685;
-mod zk4712;
-mod zk4785;
-mod zk4882;
-mod zk4925;
-mod zk790;
-mod zk962;
-mod zk975;
+mod cases;
 
-use crate::bugs::case::Case;
+use case::Case;
+use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
-/// A bug of the past.
+/// A historical bug. The header of `spec/bugs.toml` describes the fields.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Bug {
-    /// As the command line knows it: `zk` and the number in ZooKeeper's issue tracker, or `paper` and
-    /// a number.
-    pub name: &'static str,
-    /// What was wrong, in a line.
-    pub title: &'static str,
-    pub fate: Fate,
-    /// What others needed to find it, if they published that.
+    pub name: String,
+    pub system: String,
+    pub title: String,
+    pub happened: String,
+    pub decision: String,
+    pub violation: Option<String>,
+    pub bounds: Option<String>,
+    pub prevention: Option<String>,
+    pub found_by: Option<String>,
+    pub address: String,
     pub published: Option<Published>,
+    /// The name of the existing mutant that makes an analogous mistake.
+    #[serde(rename = "mutant")]
+    pub analogous_mutant: Option<String>,
+    /// The reason why the bug is not applicable to keepright.
+    #[serde(rename = "cannot")]
+    pub not_applicable: Option<String>,
 }
 
-/// What becomes of the bug here.
-pub enum Fate {
-    /// The variant that brings it back is caught.
-    Found(Case),
-    /// No decision of this design could bring it back; why.
-    CannotHappen(&'static str),
+/// How closely the checker reproduces a bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Category {
+    /// A mutant reintroduces the bug into the production code.
+    Reproduced,
+    /// An existing mutant makes a similar mistake, with the same kind of consequence.
+    Analogous,
+    /// The design of keepright has no counterpart of the faulty code.
+    NotApplicable,
 }
 
-/// The figures of a model checker that found it before (TLC with 16 workers on a TLA+ specification).
+/// The published cost of finding a bug with TLC (16 workers) in a TLA+ specification.
+#[derive(Debug, Deserialize, Serialize)]
 pub struct Published {
     pub depth: usize,
     pub states: usize,
@@ -66,56 +55,118 @@ pub struct Published {
     pub seconds: Option<u32>,
 }
 
-/// Every bug, by its number; the flaws in the text of the paper last.
-pub const ALL: &[Bug] = &[
-    zk335::BUG,
-    zk790::BUG,
-    zk962::BUG,
-    zk975::BUG,
-    zk1154::BUG,
-    zk1264::BUG,
-    zk1291::BUG,
-    zk1319::BUG,
-    zk1419::BUG,
-    zk1514::BUG,
-    zk1549::BUG,
-    zk1653::BUG,
-    zk2845::BUG,
-    zk3023::BUG,
-    zk3104::BUG,
-    zk3642::BUG,
-    zk3769::BUG,
-    zk3911::BUG,
-    zk4394::BUG,
-    zk4643::BUG,
-    zk4646::BUG,
-    zk4685::BUG,
-    zk4712::BUG,
-    zk4785::BUG,
-    zk4882::BUG,
-    zk4925::BUG,
-    paper1::BUG,
-    paper2::BUG,
-    paper3::BUG,
-];
-
-/// The names of all bugs, those of other systems too.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    let others = elsewhere::all().iter().map(|bug| bug.name.as_str());
-    ALL.iter().map(|bug| bug.name).chain(others)
+/// Returns all bugs: first those of `spec/bugs.toml`, then those of `spec/elsewhere.toml`.
+pub fn all() -> &'static [Bug] {
+    #[derive(Deserialize)]
+    struct File {
+        bug: Vec<Bug>,
+    }
+    static ALL: LazyLock<Vec<Bug>> = LazyLock::new(|| {
+        let parse = |text| {
+            toml::from_str::<File>(text)
+                .expect("the list of bugs is valid")
+                .bug
+        };
+        let files = [include_str!("bugs.toml"), include_str!("elsewhere.toml")];
+        files.into_iter().flat_map(parse).collect()
+    });
+    &ALL
 }
 
-/// The bugs that a variant brings back, each with where it is caught.
+/// Finds a bug by name, ignoring case. `ZOOKEEPER-4643` is accepted for `zk4643`.
+pub fn find(name: &str) -> Option<&'static Bug> {
+    let name = canonical_name(name);
+    all().iter().find(|bug| bug.name == name)
+}
+
+/// Converts a name such as `ZOOKEEPER-4643` to the form that the list of bugs uses.
+pub fn canonical_name(name: &str) -> String {
+    name.to_lowercase().replacen("zookeeper-", "zk", 1)
+}
+
+/// Returns the name and the case of each bug that is reproduced in the production code.
 pub fn found() -> impl Iterator<Item = (&'static str, &'static Case)> {
-    ALL.iter().filter_map(|bug| Some((bug.name, bug.case()?)))
+    cases::ALL.iter().map(|(name, case)| (*name, case))
 }
 
 impl Bug {
-    /// Where it is caught, unless it cannot happen.
-    pub fn case(&self) -> Option<&Case> {
-        match &self.fate {
-            Fate::Found(case) => Some(case),
-            Fate::CannotHappen(_) => None,
+    /// Returns the name under which `mutants::find` knows the mutant for this bug.
+    pub fn mutant(&self) -> Option<&str> {
+        match self.category() {
+            Category::Reproduced => Some(&self.name),
+            Category::Analogous | Category::NotApplicable => self.analogous_mutant.as_deref(),
+        }
+    }
+
+    /// Returns how closely the checker reproduces this bug.
+    pub fn category(&self) -> Category {
+        if self.not_applicable.is_some() {
+            Category::NotApplicable
+        } else if self.analogous_mutant.is_some() {
+            Category::Analogous
+        } else {
+            Category::Reproduced
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mutants;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_bug_has_exactly_one_of_a_case_an_analogous_mutant_and_a_reason() {
+        for bug in all() {
+            let given = [
+                found().any(|(name, _)| name == bug.name),
+                bug.analogous_mutant.is_some(),
+                bug.not_applicable.is_some(),
+            ];
+            assert_eq!(
+                given.into_iter().filter(|given| *given).count(),
+                1,
+                "{}",
+                bug.name
+            );
+            assert!(bug.address.starts_with("https://"), "{}", bug.name);
+            if let Some(mutant) = bug.mutant() {
+                assert!(
+                    mutants::find(mutant).is_some(),
+                    "{}: no mutant {mutant}",
+                    bug.name
+                );
+            }
+        }
+        assert!(found().all(|(name, _)| find(name).is_some()));
+    }
+
+    #[test]
+    fn names_are_unique_and_canonical() {
+        let names: BTreeSet<_> = all().iter().map(|bug| &bug.name).collect();
+        assert_eq!(names.len(), all().len());
+        assert!(names.iter().all(|name| canonical_name(name) == **name));
+        assert_eq!(find("ZOOKEEPER-4643").unwrap().name, "zk4643");
+    }
+
+    #[test]
+    fn spec_states_the_number_of_bugs_in_each_category() {
+        let spec = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../spec/bugs.md"));
+        let spec = spec.unwrap();
+        for (category, label) in [
+            (Category::Reproduced, "reproduced in production code"),
+            (Category::Analogous, "analogous"),
+            (Category::NotApplicable, "not applicable"),
+        ] {
+            let count = all()
+                .iter()
+                .filter(|bug| bug.category() == category)
+                .count();
+            assert!(
+                spec.contains(&format!("| {label} | {count} |")),
+                "{label}: {count}"
+            );
         }
     }
 }

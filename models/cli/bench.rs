@@ -1,7 +1,6 @@
-//! One exhaustive search by one engine, measured in a process of its own: what `benches/engines.rs` starts.
+//! Measures one exhaustive search with one engine. `benches/engines.rs` runs this in a new process.
 //!
-//! Each engine gets the same model and asks the same properties. What it must never do: report a search that has
-//! not visited everything.
+//! Every engine checks the same model and properties. Only complete searches are reported.
 
 use crate::zab::model::Environment;
 use clap::ValueEnum;
@@ -11,11 +10,11 @@ use serde::Serialize;
 use stateright::{Checker, DiscoveryClassification, HasDiscoveries, Model};
 use std::time::Instant;
 
-/// Who searches.
+/// The engine to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
-    /// The engine of `check`
+    /// keepright's parallel breadth-first search
     Check,
     /// Stateright's breadth-first search
     Bfs,
@@ -23,28 +22,27 @@ pub enum Engine {
     Dfs,
 }
 
-/// What a search came to.
+/// The size and the cost of a search.
 #[derive(Debug, Serialize)]
-pub struct Measured {
+pub struct Measurement {
     pub engine: Engine,
     pub threads: usize,
     pub distinct: usize,
     pub generated: usize,
-    /// States on the longest path that was followed. Only a breadth-first search follows shortest paths.
+    /// The number of states on the longest path followed. Only breadth-first search uses shortest paths.
     pub depth: usize,
-    /// From the initial states to the last one, without the making of the model.
+    /// The duration of the search, excluding the construction of the model.
     pub seconds: f64,
-    /// The most that the whole process ever had in memory, the model's own tables included.
+    /// The peak memory of the process, including the model's caches.
     pub peak_bytes: u64,
 }
 
-/// Explores a model with an engine, with so many threads and without other limits. An error if an invariant
-/// falls.
-pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Measured, String> {
+/// Searches a model without limits and measures the search. Fails if an invariant is violated.
+pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Measurement, String> {
     let started = Instant::now();
     let measured = |distinct, generated, depth| {
         let seconds = started.elapsed().as_secs_f64();
-        Ok(Measured {
+        Ok(Measurement {
             engine,
             threads,
             distinct,
@@ -55,7 +53,7 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
                 .map_err(|error| format!("cannot measure the peak memory: {error}"))?,
         })
     };
-    let theirs = |model: Environment| {
+    let stateright = |model: Environment| {
         let checker = model.checker().threads(threads);
         checker.finish_when(HasDiscoveries::AnyFailures)
     };
@@ -66,19 +64,19 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
             let outcome = engine::search_and_visit(&model, limits, &progress, &|_, _| {});
             match outcome.end {
                 End::Complete => measured(outcome.distinct, outcome.generated, outcome.depth),
-                End::Violation | End::Stopped | End::OutOfMemory | End::Failed => Err(not_whole()),
+                End::Violation | End::Stopped | End::OutOfMemory | End::Failed => Err(incomplete()),
             }
         }
-        Engine::Bfs => by_stateright(theirs(model).spawn_bfs().join(), measured),
-        Engine::Dfs => by_stateright(theirs(model).spawn_dfs().join(), measured),
+        Engine::Bfs => by_stateright(stateright(model).spawn_bfs().join(), measured),
+        Engine::Dfs => by_stateright(stateright(model).spawn_dfs().join(), measured),
     }
 }
 
 fn by_stateright(
     done: impl Checker<Environment>,
-    measured: impl Fn(usize, usize, usize) -> Result<Measured, String>,
-) -> Result<Measured, String> {
-    // To find the paths of what was discovered is not part of the search.
+    measured: impl Fn(usize, usize, usize) -> Result<Measurement, String>,
+) -> Result<Measurement, String> {
+    // Measure first, because reconstructing the paths of the discoveries is not part of the search.
     let measured = measured(
         done.unique_state_count(),
         done.state_count(),
@@ -88,14 +86,15 @@ fn by_stateright(
         DiscoveryClassification::Example => true,
         DiscoveryClassification::Counterexample => false,
     };
-    match done.discoveries().keys().all(is_witness) {
-        true => measured,
-        false => Err(not_whole()),
+    if done.discoveries().keys().all(is_witness) {
+        measured
+    } else {
+        Err(incomplete())
     }
 }
 
-fn not_whole() -> String {
-    "an invariant falls, so that the search is not whole: see check run".to_owned()
+fn incomplete() -> String {
+    "an invariant is violated, so the search is incomplete; see check run".to_owned()
 }
 
 #[cfg(test)]
@@ -114,11 +113,12 @@ mod tests {
     ];
 
     #[test]
-    fn all_engines_count_the_same_states_when_they_are_measured() {
+    fn all_engines_count_the_same_states() {
         let zab = catalogue::find("zab").expect("zab is in the catalogue");
         let bounds = Bounds::new(3, 1, 0, 1);
         for (engine, threads) in ENGINES {
-            let measured = measure(zab.unmodified(bounds), engine, threads).expect("it holds");
+            let measured =
+                measure(zab.unmodified(bounds), engine, threads).expect("the invariants hold");
             let counts = (measured.distinct, measured.generated);
             assert_eq!(counts, (6_073, 15_912), "{engine:?} {threads}");
             assert!(measured.seconds > 0.0 && measured.peak_bytes > 1 << 20);
@@ -126,11 +126,14 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_ends_at_a_broken_invariant_is_not_measured() {
+    fn search_with_a_violation_is_not_measured() {
         for (engine, threads) in ENGINES {
             let broken = mutants::ALL[0].case.environment();
-            let error = measure(broken, engine, threads).expect_err("it falls");
-            assert!(error.contains("an invariant falls"), "{engine:?}: {error}");
+            let error = measure(broken, engine, threads).expect_err("the mutant is caught");
+            assert!(
+                error.contains("an invariant is violated"),
+                "{engine:?}: {error}"
+            );
         }
     }
 }

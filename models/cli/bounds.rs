@@ -1,6 +1,6 @@
-//! The bounds that the options of a command line ask for. The models share some of the options.
+//! Converts command-line options to the bounds of each model.
 //!
-//! What it must never do: let an option pass that has no effect on the model that it stands beside.
+//! The models share some options. An option that has no effect on the selected model is an error.
 
 use super::AllBounds;
 use crate::service::{self, bounds::Options};
@@ -9,7 +9,7 @@ use crate::zab::bounds::Bounds;
 use display::unknown::unknown;
 use protocols::{self, protocol::ProtocolInfo};
 
-/// The bounds of the model of the service; those that it shares with the others come with theirs.
+/// Returns the bounds of the service model, or `None` if no bound was given.
 pub fn of_service(
     bounds: Option<Bounds>,
     options: Option<Options>,
@@ -27,8 +27,8 @@ pub fn of_service(
     };
     if bounds != shared {
         return Err(
-            "of the bounds of Zab, the model service has --servers, --crashes, --snapshots and --unreduced; its own \
-             stand below \"Of the model service\" in check run --help"
+            "the service model accepts only --servers, --crashes, --snapshots and --unreduced of the Zab bounds; \
+ for its own bounds, see check run --help"
                 .to_owned(),
         );
     }
@@ -51,7 +51,7 @@ pub fn of_service(
     }))
 }
 
-/// The bounds of the model without budgets; those that it shares with the others come with theirs.
+/// Returns the bounds of the unbounded model, or `None` if no bound was given.
 pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds>, String> {
     let AllBounds {
         shared,
@@ -64,13 +64,14 @@ pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds
     if bounds.is_none() && alive.is_none() {
         return Ok(None);
     }
-    let usual = Bounds::new(3, 2, 1, 0);
-    let given = bounds.unwrap_or(usual);
+    let defaults = Bounds::new(3, 2, 1, 0);
+    let given = bounds.unwrap_or(defaults);
     let bounds = alive.unwrap_or_default().of(given);
     if given != bounds.shared() {
         return Err(
-            "the model unbounded has no budgets. Of the bounds of Zab it has --servers, --observers, --weights, --pending-saves and --unreduced; and \
-             --snapshots 1, --disk-errors 1, --wipes 1 and --reconfigure 1=IDS, each of which may then happen any number of times"
+            "the unbounded model has no budgets. It accepts --servers, --observers, --weights, --pending-saves and \
+ --unreduced. With --snapshots 1, --disk-errors 1, --wipes 1 or --reconfigure 1=IDS, that event can \
+ happen any number of times"
                 .to_owned(),
         );
     }
@@ -78,18 +79,18 @@ pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds
     Ok(Some(bounds.validate()?))
 }
 
-/// An error if an option of the model without budgets was given.
+/// Fails if an option of the unbounded model was given.
 pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<(), String> {
     match alive {
         None => Ok(()),
         Some(_) => Err(
-            "--epochs, --max-in-flight, --overlap and --election are for the model unbounded alone"
+            "--epochs, --max-in-flight, --overlap and --election apply only to the unbounded model"
                 .to_owned(),
         ),
     }
 }
 
-/// The bounds, if no option of the model of the service is among them.
+/// Returns `bounds`, or fails if an option of the service model was given.
 pub fn not_of_service(
     bounds: Option<Bounds>,
     options: Option<Options>,
@@ -97,35 +98,35 @@ pub fn not_of_service(
     match options {
         None => Ok(bounds),
         Some(_) => Err(
-            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps are for the model service alone"
+            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply only to the service model"
                 .to_owned(),
         ),
     }
 }
 
-/// An error if an option of the other protocols was given.
+/// Fails if an option of the other protocols was given.
 pub fn not_of_others(others: Option<&protocols::bounds::Options>) -> Result<(), String> {
     match others {
         None => Ok(()),
         Some(_) => Err(
-            "--proposers, --acceptors, --partitions, --timely and --claim are for the other protocols alone"
+            "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other protocols"
                 .to_owned(),
         ),
     }
 }
 
-/// The bounds of a protocol that the command line asks for, if it asks for any.
+/// Returns the bounds of one of the other protocols, or `None` if no bound was given.
 pub fn of_protocol(
-    card: &ProtocolInfo,
+    info: &ProtocolInfo,
     shared: Option<Bounds>,
     options: Option<&protocols::bounds::Options>,
 ) -> Result<Option<protocols::bounds::Bounds>, String> {
-    let usual = Bounds::new(3, 2, 1, 0);
+    let defaults = Bounds::new(3, 2, 1, 0);
     let options = options.cloned().unwrap_or_default();
     if shared.is_none() && options.sets_no_bounds() {
         return Ok(None);
     }
-    let shared = shared.unwrap_or(usual);
+    let shared = shared.unwrap_or(defaults);
     let Bounds {
         servers,
         writes,
@@ -138,18 +139,18 @@ pub fn of_protocol(
         writes,
         timeouts,
         crashes,
-        ..usual
+        ..defaults
     };
-    let (name, first) = (card.name, card.bounds[0]);
+    let (name, first) = (info.name, info.bounds[0]);
     if shared != known {
         return Err(format!(
-            "the model {name} knows --timeouts, --crashes, --partitions, --timely, and {}",
+            "the model {name} accepts only --timeouts, --crashes, --partitions, --timely, and {}",
             first.size_options()
         ));
     }
     let given = (options.proposers, options.acceptors);
-    let who = match first.servers {
-        0 if (servers, writes) != (usual.servers, usual.writes) => None,
+    let size = match first.servers {
+        0 if (servers, writes) != (defaults.servers, defaults.writes) => None,
         0 if first.acceptors == 1 && options.acceptors.is_some_and(|count| count > 1) => None,
         0 => Some(protocols::bounds::Bounds::roles(
             options.proposers.unwrap_or(first.proposers),
@@ -158,12 +159,12 @@ pub fn of_protocol(
         _ if given != (None, None) => None,
         _ => Some(protocols::bounds::Bounds::servers(servers).writes(writes)),
     };
-    let who = who.ok_or_else(|| format!("the model {name} has {}", first.size_options()))?;
+    let size = size.ok_or_else(|| format!("the model {name} has {}", first.size_options()))?;
     Ok(Some(protocols::bounds::Bounds {
         timeouts,
         crashes,
         partitions: options.partitions,
         timely: options.timely,
-        ..who
+        ..size
     }))
 }

@@ -1,222 +1,191 @@
-//! `check bugs`: what others once got wrong must be noticed.
+//! `check bugs`: verifies that the models detect historical bugs.
 
 use super::mutants::caught;
-use crate::bugs::elsewhere::{self, Elsewhere};
-use crate::bugs::{self, Bug};
-use crate::mutants::controls::{Smaller, explore_faithful, explore_smaller, find_violation};
+use crate::bugs::{self, Bug, Category};
+use crate::mutants::controls::{Controls, find_violation};
 use crate::mutants::{self, cases};
-use crate::report::elsewhere::{Row, TITLE, story, table};
+use crate::report::bugs::{BugResult, comparison_with_tlc, explanation, heading};
 use crate::report::{self, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::unknown::unknown;
-use explore::exploration::MutantCase;
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::{Limits, Outcome};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
-/// Explores the bugs of the past, prints which invariant caught each, and explores the unmodified protocol within the
-/// same bounds. `Ok(true)` if all were caught and the protocol passes.
-pub fn run_bugs(
+/// Searches the mutant of each bug, or of the bug called `name`, and then the unmodified protocol
+/// within the same bounds. Returns `Ok(true)` if every bug is caught and the protocol passes.
+pub fn run(
     name: Option<&str>,
     smallest: bool,
     limits: Limits,
     output: &OutputOptions,
 ) -> Result<bool, String> {
-    let is_asked = |known: &str| name.is_none_or(|name| known == name);
-    let bugs: Vec<_> = bugs::ALL.iter().filter(|bug| is_asked(bug.name)).collect();
-    let others = elsewhere::all().iter();
-    let others: Vec<_> = others.filter(|bug| is_asked(&bug.name)).collect();
-    if bugs.is_empty() && others.is_empty() {
-        let name = name.unwrap_or_default();
-        if mutants::everywhere().any(|(known, _)| known == name) {
-            return Err(format!("{name} is a mutant: check mutants {name}"));
+    let print = |text: &str| {
+        if !output.json {
+            outln!("{text}");
         }
-        return Err(unknown("bug", name, bugs::names()));
+    };
+    let (results, trace) = match name {
+        Some(name) => search_one(find(name)?, limits, &print),
+        None => (search_all(limits, &print), None),
+    };
+    output.files.write(trace.as_ref())?;
+    if let Some(comparison) = comparison_with_tlc(&results) {
+        print(&comparison);
     }
-    let mut search = Search {
-        limits,
-        prints: !output.json,
-        is_one: name.is_some(),
-        told: Vec::new(),
-    };
-    let rows = search.try_bugs(&bugs);
-    let one = others.first().copied().filter(|_| name.is_some());
-    let searched = match one {
-        Some(bug) => search.try_other(bug),
-        None => search.try_elsewhere(&others, &rows),
-    };
-    let told = &search.told;
-    output.files.write(told.first())?;
     if !output.json {
-        told.iter().for_each(TraceReport::print);
+        trace.iter().for_each(TraceReport::print);
     }
 
-    // The controls. Those of the mutants are for `check mutants`, but for the one that was asked for.
-    let mutant = one.and_then(|bug| bug.mutant());
-    let of_bugs = rows.iter().filter_map(|(bug, _)| bug.case());
-    let of_mutant = cases::all().find(|(known, _)| mutant == Some(*known));
-    let faithful = explore_faithful(of_bugs.chain(of_mutant.map(|(_, case)| case)), limits);
-    let smaller = smallest.then(|| {
-        let of_bugs = bugs.iter();
-        let of_bugs = of_bugs.filter_map(|bug| Some((bug.name, bug.case()? as &dyn MutantCase)));
-        let of_mutant = mutant.and_then(|name| Some((name, &*searched.get(name)?.0)));
-        explore_smaller(of_bugs.chain(of_mutant), limits)
-    });
-
-    let others: Vec<_> = others
+    // `check mutants` covers the analogous mutants, so their controls run only for a single bug.
+    let controlled = results
         .iter()
-        .map(|bug| row(bug, &rows, &searched))
-        .collect();
-    let mut parts = conclusions(&bugs, &rows, &others);
-    parts.extend((faithful.places > 0).then(|| faithful.conclusion()));
-    parts.extend(smaller.as_ref().map(Smaller::conclusion));
-    let conclusion = parts.into_iter().reduce(Conclusion::and);
-    let conclusion = conclusion
-        .unwrap_or_else(|| Conclusion::new(Verdict::Passed, "there is nothing to be caught"));
+        .filter(|result| name.is_some() || result.bug.category() == Category::Reproduced);
+    let zab_cases = controlled.clone().filter_map(|result| {
+        let (_, case) = cases::all().find(|(name, _)| result.bug.mutant() == Some(name))?;
+        Some(case)
+    });
+    let unmodified = Controls::unmodified(zab_cases, limits);
+    let searched =
+        controlled.filter_map(|result| Some((&*result.bug.name, &*result.search.as_ref()?.0)));
+    let smaller = smallest.then(|| Controls::smaller(searched, limits));
+
+    let mut conclusion = conclusion(&results);
+    if unmodified.planned > 0 {
+        conclusion = conclusion.and(unmodified.unmodified_conclusion());
+    }
+    if let Some(smaller) = &smaller {
+        conclusion = conclusion.and(smaller.smaller_conclusion());
+    }
     if output.json {
-        let passed = conclusion.is_passed();
-        let report = json::bugs(&rows, &others, told, &faithful, smaller.as_ref(), passed);
-        outln!("{report:#}");
+        outln!(
+            "{:#}",
+            json::bugs(
+                &results,
+                trace.as_slice(),
+                &unmodified,
+                smaller.as_ref(),
+                &conclusion
+            )
+        );
     } else {
-        faithful.print();
-        smaller.iter().for_each(Smaller::print);
+        unmodified.print_failures();
+        smaller.iter().for_each(Controls::print_failures);
         conclusion.print();
     }
     Ok(conclusion.is_passed())
 }
 
-/// What became of each bug that has a variant of its own.
-type Rows<'a> = [(&'a Bug, Option<Outcome>)];
+fn find(name: &str) -> Result<&'static Bug, String> {
+    bugs::find(name).ok_or_else(|| {
+        if mutants::everywhere().any(|(mutant, _)| mutant == name) {
+            format!("{name} is a mutant: check mutants {name}")
+        } else {
+            unknown(
+                "bug",
+                &bugs::canonical_name(name),
+                bugs::all().iter().map(|bug| &*bug.name),
+            )
+        }
+    })
+}
 
-/// The mutants that stand for bugs of other systems, by name: each is searched once.
-type Searched<'a> = BTreeMap<&'a str, (Box<dyn MutantCase>, Outcome)>;
-
-struct Search {
+/// Explains one bug and searches its mutant for a counterexample.
+fn search_one(
+    bug: &'static Bug,
     limits: Limits,
-    prints: bool,
-    /// Whether one bug alone was asked for: then its counterexample is told.
-    is_one: bool,
-    told: Vec<TraceReport>,
+    print: &dyn Fn(&str),
+) -> (Vec<BugResult>, Option<TraceReport>) {
+    print(&explanation(bug));
+    let Some(case) = bug.mutant().and_then(mutants::find) else {
+        return (vec![BugResult { bug, search: None }], None);
+    };
+    let table = report::cases::table("bug", [(&*bug.name, &*case)].into_iter());
+    print(&format!("{}\n{}", report::cases::LEGEND, table.header()));
+    let (outcome, trace) = find_violation(&bug.name, &*case, limits, true);
+    print(&(table.row(report::cases::row(&bug.name, &*case, &outcome)) + "\n"));
+    let search = Some((case, Rc::new(outcome)));
+    (vec![BugResult { bug, search }], trace)
 }
 
-impl Search {
-    fn find_violation(&mut self, name: &str, case: &dyn MutantCase) -> Outcome {
-        let (outcome, told) = find_violation(name, case, self.limits, self.is_one);
-        self.told.extend(told);
-        outcome
-    }
-
-    fn print(&self, text: impl FnOnce() -> String) {
-        if self.prints {
-            outln!("{}", text());
+/// Prints one table per category. A mutant that several bugs share is searched only once.
+fn search_all(limits: Limits, print: &dyn Fn(&str)) -> Vec<BugResult> {
+    let mut outcomes: BTreeMap<&str, Rc<Outcome>> = BTreeMap::new();
+    let mut results = Vec::new();
+    print(&format!(
+        "To see the explanation and the counterexample of one bug: check bugs NAME\n{}",
+        report::cases::LEGEND
+    ));
+    for category in [
+        Category::Reproduced,
+        Category::Analogous,
+        Category::NotApplicable,
+    ] {
+        let bugs: Vec<_> = bugs::all()
+            .iter()
+            .filter(|bug| bug.category() == category)
+            .collect();
+        let table = report::bugs::table(&bugs);
+        if !interrupted() {
+            print(&format!("{}\n\n{}", heading(category), table.header()));
         }
-    }
-
-    fn try_bugs<'a>(&mut self, bugs: &[&'a Bug]) -> Vec<(&'a Bug, Option<Outcome>)> {
-        let mut rows = Vec::new();
-        if bugs.is_empty() {
-            return rows;
-        }
-        let cases = bugs.iter();
-        let cases = cases.filter_map(|bug| Some((bug.name, bug.case()? as &dyn MutantCase)));
-        let table = report::cases::table("bug", cases);
-        self.print(|| format!("{}\n{}", report::cases::COLUMNS, table.header()));
         for bug in bugs {
-            let outcome = bug.case().map(|case| self.find_violation(bug.name, case));
-            self.print(|| match (bug.case(), &outcome) {
-                (Some(case), Some(outcome)) => {
-                    table.row(report::cases::row(bug.name, case, outcome))
-                }
-                _ => table.row([bug.name, "cannot happen"]),
+            let is_skipped = interrupted();
+            let search = bug.mutant().filter(|_| !is_skipped).and_then(|name| {
+                let case = mutants::find(name)?;
+                let outcome = outcomes
+                    .entry(name)
+                    .or_insert_with(|| Rc::new(find_violation(name, &*case, limits, false).0));
+                Some((case, Rc::clone(outcome)))
             });
-            rows.push((*bug, outcome));
-            if interrupted() {
-                break;
+            let result = BugResult { bug, search };
+            if !is_skipped {
+                print(&table.row(result.cells()));
             }
+            results.push(result);
         }
-        self.print(|| format!("\n{}", report::cases::bugs(&rows)));
-        rows
+        print("");
     }
-
-    /// One bug of another system, told like those that have a variant of their own.
-    fn try_other<'a>(&mut self, bug: &'a Elsewhere) -> Searched<'a> {
-        self.print(|| story(bug));
-        let mut searched = Searched::new();
-        if let Some(name) = bug.mutant()
-            && let Some(case) = mutants::find(name)
-        {
-            let table = report::cases::table("bug", [(&*bug.name, &*case)].into_iter());
-            self.print(|| format!("{}\n{}", report::cases::COLUMNS, table.header()));
-            let outcome = self.find_violation(name, &*case);
-            self.print(|| table.row(report::cases::row(&bug.name, &*case, &outcome)));
-            searched.insert(name, (case, outcome));
-        }
-        searched
-    }
-
-    fn try_elsewhere<'a>(&mut self, bugs: &[&'a Elsewhere], known: &Rows<'_>) -> Searched<'a> {
-        let mut searched = Searched::new();
-        if bugs.is_empty() {
-            return searched;
-        }
-        let table = table(bugs);
-        let mut system = "";
-        self.print(|| format!("{TITLE}\n{}", table.header()));
-        for bug in bugs {
-            if interrupted() {
-                break;
-            }
-            if let Some(name) = bug.mutant()
-                && row(bug, known, &searched).tried.is_none()
-                && let Some(case) = mutants::find(name)
-            {
-                let outcome = self.find_violation(name, &*case);
-                searched.insert(name, (case, outcome));
-            }
-            if system != bug.system {
-                system = &bug.system;
-                self.print(|| system.to_owned());
-            }
-            self.print(|| table.row(row(bug, known, &searched).cells()));
-        }
-        self.print(String::new);
-        searched
-    }
+    results
 }
 
-/// A bug of another system, with what became of its mutant: that may be one of our own bugs.
-fn row<'a>(bug: &'a Elsewhere, known: &'a Rows<'_>, searched: &'a Searched<'_>) -> Row<'a> {
-    let of_bug = |name| {
-        let (bug, outcome) = known.iter().find(|(bug, _)| bug.name == name)?;
-        Some((bug.case()? as &dyn MutantCase, outcome.as_ref()?))
-    };
-    let of_mutant = |name| {
-        let (case, outcome) = searched.get(name)?;
-        Some((&**case, outcome))
-    };
-    let tried = bug.mutant();
-    let tried = tried.and_then(|name| of_bug(name).or_else(|| of_mutant(name)));
-    Row { bug, tried }
-}
-
-/// Whether all were caught.
-fn conclusions(bugs: &[&Bug], rows: &Rows<'_>, others: &[Row<'_>]) -> Vec<Conclusion> {
-    let mut parts = Vec::new();
-    let planned = bugs.iter().filter(|bug| bug.case().is_some()).count();
-    if planned > 0 {
-        let outcomes = rows.iter().filter_map(|(_, outcome)| outcome.as_ref());
-        parts.push(caught(outcomes, planned, "bugs"));
-    }
-    let planned = others
+/// Returns the verdict, with a separate count for each category.
+fn conclusion(results: &[BugResult]) -> Conclusion {
+    let planned = results
         .iter()
-        .filter(|row| row.bug.mutant().is_some())
+        .filter(|result| result.bug.mutant().is_some())
         .count();
-    if planned > 0 {
-        let outcomes = others.iter().filter_map(|row| Some(row.tried?.1));
-        parts.push(caught(outcomes, planned, "bugs of other systems"));
+    let outcomes = results
+        .iter()
+        .filter_map(|result| Some(&*result.search.as_ref()?.1));
+    let conclusion = caught(outcomes, planned, "bugs");
+    if !conclusion.is_passed() {
+        return conclusion;
     }
-    parts
+    let count = |category| {
+        results
+            .iter()
+            .filter(|result| result.bug.category() == category)
+            .count()
+    };
+    let reason = match results {
+        [only] => match only.bug.category() {
+            Category::Reproduced => "the bug was reproduced and caught",
+            Category::Analogous => "the analogous mutant was caught",
+            Category::NotApplicable => "the bug is not applicable, so nothing was searched",
+        }
+        .to_owned(),
+        _ => format!(
+            "{} bugs were reproduced in production code and caught, {} have an analogous mutant that \
+             was caught, {} are not applicable",
+            count(Category::Reproduced),
+            count(Category::Analogous),
+            count(Category::NotApplicable),
+        ),
+    };
+    Conclusion::new(Verdict::Passed, reason)
 }

@@ -1,97 +1,113 @@
-//! The examples that `check --help` and `check COMMAND --help` end with. A test parses each of them.
+//! The examples at the end of `check --help` and `check COMMAND --help`. A test parses each of them.
 //!
-//! A paragraph is one line here: the terminal's width breaks it.
+//! Each paragraph is a single line here, because clap wraps it to the width of the terminal.
 
 pub const CHECK: &str = "\
 Examples:
-  check                              every model within its default bounds
-  check run zab --writes 2           one model, other bounds
-  check bugs                         bugs of the past, found again
-  check bugs zk962 --svg it.svg      one of them, as a diagram
-  check mutants                      broken variants: each must be noticed
-  check live                         check recovery after the faults end
-  check simulate                     random walks, with more faults and writes
-  check explore zab                  walk through the states in a browser
-  check compare                      two-phase commit, Paxos, Raft, Zab ...
-More: check COMMAND --help
+  check                              run the quick suite (under a minute)
+  check --all                        search every recorded configuration
+  check run zab --writes 2           search one model within your own bounds
+  check bugs zk4643                  explain a ZooKeeper bug and reproduce it
+  check bugs zk962 --svg it.svg      draw a counterexample as a sequence diagram
+  check list invariants              explain each invariant
+  check explore zab                  step through the states in a browser
+  check compare                      compare two-phase commit, Paxos, Raft and Zab
 
-Exit code: 0 if everything was explored and holds; 1 if an invariant is violated, if default bounds do not test every invariant, or if the search ended early (limits, Control-C, SIGTERM); 2 if the command line cannot be used; 3 if the output cannot be written.";
+Exit code: 0 if the check passes. 1 if an invariant is violated, if the recorded bounds do not test every invariant, or if a limit or a signal stopped the search. 2 if the command line is invalid. 3 if the output cannot be written.";
 
 pub const RUN: &str = "\
 Examples:
-  check run                                every model
-  check run zab                            one model, default bounds
-  check run zab --writes 2 --timeouts 2    other bounds
+  check run                                search every recorded configuration
+  check run zab                            search the recorded configurations of one model
+  check run zab --writes 2 --timeouts 2    choose the bounds
   check run zab --crashes 1 --pending-saves
-  check run zab --crashes 1 --coverage     which handlers were exercised?
-  check run ensemble --max-time 60         a minute at most
-  check run unbounded                      no budgets: any number of crashes, timeouts and writes
+  check run zab --crashes 1 --coverage     show which handlers were exercised
+  check run ensemble --max-time 60         stop each search after a minute
+  check run unbounded                      cover executions of any length in an abstract model
   check run service --scenario locks --expirations 1
-  check run paxos                          with its known weaknesses
+  check run paxos                          also find the known weaknesses of Paxos
   check run paxos --proposers 2 --acceptors 3 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
-  check run ensemble --workers 2           two processes, the same numbers
-Without any bound a model has its default bounds (check list). As soon as you give one, the others have the defaults that are listed here.";
+  check run ensemble --workers 2           use two processes
+
+Without a bound option, a model is searched in all its recorded configurations (see check list MODEL). If you give any bound, the other bounds take the defaults shown above.";
 
 pub const MUTANTS: &str = "\
 Examples:
-  check mutants                            all of them
-  check mutants keep_own_history           one, step by step
-  check mutants no_trunc --smallest        would smaller bounds do?
-Their names: check list";
+  check mutants                            search all mutants
+  check mutants keep_own_history           print the counterexample of one mutant
+  check mutants no_trunc --smallest        verify that its bounds are minimal
+
+To see all names: check list mutants";
+
+pub const LIST: &str = "\
+Examples:
+  check list                               list everything
+  check list invariants                    list one section; others are models, mutants and bugs
+  check list zab                           show the bounds and invariants of a model
+  check list snapshot                      show the entries that mention snapshots";
 
 pub const COMPARE: &str = "\
 Examples:
-  check compare                            every protocol, and Zab
-  check compare --json                     the same for a program
-One of them: check run NAME; their names and weaknesses: check list";
+  check compare                            print the comparison as tables
+  check compare --json                     print it as JSON
+
+To search one protocol: check run NAME. To see the known weaknesses: check list claims";
 
 pub const SPAWN: &str = "\
 Examples:
-  check spawn paxos                        proposers and acceptors
-  check spawn raft                         three servers, after an election
-Their names: check list. Zab runs as a server: keepright cluster --help";
+  check spawn paxos                        run proposers and acceptors
+  check spawn raft                         run three Raft servers
+
+To run Zab, start real servers: keepright cluster --help";
 
 pub const EXACT: &str = "\
 Examples:
-  check exact --max-states 1000000         every default model, up to a size
+  check exact --max-states 1000000         compare the recorded configurations up to this size
   check exact service --scenario locks --expirations 1
-Exit code: 1 if a number differs. Then two different states have one hash, and the search misses what follows from one of them.";
+
+Exit code: 1 if the counts differ. In that case, two different states have the same hash, and the normal search misses the successors of one of them.";
 
 pub const BUGS: &str = "\
 Examples:
-  check bugs                               all of them
-  check bugs zk4643                        one, step by step
-Their names: check list";
+  check bugs                               search all bugs
+  check bugs zk4643                        explain one bug and print its counterexample
+  check bugs ZOOKEEPER-4643                do the same
+
+A bug is reproduced if a mutant reintroduces it into the production code, and analogous if an existing mutant makes a similar mistake. To see all names: check list bugs";
 
 pub const REPLAY: &str = "\
 Examples:
-  check replay it.json                     a file that --save has written
-  check replay it.json --explore           and its last state in a browser
-  check replay j1 j2 j3                    the journals of three servers
+  check replay it.json                     replay a file written by --save
+  check replay it.json --explore           also open its last state in a browser
+  check replay j1 j2 j3                    replay the journals of three servers
   check replay j1 j2 j3 --svg run.svg --from 100 --to 160
+
 Exit code: 1 if an invariant is violated.";
 
 pub const EXPLAIN: &str = "\
 Examples:
-  keepright cluster --journal --dir /tmp/try      an ensemble whose servers keep journals
-  check explain /tmp/try                          what has happened to it
+  keepright cluster --journal --dir /tmp/try      start an ensemble that writes journals
+  check explain /tmp/try                          build the timeline from those journals
+
 Exit code: 1 if an invariant is violated.";
 
 pub const SIMULATE: &str = "\
 Examples:
-  check simulate                           every model, about a minute in all
-  check simulate zab --seed 100000         other runs
+  check simulate                           simulate every model (about a minute)
+  check simulate zab --seed 100000         use different seeds
   check simulate zab --runs 50000 --shard 2/8
   check simulate zab --mutant zk4643 --invariant committed_survives
-Exit code: 1 if an invariant is violated, or if an event that should happen now and then never did. With --mutant it is the other way round: 0 if the bug was found, 1 if not.";
+
+Exit code: 1 if an invariant is violated or an expected kind of event never occurred. With --mutant: 0 if a violation is found, otherwise 1.";
 
 pub const MERGE: &str = "\
 Examples:
   check simulate zab --runs 1000000 --shard 1/2 --results one.json
   check simulate zab --runs 1000000 --shard 2/2 --results two.json
-  check merge one.json two.json            as if one machine had made all runs
-Exit code: as of check simulate.";
+  check merge one.json two.json            report both shards as one simulation
+
+Exit code: the same as for check simulate.";
 
 pub const LIVE: &str = "\
 Examples:
@@ -118,8 +134,8 @@ What is proved, and of what: spec/14-induction.md";
 
 pub const EXPLORE: &str = "\
 Examples:
-  check explore zab                        then open http://localhost:3000
+  check explore zab                        serve the explorer at http://localhost:3000
   check explore ensemble --writes 1 --port 3001
-  check explore zab --mutant no_trunc      with a counterexample to find
+  check explore zab --mutant no_trunc      look for the counterexample of a mutant
   check explore service --scenario watches
-  check explore paxos --claim paxos_duel   with a weakness to find";
+  check explore paxos --claim paxos_duel   look for a known weakness of Paxos";

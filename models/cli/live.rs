@@ -6,7 +6,7 @@
 //! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
 
 use super::bounds;
-use super::run::{self, Engine};
+use super::run::{self, Engine, Format};
 use super::select::{self, Plan};
 use crate::liveness::converge;
 use crate::liveness::fair_runs::{self, Report};
@@ -23,7 +23,7 @@ use display::style::Palette;
 use display::table::{grouped, seconds};
 use display::unknown::unknown;
 use explore::coverage::Coverage;
-use explore::output::OutputOptions;
+use explore::output::OutputFiles;
 use explore::trace_file;
 use search::engine::Limits;
 use std::path::PathBuf;
@@ -148,7 +148,14 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
                 &Coverage::new(&coverage::AXES),
             ),
             Check::Service(plan) => {
-                run::run_all(plan, Engine::Check, limits, &OutputOptions::default())?.conclusion
+                run::run_all(
+                    plan,
+                    Engine::Check,
+                    limits,
+                    Format::Tables,
+                    &OutputFiles::default(),
+                )?
+                .conclusion
             }
             Check::FairRuns(bounds) => check_fair_runs(options, bounds, limits)?,
         };

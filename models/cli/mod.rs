@@ -1,27 +1,30 @@
-//! The command line of `check`. May use: every room; none may use it.
+//! The command line of `check`: its subcommands and options, and the dispatch to each of them.
+//!
+//! Commands return `Ok(false)` if a check fails, and an error message if they cannot run.
 
 mod bench;
 mod bounds;
 mod bugs;
+mod checkpoint;
 mod exact;
 mod help;
-mod how;
 mod induct;
-mod kept;
+mod limits;
 mod live;
 mod mutants;
 pub mod reopen;
 mod run;
 pub mod select;
+mod suite;
 #[cfg(test)]
 mod tests;
-mod together;
+mod workers;
 
 use crate::compare;
-use crate::liveness::converge;
+
 use crate::replay::files;
 use crate::replay::journal;
-use crate::report::baseline;
+
 use crate::report::json;
 use crate::report::list;
 use crate::service::bounds::Options;
@@ -32,53 +35,40 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use console::outln;
 use explore::output::{OutputFiles, OutputOptions};
-use how::{How, Pace};
-use run::Engine;
+use limits::{BasicLimits, SearchLimits};
+
 use search::engine::Limits;
 use search::intern;
-use search::workers::WorkerGroup;
+
 use select::Plan;
 use std::path::PathBuf;
-use together::Together;
+use suite::Suite;
+use workers::WorkerOptions;
 
-/// Model-check keepright's replication protocol: the actors that the server runs, in a world with
-/// crashes, restarts, and messages that are lost, repeated, delayed and reordered. Without a command: every model
-/// within its default bounds.
+/// Model checker for keepright's replication protocol and service
+///
+/// Searches every reachable state of small ensembles that run the server's protocol code, with
+/// crashes, restarts, and lost, duplicated, delayed and reordered messages. Without a command, runs
+/// a quick suite over all models.
 #[derive(Parser)]
-#[command(version, after_help = help::CHECK, max_term_width = 100, args_conflicts_with_subcommands = true)]
+#[command(name = "check", version, after_help = help::CHECK, max_term_width = 100, args_conflicts_with_subcommands = true)]
 pub struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    everything: Everything,
+    suite: Suite,
 }
 
-/// The options without a command.
-#[derive(Args)]
-struct Everything {
-    /// Print which handlers of the protocol were exercised
-    #[arg(long)]
-    coverage: bool,
-    /// Write what was explored to this file, if everything passes
-    #[arg(long, value_name = "FILE")]
-    record: Option<PathBuf>,
-    #[command(flatten, next_help_heading = "Output")]
-    files: OutputFiles,
-    #[command(flatten, next_help_heading = "Limits")]
-    how: How,
-}
-
-/// Which model, and how far it is explored.
+/// The model to search and its bounds.
 #[derive(Args)]
 pub struct Scope {
-    /// The model: election, zab, ensemble, replaced, alone, links, unbounded, service, or another protocol (check list)
-    /// [default: all]
+    /// The model to search (see check list models) [default: all models]
     model: Option<String>,
     #[command(flatten)]
     bounds: AllBounds,
 }
 
-/// The bounds of any model.
+/// The bound options of all models. Each group is `None` if none of its options was given.
 #[derive(Args, Default)]
 pub struct AllBounds {
     #[command(flatten, next_help_heading = "Bounds")]
@@ -93,55 +83,58 @@ pub struct AllBounds {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Explore models, and report which invariants hold
+    /// Search a model and report which invariants hold
     #[command(after_help = help::RUN)]
     Run {
         #[command(flatten)]
         scope: Scope,
-        /// Print which handlers of the protocol were exercised
+        /// Print how often each kind of input was exercised in each server state
         #[arg(long, help_heading = "Output")]
         coverage: bool,
         #[command(flatten, next_help_heading = "Output")]
         output: OutputOptions,
         #[command(flatten, next_help_heading = "Search")]
-        together: Together,
+        workers: WorkerOptions,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
-    /// List the models with their bounds and invariants, the mutants and the bugs
+    /// List the models, invariants, scenarios, mutants and historical bugs
+    #[command(after_help = help::LIST)]
     List {
-        /// Print one JSON document (its fields: spec/8-reports.md)
+        /// Show only the entries that contain this text, or one section such as invariants
+        filter: Option<String>,
+        /// Print the list as JSON (described in spec/8-reports.md)
         #[arg(long)]
         json: bool,
     },
-    /// Explore broken variants of the protocol: each must violate its invariant
+    /// Verify that each deliberately broken version of the code violates its invariant
     #[command(after_help = help::MUTANTS)]
     Mutants {
-        /// Only the mutant with this name, with its counterexample step by step
+        /// Search only this mutant and print its counterexample
         name: Option<String>,
-        /// Look for them, and for the bugs of the past, in the model unbounded
+        /// Search the mutants and the reproduced bugs in the unbounded model
         #[arg(long, conflicts_with = "smallest")]
         unbounded: bool,
-        /// Explore the next smaller bounds too: nothing must be found there
+        /// Also verify that the next smaller bounds have no violation
         #[arg(long)]
         smallest: bool,
-        #[command(flatten, next_help_heading = "Output (--save and --svg with a name)")]
+        #[command(flatten, next_help_heading = "Output (--save and --svg need a name)")]
         output: OutputOptions,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
-    /// Bring back bugs that ZooKeeper and other systems once had: each must violate its invariant
+    /// Verify that the models detect historical bugs of ZooKeeper and other systems
     #[command(after_help = help::BUGS)]
     Bugs {
-        /// Only the bug with this name, with its counterexample step by step
+        /// Explain only this bug, such as zk4643 or ZOOKEEPER-4643, and print its counterexample
         name: Option<String>,
-        /// Explore the next smaller bounds too: nothing must be found there
+        /// Also verify that the next smaller bounds have no violation
         #[arg(long)]
         smallest: bool,
-        #[command(flatten, next_help_heading = "Output (--save and --svg with a name)")]
+        #[command(flatten, next_help_heading = "Output (--save and --svg need a name)")]
         output: OutputOptions,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
     /// Check that the ensemble serves clients again after the faults end
     #[command(alias = "converge", after_help = help::LIVE)]
@@ -149,7 +142,7 @@ enum Command {
         #[command(flatten)]
         options: live::Options,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
     /// Are the lemmas behind the invariants true after one step from everything that could be, reached or not?
     #[command(after_help = help::INDUCT)]
@@ -157,9 +150,9 @@ enum Command {
         #[command(flatten)]
         options: induct::Options,
         #[command(flatten, next_help_heading = "Limits")]
-        pace: Pace,
+        limits: BasicLimits,
     },
-    /// Walk at random, with more faults than a search can exhaust
+    /// Run random walks with more faults and writes than an exhaustive search can cover
     #[command(after_help = help::SIMULATE)]
     Simulate {
         #[command(flatten)]
@@ -167,41 +160,41 @@ enum Command {
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
         #[command(flatten, next_help_heading = "Limits")]
-        pace: Pace,
+        limits: BasicLimits,
     },
-    /// Add up the tallies of simulations that were shared out
+    /// Combine the results of a simulation that was split into shards
     #[command(after_help = help::MERGE)]
     Merge {
-        /// What check simulate --results has written, or logs in which it stands; - for the standard input
+        /// Files written by check simulate --results, or logs that contain their lines; - reads standard input
         #[arg(required = true, value_name = "FILE")]
-        tallies: Vec<PathBuf>,
+        results: Vec<PathBuf>,
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
     },
-    /// Walk through the states of a model in a browser
+    /// Step through the states of a model in a browser
     #[command(after_help = help::EXPLORE)]
     Explore {
-        /// The model: election, zab, ensemble, replaced, alone, links, unbounded, service, or another protocol (check list)
+        /// The model to open (see check list models)
         model: String,
-        /// The port on localhost
+        /// The port to listen on, on localhost
         #[arg(long, default_value_t = 3000)]
         port: u16,
-        /// A mutant or a bug instead of the unmodified protocol
+        /// Open this mutant or historical bug instead of the unmodified protocol
         #[arg(long, value_name = "NAME")]
         mutant: Option<String>,
         #[command(flatten)]
         bounds: AllBounds,
     },
-    /// Repeat saved counterexamples, or runs of real servers, with the code of today
+    /// Replay saved counterexamples, or the journals of real servers, against the current code
     #[command(after_help = help::REPLAY)]
     Replay {
-        /// Files that --save has written; or the journals of an ensemble, one directory for each server
+        /// Trace files written by --save, or one journal directory per server
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
         /// Open the last state of the last file in a browser
         #[arg(long)]
         explore: bool,
-        /// The port on localhost, for --explore
+        /// The port that --explore listens on, on localhost
         #[arg(long, default_value_t = 3000)]
         port: u16,
         #[command(flatten, next_help_heading = "Output")]
@@ -209,40 +202,40 @@ enum Command {
         #[command(flatten, next_help_heading = "Output")]
         window: Option<journal::Window>,
     },
-    /// Tell what has happened to an ensemble of real servers, from their journals, as a page for the browser
+    /// Build an HTML timeline of an incident from the journals of real servers
     #[command(after_help = help::EXPLAIN)]
     Explain {
-        /// The journals, one directory for each server, or a directory that holds them all
+        /// One journal directory per server, or a directory that contains all of them
         #[arg(required = true, value_name = "DIR")]
         journals: Vec<PathBuf>,
-        /// Where the page goes
+        /// The HTML file to write
         #[arg(long, value_name = "FILE", default_value = "incident.html")]
         page: PathBuf,
     },
-    /// Compare the protocols: what holds, what goes wrong, what a command costs
+    /// Compare the guarantees, weaknesses and costs of Zab and the other protocols
     #[command(after_help = help::COMPARE)]
     Compare {
-        /// Print one JSON document instead of tables (its fields: spec/8-reports.md)
+        /// Print the report as JSON (described in spec/8-reports.md)
         #[arg(long)]
         json: bool,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
-    /// Run the actors of another protocol over UDP on this machine
+    /// Run one of the other protocols over UDP on this machine
     #[command(after_help = help::SPAWN)]
     Spawn {
-        /// The protocol (check list)
+        /// The protocol to run (see check list models)
         protocol: String,
     },
-    /// Count states with and without hashes: the numbers must be equal
+    /// Verify that hash collisions hide no states, by also comparing full states
     #[command(after_help = help::EXACT, mut_arg("claim", |claim| claim.hide(true)))]
     Exact {
         #[command(flatten)]
         scope: Scope,
         #[command(flatten, next_help_heading = "Limits")]
-        how: How,
+        limits: SearchLimits,
     },
-    /// Explore a model once with one engine and print what that took: for `cargo bench --bench engines`
+    /// Measure one search with one engine, for `cargo bench --bench engines`
     #[command(hide = true)]
     Bench {
         /// The model: election, zab or ensemble
@@ -252,7 +245,7 @@ enum Command {
         #[command(flatten)]
         bounds: Option<Bounds>,
         #[command(flatten)]
-        how: How,
+        limits: SearchLimits,
     },
 }
 
@@ -262,7 +255,7 @@ impl Scope {
     }
 }
 
-/// What somebody may have meant whose command line is no command of ours.
+/// Suggests a command if an unknown subcommand is the name of a model, a bug or a mutant.
 pub fn hint(error: &clap::Error) -> Option<String> {
     let name = match error.get(ContextKind::InvalidSubcommand) {
         Some(ContextValue::String(name)) => name.as_str(),
@@ -271,108 +264,93 @@ pub fn hint(error: &clap::Error) -> Option<String> {
     if select::models().any(|model| model == name) {
         return Some(format!("{name} is a model: check run {name}"));
     }
-    let is_bug = crate::bugs::names().any(|bug| bug == name);
-    if is_bug {
-        return Some(format!("{name} is a bug of the past: check bugs {name}"));
+    if crate::bugs::find(name).is_some() {
+        return Some(format!("{name} is a historical bug: check bugs {name}"));
     }
     let is_mutant = crate::mutants::everywhere().any(|(mutant, _)| mutant == name);
     is_mutant.then(|| format!("{name} is a mutant: check mutants {name}"))
 }
 
 impl Cli {
-    /// By which hashes states are told apart, if the command line says that.
-    fn hashes(&self) -> Option<u64> {
+    /// Returns the value of `--hash-seed`, if it was given.
+    fn hash_seed(&self) -> Option<u64> {
         match &self.command {
-            None => self.everything.how.hashes,
+            None => self.suite.limits.hash_seed,
             Some(
-                Command::Run { how, .. }
-                | Command::Mutants { how, .. }
-                | Command::Bugs { how, .. }
-                | Command::Live { how, .. }
-                | Command::Compare { how, .. }
-                | Command::Exact { how, .. }
-                | Command::Bench { how, .. },
-            ) => how.hashes,
+                Command::Run { limits, .. }
+                | Command::Mutants { limits, .. }
+                | Command::Bugs { limits, .. }
+                | Command::Live { limits, .. }
+                | Command::Compare { limits, .. }
+                | Command::Exact { limits, .. }
+                | Command::Bench { limits, .. },
+            ) => limits.hash_seed,
             Some(_) => None,
         }
     }
 
-    /// Does what the command line asks for. `Ok(false)` if a check has failed.
+    /// Runs the command. Returns `Ok(false)` if a check fails.
     pub fn run(self) -> Result<bool, String> {
-        if let Some(number) = self.hashes() {
+        if let Some(number) = self.hash_seed() {
             intern::set_hash_seed(number);
         }
         match self.command {
-            None => self.everything.run(),
+            None => self.suite.run(),
             Some(Command::Run {
                 scope,
                 coverage,
                 output,
-                together,
-                how,
+                workers,
+                limits,
             }) => {
                 let plan = scope.plan()?;
-                let done = run_together(plan, &together, &how, output.clone())?;
+                let results = workers.run(plan, &limits, &output)?;
                 if coverage && !output.json {
-                    outln!("{}", run::exercised(&done.runs).table());
+                    outln!("{}", results.coverage().table());
                 }
-                if !output.json {
-                    done.conclusion.print();
-                }
-                Ok(done.conclusion.is_passed())
+                Ok(results.finish())
             }
             Some(Command::Explain { journals, page }) => journal::explain(&journals, &page),
-            Some(Command::Compare { json, how }) => compare::run(how.limits(), json),
+            Some(Command::Compare { json, limits }) => compare::run(limits.get(), json),
             Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
                 .map(|()| true)
                 .map_err(String::from),
-            Some(Command::List { json }) => {
-                match json {
-                    true => outln!("{:#}", json::list()),
-                    false => console::write_stdout(format_args!("{}", list::text())),
-                }
-                Ok(true)
-            }
-            Some(Command::Live { options, how }) => live::run(&options, how.limits()),
-            Some(Command::Induct { options, pace }) => induct::run(&options, pace.limits()),
-            Some(Command::Exact { scope, how }) => {
+            Some(Command::List { filter, json }) => print_list(filter.as_deref(), json),
+            Some(Command::Live { options, limits }) => live::run(&options, limits.get()),
+            Some(Command::Induct { options, limits }) => induct::run(&options, limits.get()),
+            Some(Command::Exact { scope, limits }) => {
                 let plan = scope.plan()?;
-                match plan.runs.is_empty() {
-                    true => Err("--claim has no effect here: it is for check run".to_owned()),
-                    false => Ok(exact::run(plan.runs, how.limits())),
+                if plan.runs.is_empty() {
+                    return Err("--claim does not apply to check exact; use check run".to_owned());
                 }
+                Ok(exact::run(plan.runs, limits.get()))
             }
             Some(Command::Mutants {
                 name,
                 unbounded,
                 smallest,
                 output,
-                how,
+                limits,
             }) => {
-                with_a_name("mutants", name.as_deref(), &output)?;
-                mutants::run_mutants(
-                    name.as_deref(),
-                    (smallest, unbounded),
-                    how.limits(),
-                    &output,
-                )
+                require_name_for_files("mutants", name.as_deref(), &output)?;
+                mutants::run(name.as_deref(), smallest, unbounded, limits.get(), &output)
             }
             Some(Command::Bugs {
                 name,
                 smallest,
                 output,
-                how,
+                limits,
             }) => {
-                with_a_name("bugs", name.as_deref(), &output)?;
-                bugs::run_bugs(name.as_deref(), smallest, how.limits(), &output)
+                require_name_for_files("bugs", name.as_deref(), &output)?;
+                bugs::run(name.as_deref(), smallest, limits.get(), &output)
             }
             Some(Command::Simulate {
                 options,
                 files,
-                pace,
-            }) => simulate::simulate(&options, pace.limits(), &files),
-            Some(Command::Merge { tallies, files }) => {
-                simulate::merge(&tallies, Limits::none(1), &files)
+                limits,
+            }) => simulate::simulate(&options, limits.get(), &files),
+            Some(Command::Merge { results, files }) => {
+                simulate::merge(&results, Limits::none(1), &files)
             }
             Some(Command::Explore {
                 model,
@@ -387,10 +365,10 @@ impl Cli {
                 model,
                 engine,
                 bounds,
-                how,
+                limits,
             }) => {
                 let model = select::to_explore(&model, None, bounds)?;
-                let measured = bench::measure(model, engine, how.limits().threads)?;
+                let measured = bench::measure(model, engine, limits.get().threads)?;
                 outln!("{}", serde_json::json!(measured));
                 Ok(true)
             }
@@ -405,52 +383,38 @@ impl Cli {
     }
 }
 
-/// Explores what is planned, with other processes if there are to be some.
-fn run_together(
-    plan: Plan,
-    together: &Together,
-    how: &How,
-    mut output: OutputOptions,
-) -> Result<run::Done, String> {
-    let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
-    let limits = Limits {
-        keep: together.kept.keep(&planned, together.processes()?)?,
-        spill: together.kept.spilled()?,
-        ..together.limits(how)
-    };
-    let joined = together.join(&planned, limits)?;
-    if !together.writes() {
-        output.files = OutputFiles::default();
+fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool, String> {
+    let selection = list::Filter::new(filter);
+    if as_json {
+        outln!("{:#}", json::list(&selection));
+        return Ok(true);
     }
-    let workers = joined
-        .as_ref()
-        .map(|joined| joined.member as &'static dyn WorkerGroup);
-    let limits = Limits {
-        workers,
-        // Among processes the ways double what is sent, and mostly nobody asks for them.
-        max_states_with_parents: if workers.is_some() { 0 } else { MANY },
-        ..limits
-    };
-    let done = run::run_all(plan, together.engine, limits, &output)?;
-    if let Some(joined) = joined {
-        joined.leave(&done.runs);
+    let text = list::text(&selection);
+    if text.is_empty() {
+        return Err(format!(
+            "nothing matches {:?}; to see everything: check list",
+            filter.unwrap_or_default()
+        ));
     }
-    Ok(done)
+    outln!("{}", text.trim_end());
+    Ok(true)
 }
 
-/// A search of more states forgets the ways to them, for the memory, and searches again if it needs one.
-const MANY: usize = 1 << 22;
-
-/// An error if files are asked for and there will be many counterexamples.
-fn with_a_name(command: &str, name: Option<&str>, output: &OutputOptions) -> Result<(), String> {
-    match name.is_none() && output.files.are_wanted() {
-        true => Err(format!(
-            "--save and --svg are for one counterexample: check {command} NAME --save FILE"
-        )),
-        false => Ok(()),
+/// Rejects `--save` and `--svg` without a name, because there would be many counterexamples.
+fn require_name_for_files(
+    command: &str,
+    name: Option<&str>,
+    output: &OutputOptions,
+) -> Result<(), String> {
+    if name.is_none() && output.files.are_wanted() {
+        return Err(format!(
+            "--save and --svg need a single counterexample: check {command} NAME --save FILE"
+        ));
     }
+    Ok(())
 }
 
+/// Replays trace files, or journals if `paths` are directories.
 fn replay(
     paths: &[PathBuf],
     port: Option<u16>,
@@ -458,47 +422,19 @@ fn replay(
     window: Option<journal::Window>,
 ) -> Result<bool, String> {
     match paths.iter().filter(|path| path.is_dir()).count() {
-        0 if window.is_some() => Err("--from and --to are for journals".to_owned()),
+        0 if window.is_some() => Err("--from and --to apply only to journals".to_owned()),
         0 => files::run(paths, reopen::model_of, port, files),
         journals if journals < paths.len() => {
             let mut others = paths.iter().filter(|path| !path.is_dir());
             let other = others.next().map(|path| path.display().to_string());
             Err(format!(
-                "{} is no directory, and the others are: give either files that --save has written, or journals, which \
-                 are directories",
+                "{} is not a directory, but other arguments are: pass either trace files or journal directories",
                 other.unwrap_or_default()
             ))
         }
-        _ if port.is_some() => Err(
-            "--explore is for files of counterexamples: a run of real servers is no path of a model"
-                .to_owned(),
-        ),
-        _ => journal::run(paths, &window.unwrap_or_default(), files),
-    }
-}
-
-impl Everything {
-    /// Every model within its default bounds, convergence, and whether that has exercised all handlers.
-    fn run(&self) -> Result<bool, String> {
-        let limits = self.how.limits();
-        let output = OutputOptions {
-            json: false,
-            files: self.files.clone(),
-        };
-        let done = run::run_all(Plan::of_all(), Engine::Check, limits, &output)?;
-        let mut conclusion = done.conclusion;
-        if conclusion.is_passed() {
-            if let Some(file) = &self.record {
-                baseline::write(file, &done.runs)?;
-            }
-            let tally = run::exercised(&done.runs);
-            let converges = converge::run_all(&converge::runs(None), false, limits, &tally);
-            if self.coverage {
-                outln!("{}", tally.table());
-            }
-            conclusion = conclusion.and(converges).and(run::covered(&tally));
+        _ if port.is_some() => {
+            Err("--explore applies only to trace files, not to journals".to_owned())
         }
-        conclusion.print();
-        Ok(conclusion.is_passed())
+        _ => journal::run(paths, &window.unwrap_or_default(), files),
     }
 }

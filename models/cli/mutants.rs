@@ -1,7 +1,8 @@
-//! `check mutants`: what is broken must be noticed.
+//! `check mutants`: verifies that the invariants detect deliberately broken code.
 
 use crate::bugs;
-use crate::mutants::controls::{Smaller, explore_smaller, find_violation};
+use crate::mutants::controls::{Controls, find_violation};
+use crate::mutants::{self, unbounded};
 use crate::report::{cases, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
@@ -10,102 +11,107 @@ use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
-use std::collections::BTreeSet;
 
-/// Explores the mutants and prints which invariant caught each. `Ok(true)` if all were caught.
-pub fn run_mutants(
+/// Searches each mutant, or the mutant called `name`, for a violation of its invariant. Returns
+/// `Ok(true)` if all are caught.
+pub fn run(
     name: Option<&str>,
-    (smallest, unbounded): (bool, bool),
+    smallest: bool,
+    in_unbounded_model: bool,
     limits: Limits,
     output: &OutputOptions,
 ) -> Result<bool, String> {
-    let all = || -> Box<dyn Iterator<Item = _>> {
-        match unbounded {
-            true => Box::new(crate::mutants::unbounded::all()),
-            false => Box::new(crate::mutants::everywhere()),
-        }
+    let mut selected: Vec<_> = if in_unbounded_model {
+        unbounded::all().collect()
+    } else {
+        mutants::everywhere().collect()
     };
-    let chosen: Vec<_> = all()
-        .filter(|(known, _)| name.is_none_or(|name| *known == name))
-        .collect();
-    if chosen.is_empty() {
-        let name = name.unwrap_or_default();
-        if unbounded && crate::mutants::find(name).is_some() {
-            return Err(format!(
-                "the model unbounded has no place for {name}: see check mutants --unbounded, and check live --mutant {name}"
-            ));
+    if let Some(name) = name {
+        if !selected.iter().any(|(known, _)| *known == name) {
+            return Err(if in_unbounded_model && mutants::find(name).is_some() {
+                format!(
+                    "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
+                )
+            } else if bugs::find(name).is_some() {
+                format!("{name} is a historical bug: check bugs {name}")
+            } else {
+                unknown("mutant", name, selected.iter().map(|(name, _)| *name))
+            });
         }
-        if bugs::names().any(|known| known == name) {
-            return Err(format!("{name} is a bug of the past: check bugs {name}"));
-        }
-        return Err(unknown("mutant", name, all().map(|(name, _)| name)));
+        selected.retain(|(known, _)| *known == name);
     }
-    let table = cases::table("mutant", chosen.iter().map(|(name, case)| (*name, &**case)));
+    let table = cases::table(
+        "mutant",
+        selected.iter().map(|(name, case)| (*name, &**case)),
+    );
     if !output.json {
-        outln!("{}\n{}", cases::COLUMNS, table.header());
+        outln!("{}\n{}", cases::LEGEND, table.header());
     }
-    let planned = chosen.len();
-    let (mut rows, mut told) = (Vec::new(), Vec::new());
-    for (known, case) in chosen {
-        let (outcome, trace) = find_violation(known, &*case, limits, name.is_some());
+    let planned = selected.len();
+    let (mut results, mut traces) = (Vec::new(), Vec::new());
+    for (mutant, case) in selected {
+        let (outcome, trace) = find_violation(mutant, &*case, limits, name.is_some());
         if !output.json {
-            outln!("{}", table.row(cases::row(known, &*case, &outcome)));
+            outln!("{}", table.row(cases::row(mutant, &*case, &outcome)));
         }
-        told.extend(trace);
-        rows.push((known, case, outcome));
+        traces.extend(trace);
+        results.push((mutant, case, outcome));
         if interrupted() {
             break;
         }
     }
-    output.files.write(told.first())?;
+    output.files.write(traces.first())?;
     if !output.json {
-        told.iter().for_each(TraceReport::print);
+        traces.iter().for_each(TraceReport::print);
     }
-    let outcomes = rows.iter().map(|(_, _, outcome)| outcome);
-    let names: BTreeSet<_> = rows.iter().map(|(name, ..)| *name).collect();
-    let kinds = if unbounded {
-        "mutants and bugs"
-    } else {
-        "mutants"
-    };
-    let what = format!("cases of {} {kinds}", names.len());
-    let mut conclusion = caught(outcomes, planned, &what);
-    let cases = rows.iter().map(|(name, case, _)| (*name, &**case));
-    let smaller = smallest.then(|| explore_smaller(cases, limits));
+    let mut conclusion = caught(
+        results.iter().map(|(_, _, outcome)| outcome),
+        planned,
+        "mutant cases",
+    );
+    let cases = results.iter().map(|(name, case, _)| (*name, &**case));
+    let smaller = smallest.then(|| Controls::smaller(cases, limits));
     if let Some(smaller) = &smaller {
-        conclusion = conclusion.and(smaller.conclusion());
+        conclusion = conclusion.and(smaller.smaller_conclusion());
     }
     if output.json {
-        let passed = conclusion.is_passed();
-        let report = json::mutants(&rows, &told, smaller.as_ref(), passed);
-        outln!("{report:#}");
+        outln!(
+            "{:#}",
+            json::mutants(&results, &traces, smaller.as_ref(), &conclusion)
+        );
     } else {
         outln!();
-        smaller.iter().for_each(Smaller::print);
+        smaller.iter().for_each(Controls::print_failures);
         conclusion.print();
     }
     Ok(conclusion.is_passed())
 }
 
-/// Whether all of so many broken variants were caught.
+/// Returns the verdict for `planned` searches that must each find a violation. `noun` names what
+/// was searched, in the plural.
+///
+/// A mutant survives only if its search is complete. A search that stopped early makes the verdict
+/// incomplete.
 pub fn caught<'a>(
     outcomes: impl Iterator<Item = &'a Outcome>,
     planned: usize,
-    what: &str,
+    noun: &str,
 ) -> Conclusion {
-    let caught = outcomes.filter(|outcome| outcome.end == End::Violation);
-    match caught.count() {
-        1 if planned == 1 => Conclusion::new(Verdict::Passed, "it was caught, as it should be"),
-        all if all == planned => {
-            let reason = format!("all {planned} {what} were caught, as they should be");
-            Conclusion::new(Verdict::Passed, reason)
-        }
-        caught => {
-            let verdict = match interrupted() {
-                true => Verdict::Incomplete,
-                false => Verdict::Failed,
-            };
-            Conclusion::new(verdict, format!("{caught} of {planned} {what} were caught"))
-        }
+    let ends: Vec<End> = outcomes.map(|outcome| outcome.end).collect();
+    let count = |wanted| ends.iter().filter(|end| **end == wanted).count();
+    let (caught, survived) = (count(End::Violation), count(End::Complete));
+    if survived > 0 {
+        Conclusion::new(
+            Verdict::Failed,
+            format!("{survived} of {planned} {noun} were not caught"),
+        )
+    } else if caught < planned {
+        let reason =
+            format!("the search stopped early, {caught} of {planned} {noun} were caught so far");
+        Conclusion::new(Verdict::Incomplete, reason)
+    } else if planned == 1 {
+        Conclusion::new(Verdict::Passed, "the mutant was caught")
+    } else {
+        Conclusion::new(Verdict::Passed, format!("all {planned} {noun} were caught"))
     }
 }

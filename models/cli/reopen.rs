@@ -1,4 +1,4 @@
-//! The model that a saved counterexample is of.
+//! Rebuilds the model from which a saved trace was recorded.
 
 use super::{AllBounds, bounds, select};
 use crate::liveness::convergence;
@@ -13,7 +13,7 @@ use explore::exploration::Exploration;
 use explore::trace::{self, Trace};
 use zab::Mutant;
 
-/// The bounds of a trace, as the command line would read them.
+/// Parses the bounds of a trace, which are stored as command-line flags.
 #[derive(Parser)]
 #[command(no_binary_name = true)]
 struct Flags {
@@ -21,12 +21,12 @@ struct Flags {
     bounds: AllBounds,
 }
 
-/// The model that a trace is of.
+/// Builds the model that `trace` names, with its bounds, mutant and invariant.
 pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     let flags = Flags::try_parse_from(trace.bounds.split_whitespace()).map_err(|error| {
         let error = error.to_string();
         let first = error.lines().next().unwrap_or_default().to_owned();
-        format!("the bounds {:?} cannot be read: {first}", trace.bounds)
+        format!("cannot parse the bounds {:?}: {first}", trace.bounds)
     })?;
     if trace.model == unbounded::NAME {
         let bounds = bounds::of_unbounded(flags.bounds)?.ok_or(NO_BOUNDS)?;
@@ -44,9 +44,9 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     } = flags.bounds;
     bounds::not_of_unbounded(alive)?;
     if let Some(kind) = protocols::find(&trace.model) {
-        let asked = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
+        let given = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
-        return Ok(kind.reopen(asked.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref())?);
+        return Ok(kind.reopen(given.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref())?);
     }
     bounds::not_of_others(others.as_ref())?;
     if trace.model == service::NAME {
@@ -57,7 +57,7 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     Ok(Box::new(environment_of(trace, bounds)?))
 }
 
-const NO_BOUNDS: &str = "there are no bounds";
+const NO_BOUNDS: &str = "the trace has no bounds";
 
 fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment, String> {
     let spec = select::find(&trace.model)?;
@@ -75,14 +75,14 @@ fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment, 
     ))
 }
 
-/// The variant of the protocol that a trace is of.
+/// Returns the mutant of the Zab actor that `trace` names.
 fn variant(trace: &Trace) -> Result<Mutant, String> {
     let mut variants = Mutant::ALL.iter();
     let variant = variants.find(|variant| format!("{variant:?}") == trace.variant);
     variant.copied().ok_or_else(|| unknown_variant(trace))
 }
 
-/// What a trace violates.
+/// Looks up the id of the invariant that `trace` violates.
 fn invariant(trace: &Trace, id: &str) -> Result<&'static str, String> {
     let all = catalogue::ALL.iter().flat_map(|spec| spec.invariants());
     let known = all.chain(convergence::IDS).find(|known| *known == id);
@@ -107,10 +107,12 @@ fn service_of(
 
 fn unknown_variant(trace: &Trace) -> String {
     let Trace { variant, model, .. } = trace;
-    format!("{model} has no variant {variant}: the file is of another version, or is corrupt")
+    format!(
+        "{model} has no mutant {variant}: the file is corrupt or was written by another version"
+    )
 }
 
 fn unknown_invariant(trace: &Trace, id: &str) -> String {
     let model = &trace.model;
-    format!("{model} has no invariant {id}: the file is of another version, or is corrupt")
+    format!("{model} has no invariant {id}: the file is corrupt or was written by another version")
 }

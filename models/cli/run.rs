@@ -1,124 +1,187 @@
-//! `check run`: explores what is planned, and prints what was found.
+//! `check run`: runs the planned searches and prints their results.
 
 use super::select::Plan;
-use crate::report::json;
+use crate::report::{json, overview};
 use crate::zab::coverage;
 use clap::ValueEnum;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use explore::coverage::Coverage;
-use explore::output::OutputOptions;
+use explore::exploration::Exploration;
+use explore::output::{OutputFiles, OutputOptions};
 use explore::run::{Run, interrupted};
 use explore::summary;
 use explore::trace::TraceReport;
 use protocols::claims;
 use search::engine::{End, Limits};
+use serde_json::Value;
 
-/// Who searches.
+/// The search engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
-    /// The engine of check
+    /// keepright's parallel breadth-first search
     #[default]
     Check,
-    /// Stateright's own, slower one: both must find the same
+    /// Stateright's search, which is slower and must give the same result
     Stateright,
 }
 
-/// What was explored, and what that comes to.
-pub struct Done {
-    pub runs: Vec<Run>,
-    pub conclusion: Conclusion,
+/// The form of a report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// One row per model.
+    Overview,
+    /// One row per search and one per invariant.
+    Tables,
+    /// One JSON document.
+    Json,
 }
 
-/// Explores each model within its bounds, looks for the known weaknesses of the other protocols, and prints what was found,
-/// but for the conclusion.
+impl Format {
+    /// Returns the detailed format that `output` selects.
+    pub fn detailed(output: &OutputOptions) -> Self {
+        if output.json {
+            Self::Json
+        } else {
+            Self::Tables
+        }
+    }
+}
+
+/// The results of a [`Plan`].
+pub struct Results {
+    pub runs: Vec<Run>,
+    pub conclusion: Conclusion,
+    planned: usize,
+    claims: Value,
+    format: Format,
+}
+
+impl Results {
+    /// Prints the verdict, or the whole report if it is JSON. Returns whether the check passed.
+    pub fn finish(self) -> bool {
+        if self.format == Format::Json {
+            let mut report = json::runs(&self.runs, self.planned, &self.conclusion);
+            report["claims"] = self.claims;
+            outln!("{report:#}");
+        } else {
+            self.conclusion.print();
+        }
+        self.conclusion.is_passed()
+    }
+
+    /// Returns the kinds of input that the searches of the Zab models exercised.
+    pub fn coverage(&self) -> Coverage {
+        let total = Coverage::new(&coverage::AXES);
+        for coverage in self.runs.iter().filter_map(|run| run.coverage.as_ref()) {
+            total.merge(coverage);
+        }
+        total
+    }
+}
+
+/// Runs the searches of `plan`, and then looks for the known weaknesses of the other protocols.
+/// Prints everything except the verdict, which [`Results::finish`] prints.
 pub fn run_all(
     plan: Plan,
     engine: Engine,
     limits: Limits,
-    output: &OutputOptions,
-) -> Result<Done, String> {
-    let table = summary::runs();
-    let has_table = !output.json && !plan.runs.is_empty();
-    if has_table {
-        outln!("{}\n{}", summary::BOUNDS_LEGEND, table.header());
-    }
-    let mut done: Vec<Run> = Vec::new();
+    format: Format,
+    files: &OutputFiles,
+) -> Result<Results, String> {
     let planned = plan.runs.len();
-    for exploration in plan.runs {
-        let run = match engine {
-            Engine::Check => exploration.run(limits),
-            Engine::Stateright => exploration.run_by_stateright(limits),
+    let runs = search_all(plan.runs, engine, limits, format);
+    let mut conclusion = summary::conclusion(&runs, planned, plan.witnesses);
+    let mut claims = Vec::new();
+    if conclusion.is_passed() && !plan.claims.is_empty() {
+        // These searches are small and need full traces, so each process runs them by itself.
+        let local = Limits {
+            workers: None,
+            keep: None,
+            ..limits
         };
-        match has_table {
-            true => outln!("{}", table.row(summary::row(&run))),
-            false => errln!("{}", summary::line(&run)),
-        }
-        let ended = run.outcome.end;
-        done.push(run);
-        if matches!(ended, End::Violation | End::Failed) || ended != End::Complete && interrupted()
-        {
-            break;
-        }
-    }
-    let mut conclusion = summary::conclusion(&done, planned, plan.witnesses);
-    let holds = done.is_empty() || conclusion.is_passed();
-    // They are small, and ask for more than a search by several processes tells.
-    let alone = Limits {
-        workers: None,
-        keep: None,
-        ..limits
-    };
-    let claims = match holds {
-        true => claims::try_all(&plan.claims, alone),
-        false => Vec::new(),
-    };
-    if holds && !plan.claims.is_empty() {
-        let claimed = claims::conclusion(&claims, plan.claims.len());
-        conclusion = match done.is_empty() {
-            true => claimed,
-            false => conclusion.and(claimed),
+        claims = claims::try_all(&plan.claims, local);
+        let of_claims = claims::conclusion(&claims, plan.claims.len());
+        conclusion = if runs.is_empty() {
+            of_claims
+        } else {
+            conclusion.and(of_claims)
         };
     }
-    let told = done.iter().find_map(|run| run.counterexample.as_ref());
-    let of_claims = claims.iter().filter_map(|claim| claim.trace.as_ref());
-    output.files.write(told.or(of_claims.clone().next()))?;
-    if output.json {
-        let mut report = json::runs(&done, planned, &conclusion);
-        report["claims"] = claims::json(&claims);
-        outln!("{report:#}");
-    } else {
-        if has_table {
-            outln!("\n{}", summary::remarks(&done));
-            outln!(
-                "{}\n{}\n",
-                summary::STATUS_LEGEND,
-                summary::invariant_table(&done)
-            );
-        }
-        told.into_iter().for_each(TraceReport::print);
-        if plan.told {
-            of_claims.for_each(TraceReport::print);
+    let counterexample = runs.iter().find_map(|run| run.counterexample.as_ref());
+    let claim_traces = claims.iter().filter_map(|claim| claim.trace.as_ref());
+    files.write(counterexample.or(claim_traces.clone().next()))?;
+    if format == Format::Tables && planned > 0 {
+        outln!("\n{}", summary::remarks(&runs));
+        outln!(
+            "{}\n{}\n",
+            summary::STATUS_LEGEND,
+            summary::invariant_table(&runs)
+        );
+    }
+    if format != Format::Json {
+        counterexample.into_iter().for_each(TraceReport::print);
+    }
+    if format == Format::Tables {
+        if plan.print_claim_traces {
+            claim_traces.for_each(TraceReport::print);
         }
         console::write_stdout(format_args!("{}", claims::table(&claims)));
     }
-    Ok(Done {
-        runs: done,
+    Ok(Results {
         conclusion,
+        planned,
+        claims: claims::json(&claims),
+        format,
+        runs,
     })
 }
 
-/// The handlers of the actor that some runs have exercised.
-pub fn exercised(runs: &[Run]) -> Coverage {
-    let tally = Coverage::new(&coverage::AXES);
-    let counted = runs.iter().filter_map(|run| run.coverage.as_ref());
-    counted.for_each(|run| tally.merge(run));
-    tally
+/// Searches the models in order until one has a violation, and prints each row when it is known.
+fn search_all(
+    models: Vec<Box<dyn Exploration>>,
+    engine: Engine,
+    limits: Limits,
+    format: Format,
+) -> Vec<Run> {
+    let (table, legend) = if format == Format::Overview {
+        (overview::table(), overview::INTRODUCTION)
+    } else {
+        (summary::runs(), summary::BOUNDS_LEGEND)
+    };
+    if format != Format::Json && !models.is_empty() {
+        outln!("{legend}\n{}", table.header());
+    }
+    let names: Vec<_> = models.iter().map(|model| model.model_info().name).collect();
+    let mut runs: Vec<Run> = Vec::new();
+    for model in models {
+        let run = match engine {
+            Engine::Check => model.run(limits),
+            Engine::Stateright => model.run_by_stateright(limits),
+        };
+        let name = run.name;
+        let must_stop = matches!(run.outcome.end, End::Violation | End::Failed) || interrupted();
+        match format {
+            Format::Tables => outln!("{}", table.row(summary::row(&run))),
+            Format::Json => errln!("{}", summary::line(&run)),
+            Format::Overview => {}
+        }
+        runs.push(run);
+        if format == Format::Overview && (must_stop || names.get(runs.len()) != Some(&name)) {
+            let first = runs.iter().position(|run| run.name == name).unwrap_or(0);
+            let planned = names.iter().filter(|other| **other == name).count();
+            outln!("{}", table.row(overview::row(&runs[first..], planned)));
+        }
+        if must_stop {
+            break;
+        }
+    }
+    runs
 }
 
-/// Whether every kind of input has had an effect somewhere.
-pub fn covered(tally: &Coverage) -> Conclusion {
-    let missing = tally.missing();
+/// Returns a verdict that passes if every kind of input had an effect in some state.
+pub fn coverage_conclusion(coverage: &Coverage) -> Conclusion {
+    let missing = coverage.missing();
     if missing.is_empty() {
         return Conclusion::new(Verdict::Passed, "every kind of input had an effect");
     }

@@ -1,6 +1,4 @@
-//! Which models, in which bounds, the options of a command line ask for.
-//!
-//! What it must never do: let an option pass that has no effect on the model that it stands beside.
+//! Selects the models and bounds that a command line asks for.
 
 use super::{AllBounds, bounds};
 use crate::mutants::cases;
@@ -15,18 +13,18 @@ use explore::summary::Witnesses;
 use protocols::{self, claims::Claimed, kind::Kind};
 use std::collections::BTreeSet;
 
-/// What is explored, and what is looked for.
+/// The searches to run and the known weaknesses to look for.
 pub struct Plan {
     pub runs: Vec<Box<dyn Exploration>>,
     pub claims: Vec<Claimed>,
-    /// Whether the counterexamples of the claims are told.
-    pub told: bool,
+    /// Whether to print the counterexample of each claim.
+    pub print_claim_traces: bool,
     pub witnesses: Witnesses,
 }
 
 impl Plan {
-    /// Every model within its default bounds.
-    pub fn of_all() -> Self {
+    /// Plans every recorded configuration of every model.
+    pub fn all() -> Self {
         let others = protocols::ALL.iter();
         let runs = runs_of_all().into_iter();
         Self {
@@ -34,13 +32,13 @@ impl Plan {
                 .chain(others.clone().flat_map(|kind| kind.runs(None)))
                 .collect(),
             claims: others.flat_map(|kind| kind.claims(None)).collect(),
-            told: false,
+            print_claim_traces: false,
             witnesses: Witnesses::Required,
         }
     }
 
-    /// One protocol: within its default bounds, with its known weaknesses; within others, what holds there; or
-    /// one claim.
+    /// Plans the searches for one of the other protocols. With `--claim`, searches only for that
+    /// weakness. With explicit bounds, checks only the invariants. Otherwise does both.
     fn of_protocol(
         kind: &dyn Kind,
         bounds: Option<Bounds>,
@@ -65,21 +63,21 @@ impl Plan {
         Ok(Self {
             runs,
             claims,
-            told: true,
-            witnesses: demanded(bounds.is_none()),
+            print_claim_traces: true,
+            witnesses: witness_policy(bounds.is_none()),
         })
     }
 }
 
-/// What `check run` is asked to explore.
+/// Plans the searches for `check run`.
 pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
     if model == Some(unbounded::NAME) {
         let bounds = bounds::of_unbounded(bounds)?;
         return Ok(Plan {
             runs: unbounded_runs(bounds),
             claims: Vec::new(),
-            told: false,
-            witnesses: demanded(bounds.is_none()),
+            print_claim_traces: false,
+            witnesses: witness_policy(bounds.is_none()),
         });
     }
     let AllBounds {
@@ -93,9 +91,9 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
         return Plan::of_protocol(kind, bounds::not_of_service(bounds, options)?, others);
     }
     bounds::not_of_others(others.as_ref())?;
-    let witnesses = demanded(bounds.is_none() && options.is_none());
+    let witnesses = witness_policy(bounds.is_none() && options.is_none());
     let runs = match (model, &bounds, &options) {
-        (None, None, None) => return Ok(Plan::of_all()),
+        (None, None, None) => return Ok(Plan::all()),
         (None, ..) => Err(format!(
             "bounds need a model: check run MODEL ...; {}",
             known_models()
@@ -115,16 +113,17 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
     Ok(Plan {
         runs: runs?,
         claims: Vec::new(),
-        told: false,
+        print_claim_traces: false,
         witnesses,
     })
 }
 
-/// Default bounds must put every invariant to the test.
-fn demanded(default: bool) -> Witnesses {
-    match default {
-        true => Witnesses::Required,
-        false => Witnesses::Optional,
+/// The recorded bounds must test every invariant. Bounds that the user chooses need not.
+fn witness_policy(recorded_bounds: bool) -> Witnesses {
+    if recorded_bounds {
+        Witnesses::Required
+    } else {
+        Witnesses::Optional
     }
 }
 
@@ -133,12 +132,12 @@ pub fn service_liveness(bounds: Option<service::bounds::Bounds>) -> Plan {
     Plan {
         runs: service_runs(bounds, service::converging),
         claims: Vec::new(),
-        told: false,
-        witnesses: demanded(bounds.is_none()),
+        print_claim_traces: false,
+        witnesses: witness_policy(bounds.is_none()),
     }
 }
 
-/// What `check explore` is asked to open.
+/// Builds the model for `check explore`.
 pub fn to_open(
     model: &str,
     mutant: Option<&str>,
@@ -161,20 +160,21 @@ pub fn to_open(
         return Ok(kind.open(bounds, mutant, claim.as_deref())?);
     }
     bounds::not_of_others(others.as_ref())?;
-    Ok(match model == service::NAME {
-        true => Box::new(service_to_explore(
+    if model == service::NAME {
+        Ok(Box::new(service_to_explore(
             mutant,
             bounds::of_service(bounds, options)?,
-        )?),
-        false => Box::new(to_explore(
+        )?))
+    } else {
+        Ok(Box::new(to_explore(
             model,
             mutant,
             bounds::not_of_service(bounds, options)?,
-        )?),
-    })
+        )?))
+    }
 }
 
-/// The model without budgets, or a mutant or a bug of it.
+/// Builds the unbounded model, optionally with a mutant.
 fn unbounded_to_explore(
     mutant: Option<&str>,
     bounds: Option<unbounded::bounds::Bounds>,
@@ -191,7 +191,7 @@ fn unbounded_to_explore(
     Ok(Box::new(case.model(&unbounded::invariants(case.bounds))))
 }
 
-/// The model of the service to open, by the name of a mutant and the bounds that were given, if any.
+/// Builds the service model. With a mutant, it checks the invariants that the mutant violates.
 pub fn service_to_explore(
     mutant: Option<&str>,
     bounds: Option<service::bounds::Bounds>,
@@ -213,7 +213,7 @@ pub fn service_to_explore(
     Ok(service::Model::new(bounds, case.mutant, &ids, false))
 }
 
-/// The model, or a mutant or a bug of it with every invariant that it is known to break.
+/// Builds a Zab model. With a mutant, it checks the invariants that the mutant violates.
 pub fn to_explore(
     model: &str,
     mutant: Option<&str>,
@@ -233,10 +233,11 @@ pub fn to_explore(
     let ids: BTreeSet<_> = same.map(|(_, case)| case.invariant).collect();
     let ids: Vec<_> = ids.into_iter().collect();
     let bounds = bounds.unwrap_or(case.bounds);
-    // A mutant may need what makes no sense otherwise.
-    let bounds = match of_model.iter().any(|(_, case)| case.bounds == bounds) {
-        true => bounds,
-        false => spec.validate(bounds)?,
+    // The case of a mutant can use bounds that are otherwise rejected.
+    let bounds = if of_model.iter().any(|(_, case)| case.bounds == bounds) {
+        bounds
+    } else {
+        spec.validate(bounds)?
     };
     Ok(cases::environment(
         spec.setting,
@@ -247,7 +248,7 @@ pub fn to_explore(
     ))
 }
 
-/// A model of the replication protocol.
+/// Finds a bounded Zab model by name.
 pub fn find(name: &str) -> Result<&'static Spec, String> {
     if protocols::find(name).is_some() {
         return Err(format!(
@@ -257,7 +258,7 @@ pub fn find(name: &str) -> Result<&'static Spec, String> {
     catalogue::find(name).ok_or_else(|| unknown("model", name, models()))
 }
 
-/// The names of all models.
+/// Returns the names of all models.
 pub fn models() -> impl Iterator<Item = &'static str> {
     let of_zab = catalogue::ALL.iter().map(|spec| spec.setting.name);
     let others = protocols::ALL.iter().map(|kind| kind.info().name);

@@ -1,4 +1,4 @@
-//! What is printed to be typed can be typed, and opens what it is said to open.
+//! Tests that the commands that `check` prints are valid, and that invalid commands get useful errors.
 
 use super::*;
 use crate::mutants::cases;
@@ -8,14 +8,14 @@ use clap::CommandFactory;
 use explore::checked::Checked;
 
 #[test]
-fn the_command_line_is_consistent() {
+fn command_definition_is_consistent() {
     Cli::command().debug_assert();
 }
 
-/// What `check explore` would open with these words behind it.
+/// Parses `check explore MODEL FLAGS` and returns the mutant and the bounds.
 fn opened(model: &str, flags: &str) -> (Option<String>, Option<Bounds>, Option<Options>) {
-    let words = ["check", "explore", model].into_iter();
-    let cli = Cli::try_parse_from(words.chain(flags.split_whitespace()));
+    let arguments = ["check", "explore", model].into_iter();
+    let cli = Cli::try_parse_from(arguments.chain(flags.split_whitespace()));
     let cli = cli.unwrap_or_else(|error| panic!("{model} {flags}: {error}"));
     match cli.command {
         Some(Command::Explore { mutant, bounds, .. }) => (mutant, bounds.shared, bounds.service),
@@ -24,7 +24,7 @@ fn opened(model: &str, flags: &str) -> (Option<String>, Option<Bounds>, Option<O
 }
 
 #[test]
-fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
+fn printed_command_opens_the_same_bounds_variant_and_invariant() {
     for (name, case) in cases::all() {
         let flags = case.environment().info().flags;
         let (mutant, bounds, options) = opened(case.model, &flags);
@@ -53,7 +53,7 @@ fn the_command_that_is_printed_opens_the_same_bounds_variant_and_invariant() {
 }
 
 #[test]
-fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
+fn printed_command_opens_the_same_model_of_the_service() {
     for mutant in service::mutants::ALL {
         let case = mutant.case();
         let (name, bounds, options) = opened(service::NAME, &case.model().info().flags);
@@ -76,32 +76,32 @@ fn the_command_that_is_printed_opens_the_same_model_of_the_service() {
 }
 
 #[test]
-fn the_command_that_is_printed_opens_the_same_protocol_bounds_and_claim() {
+fn printed_command_opens_the_same_protocol_bounds_and_claim() {
     for kind in protocols::ALL {
-        let card = kind.info();
-        let mut all: Vec<_> = card.bounds.to_vec();
+        let info = kind.info();
+        let mut all: Vec<_> = info.bounds.to_vec();
         all.extend([
-            card.bounds[0].timeouts(0),
-            card.bounds[0].partitions(2).timely(),
+            info.bounds[0].timeouts(0),
+            info.bounds[0].partitions(2).timely(),
         ]);
         for bounds in all {
-            let words = format!("check explore {} {}", card.name, bounds.flags());
-            let cli = Cli::try_parse_from(words.split_whitespace()).expect(&words);
+            let arguments = format!("check explore {} {}", info.name, bounds.flags());
+            let cli = Cli::try_parse_from(arguments.split_whitespace()).expect(&arguments);
             let Some(Command::Explore { bounds: given, .. }) = cli.command else {
-                panic!("{words}: not the explorer");
+                panic!("{arguments}: not the explorer");
             };
-            let again = bounds::of_protocol(&card, given.shared, given.others.as_ref());
-            assert_eq!(again, Ok(Some(bounds)), "{words}");
+            let again = bounds::of_protocol(&info, given.shared, given.others.as_ref());
+            assert_eq!(again, Ok(Some(bounds)), "{arguments}");
         }
     }
 }
 
-/// The examples in the help of a command and its subcommands: a line that begins with its name.
+/// Returns the example command lines in the help of `command` and its subcommands.
 fn examples(command: &clap::Command) -> Vec<String> {
     let help = command.get_after_help().map(ToString::to_string);
     let lines = help.iter().flat_map(|help| help.lines());
     let examples_here = lines.filter_map(|line| line.strip_prefix("  check"));
-    // What an example is about stands after it.
+    // Two spaces separate an example from its description.
     let command_line = |line: &str| format!("check{}", line.split("  ").next().unwrap_or(line));
     let mut all: Vec<_> = examples_here.map(command_line).collect();
     all.extend(command.get_subcommands().flat_map(examples));
@@ -109,7 +109,7 @@ fn examples(command: &clap::Command) -> Vec<String> {
 }
 
 #[test]
-fn every_example_of_the_help_is_a_command_line() {
+fn every_help_example_is_valid() {
     let examples = examples(&Cli::command());
     assert!(examples.len() > 20, "{examples:?}");
     for example in examples {
@@ -133,18 +133,18 @@ fn every_example_of_the_help_is_a_command_line() {
 }
 
 #[test]
-fn a_bug_of_another_system_is_found_by_its_name() {
-    for name in ["akka-raft32", "zk2901"] {
+fn analogous_and_inapplicable_bugs_are_found_by_name() {
+    for name in ["akka-raft32", "zk2901", "ZOOKEEPER-2901"] {
         let cli = Cli::try_parse_from(["check", "bugs", name]).expect(name);
         assert_eq!(cli.run(), Ok(true), "{name}");
     }
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
-    for (line, words) in [
+fn invalid_commands_are_rejected_with_a_hint() {
+    for (line, expected) in [
         ("check --threads 0", "at least 1"),
-        ("check --max-time 0", "leave the option out"),
+        ("check --max-time 0", "omit the option"),
         ("check --max-states 1,000", "without separators"),
         ("check run zab --servers 0", "1..=6"),
         ("check run zab --writes 255", "0..=100"),
@@ -152,7 +152,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "check run nothing",
             "expected one of: election, zab, ensemble, replaced, alone, links, unbounded, service, primary_backup",
         ),
-        ("check run zab --acceptors 3", "the other protocols alone"),
+        ("check run zab --acceptors 3", "only to the other protocols"),
         ("check run paxos --servers 5", "--proposers and --acceptors"),
         ("check run paxos --acceptors 0", "1..=5"),
         (
@@ -181,7 +181,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check live zab --por", "from every state"),
         ("check run ensemble --por", "for the model zab"),
         ("check run zab --por --link-failures 1", "--por goes with"),
-        ("check live zab --scenario locks", "the model service"),
+        ("check live zab --scenario locks", "the service model"),
         ("check run ensembel", "did you mean ensemble?"),
         ("check mutants no_trunk", "did you mean no_trunc?"),
         ("check mutants zk962", "check bugs zk962"),
@@ -194,7 +194,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
         ("check run --writes 1", "bounds need a model"),
         ("check run zab --wipes 1", "--observers"),
         ("check run zab --disk-errors 1", "--pending-saves"),
-        ("check run zab --epochs 2", "the model unbounded alone"),
+        ("check run zab --epochs 2", "only to the unbounded model"),
         ("check run unbounded --crashes 1", "has no budgets"),
         ("check run unbounded --snapshots 2", "has no budgets"),
         ("check run unbounded --observers 1", "add --epochs 2"),
@@ -216,7 +216,7 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "unknown mutant nothing; expected one of",
         ),
         ("check run ensemble --malformed-votes 2", "at most 1"),
-        ("check run zab --scenario locks", "the model service"),
+        ("check run zab --scenario locks", "the service model"),
         (
             "check run service --timeouts 2",
             "--servers, --crashes, --snapshots and --unreduced",
@@ -236,12 +236,14 @@ fn what_cannot_be_is_refused_with_the_mistake_and_the_remedy() {
             "unknown mutant of zab nothing; expected one of",
         ),
         ("check explore service --mutant nothing", "expected one of"),
+        ("check --record x", "--all"),
+        ("check list no_such_entry", "nothing matches"),
         ("check --record x run zab", "cannot be used with"),
     ] {
         let error = match Cli::try_parse_from(line.split_whitespace()) {
             Err(error) => error.to_string(),
             Ok(cli) => cli.run().expect_err(line),
         };
-        assert!(error.contains(words), "{line}: {error}");
+        assert!(error.contains(expected), "{line}: {error}");
     }
 }

@@ -1,12 +1,13 @@
-//! `check compare`: the protocols side by side, and Zab beside them.
+//! `check compare`: the guarantees, weaknesses and costs of Zab and the other protocols.
 //!
-//! Spec: `spec/consensus.md`, "Side by side". What it must never do: print what was not found or counted in this run.
-//! May use: `protocols`, `zab`, `report`, `explore`, `search`, `display`.
+//! Every table entry comes from a search or a measurement in this run.
+//!
+//! Spec: `spec/consensus.md`.
 
 mod zab;
 
 use console::{errln, outln};
-use display::conclusion::{self, Conclusion};
+use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::table;
 use explore::run::{Run, interrupted};
@@ -17,32 +18,35 @@ use protocols::{self, claims};
 use search::engine::{End, Limits};
 use serde_json::{Value, json};
 
-/// What a table has of a protocol.
+/// The results for one protocol.
 struct Row {
     name: &'static str,
     bounds: String,
-    /// In the order of [`TERMS`].
-    verdicts: Vec<Claim>,
-    /// What goes wrong with it, by the ids of the claims.
-    wrong: Vec<String>,
+    /// The status of each entry of [`PROPERTIES`].
+    verdicts: Vec<Status>,
+    /// The ids of the known weaknesses.
+    weaknesses: Vec<String>,
     first: Cost,
     next: Option<Cost>,
     durable: &'static str,
 }
 
+/// The result for one kind of property of one protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Claim {
-    /// It holds, and nothing is claimed against it.
+enum Status {
+    /// The invariants hold, and the protocol has no known weakness of this kind.
     Holds,
-    /// It holds in the sense of the invariant, and a known weakness shows where that ends.
+    /// The property holds only under some conditions, and a known weakness shows a case where it fails.
     InPart,
-    /// The question does not arise.
-    Nothing,
-    /// It does not hold, or a known weakness was not found, or not everything was explored.
-    Falls,
+    /// The protocol has no property of this kind.
+    NotApplicable,
+    /// A search stopped early without an unexpected result.
+    Incomplete,
+    /// An invariant is violated, or a complete search did not find a known weakness.
+    Violated,
 }
 
-const TERMS: [(PropertyKind, &str); 5] = [
+const PROPERTIES: [(PropertyKind, &str); 5] = [
     (PropertyKind::Agreement, "agreement"),
     (PropertyKind::Validity, "validity"),
     (PropertyKind::Stability, "stability"),
@@ -50,13 +54,14 @@ const TERMS: [(PropertyKind, &str); 5] = [
     (PropertyKind::Progress, "progress"),
 ];
 
-/// Explores every protocol, and prints the tables. `Ok(false)` if something is not as expected.
+/// Searches every protocol and prints the comparison. Returns `Ok(true)` if all results are as
+/// expected.
 pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
     let mut rows = Vec::new();
     for kind in protocols::ALL {
-        let card = kind.info();
-        let bounds = card.bounds[0];
-        errln!("{} {bounds}", card.name);
+        let info = kind.info();
+        let bounds = info.bounds[0];
+        errln!("{} {bounds}", info.name);
         let exploration = kind.runs(Some(bounds)).swap_remove(0);
         let run = exploration.run(limits);
         let claimed = kind.claims(None);
@@ -78,46 +83,52 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
             )
         };
         rows.push(Row {
-            name: card.name,
+            name: info.name,
             bounds: bounds.to_string(),
-            verdicts: TERMS.iter().map(verdict).collect(),
-            wrong: found
+            verdicts: PROPERTIES.iter().map(verdict).collect(),
+            weaknesses: found
                 .iter()
                 .map(|found| found.claimed.property.id.to_owned())
                 .collect(),
             first,
             next,
-            durable: card.durable,
+            durable: info.durable,
         });
         if interrupted() {
+            Conclusion::new(Verdict::Incomplete, "interrupted").print();
             return Ok(false);
         }
     }
     rows.push(of_zab(limits));
-    let passed = rows.iter().all(|row| !row.verdicts.contains(&Claim::Falls));
-    match as_json {
-        true => outln!("{:#}", json(&rows, passed)),
-        false => print(&rows, passed),
+    let conclusion = conclusion(&rows);
+    if as_json {
+        outln!("{:#}", json(&rows, &conclusion));
+    } else {
+        print(&rows);
+        conclusion.print();
     }
-    Ok(passed)
+    Ok(conclusion.is_passed())
 }
 
 fn verdict<'a>(
     ids: &[&'static str],
     run: &Run,
     mut claims: impl Iterator<Item = &'a Found<'a>> + Clone,
-) -> Claim {
-    let claimed = claims.clone().count() > 0;
-    let complete = run.outcome.end == End::Complete;
-    let broken = ids.iter().any(|id| run.found(id));
-    if !complete || broken || !claims.all(Found::as_claimed) {
-        Claim::Falls
-    } else if claimed {
-        Claim::InPart
+) -> Status {
+    let has_weakness = claims.clone().count() > 0;
+    let weakness_is_missing = claims
+        .clone()
+        .any(|claim| claim.outcome.end == End::Complete);
+    if ids.iter().any(|id| run.found(id)) || weakness_is_missing {
+        Status::Violated
+    } else if run.outcome.end != End::Complete || !claims.all(Found::as_claimed) {
+        Status::Incomplete
+    } else if has_weakness {
+        Status::InPart
     } else if ids.is_empty() {
-        Claim::Nothing
+        Status::NotApplicable
     } else {
-        Claim::Holds
+        Status::Holds
     }
 }
 
@@ -125,19 +136,21 @@ fn of_zab(limits: Limits) -> Row {
     errln!("{}", zab::NAME);
     let run = zab::exploration().run(limits);
     let (first, next) = zab::measure();
-    let goes_on = zab::goes_on_without(1);
-    let blocks = !zab::goes_on_without(2);
-    let verdict =
-        |(term, _): &(PropertyKind, _)| match zab::TERMS.iter().find(|(known, _)| known == term) {
-            Some((_, ids)) => verdict(ids, &run, std::iter::empty()),
-            None if goes_on && blocks => Claim::InPart,
-            None => Claim::Falls,
-        };
+    let tolerates_minority = zab::commits_without(1);
+    let blocks = !zab::commits_without(2);
+    let verdict = |(term, _): &(PropertyKind, _)| match zab::PROPERTIES
+        .iter()
+        .find(|(known, _)| known == term)
+    {
+        Some((_, ids)) => verdict(ids, &run, std::iter::empty()),
+        None if tolerates_minority && blocks => Status::InPart,
+        None => Status::Violated,
+    };
     Row {
         name: zab::NAME,
         bounds: run.bounds.clone(),
-        verdicts: TERMS.iter().map(verdict).collect(),
-        wrong: blocks
+        verdicts: PROPERTIES.iter().map(verdict).collect(),
+        weaknesses: blocks
             .then(|| "majority_down".to_owned())
             .into_iter()
             .collect(),
@@ -147,40 +160,36 @@ fn of_zab(limits: Limits) -> Row {
     }
 }
 
-impl Claim {
-    fn word(self) -> &'static str {
+impl Status {
+    fn label(self) -> &'static str {
         match self {
             Self::Holds => "holds",
             Self::InPart => "in part",
-            Self::Nothing => "-",
-            Self::Falls => "VIOLATED",
+            Self::NotApplicable => "-",
+            Self::Incomplete => "incomplete",
+            Self::Violated => "VIOLATED",
         }
     }
 }
 
-fn print(rows: &[Row], passed: bool) {
+fn print(rows: &[Row]) {
     let header: Vec<_> = ["protocol"]
         .into_iter()
-        .chain(TERMS.map(|(_, word)| word))
+        .chain(PROPERTIES.map(|(_, label)| label))
         .collect();
     let mut holds = table::table_of(&header);
-    let mut wrong = table::table_of(&["protocol", "what goes wrong"]);
+    let mut weaknesses = table::table_of(&["protocol", "known weaknesses"]);
     let mut costs = table::table_of(&[
         "protocol", "messages", "delays", "saves", "next:", "messages", "delays", "saves",
     ]);
     for row in rows {
-        let words = row.verdicts.iter().map(|verdict| verdict.word());
-        holds.add_row([row.name].into_iter().chain(words));
-        wrong.add_row([row.name, &row.wrong.join(", ")]);
+        let labels = row.verdicts.iter().map(|verdict| verdict.label());
+        holds.add_row([row.name].into_iter().chain(labels));
+        weaknesses.add_row([row.name, &row.weaknesses.join(", ")]);
         let mut cells = vec![row.name.to_owned()];
         for cost in [Some(row.first), row.next] {
-            let figures = cost.map(|cost| [cost.messages, cost.delays, cost.saves]);
-            cells.extend(
-                figures
-                    .into_iter()
-                    .flatten()
-                    .map(|figure| figure.to_string()),
-            );
+            let counts = cost.map(|cost| [cost.messages, cost.delays, cost.saves]);
+            cells.extend(counts.into_iter().flatten().map(|count| count.to_string()));
             cells.push(String::new());
         }
         cells.truncate(8);
@@ -188,56 +197,61 @@ fn print(rows: &[Row], passed: bool) {
     }
     table::align_right(&mut costs, 1..8);
     outln!(
-        "\n{}\n\nin part: as far as its invariant says; what goes wrong beyond that:\n",
+        "\n{}\n\nin part: the property fails in the following known cases (see check list claims):\n",
         holds.trim_fmt()
     );
-    outln!("{}\n", wrong.trim_fmt());
+    outln!("{}\n", weaknesses.trim_fmt());
     outln!(
-        "What these mean: check list. The first command, and the next one under the same leader, without faults:\n"
+        "Cost of the first command, and of the next one under the same leader, without faults:\n"
     );
     outln!("{}\n", costs.trim_fmt());
     outln!(
-        "messages: between servers, until all is quiet; delays: messages one after the other until the answer;\n\
-         saves: how often a server waits for its disk. What must be on disk, and when:\n"
+        "messages: all messages between servers; delays: sequential messages until the response;\n\
+ saves: the number of waits for a disk.\n\nDurable state:\n"
     );
     for row in rows {
         outln!("{}", wrapped(&format!("{}: ", row.name), 4, row.durable));
     }
     outln!();
-    let conclusion = match passed {
-        true => Conclusion::new(
-            conclusion::Verdict::Passed,
-            "everything holds where it should, and every known weakness was found",
-        ),
-        false => Conclusion::new(
-            conclusion::Verdict::Failed,
-            "a property is violated, a known weakness was not found, or a search did not end",
-        ),
-    };
-    conclusion.print();
 }
 
-fn json(rows: &[Row], passed: bool) -> Value {
+fn conclusion(rows: &[Row]) -> Conclusion {
+    let any = |status| rows.iter().any(|row| row.verdicts.contains(&status));
+    if any(Status::Violated) {
+        Conclusion::new(
+            Verdict::Failed,
+            "a property is violated or a known weakness was not found",
+        )
+    } else if any(Status::Incomplete) {
+        Conclusion::new(Verdict::Incomplete, "a search stopped early")
+    } else {
+        Conclusion::new(
+            Verdict::Passed,
+            "every invariant holds within the bounds, and every known weakness was found",
+        )
+    }
+}
+
+fn json(rows: &[Row], conclusion: &Conclusion) -> Value {
     let cost = |cost: Cost| json!({ "messages": cost.messages, "delays": cost.delays, "saves": cost.saves });
     let rows = rows.iter().map(|row| {
-        let verdicts = TERMS.iter().zip(&row.verdicts);
+        let verdicts = PROPERTIES.iter().zip(&row.verdicts);
         let verdicts: serde_json::Map<_, _> = verdicts
-            .map(|((_, name), verdict)| ((*name).to_owned(), json!(verdict.word())))
+            .map(|((_, name), verdict)| ((*name).to_owned(), json!(verdict.label())))
             .collect();
         json!({
             "name": row.name,
             "bounds": row.bounds,
             "verdicts": verdicts,
-            "wrong": row.wrong,
+            "weaknesses": row.weaknesses,
             "first": cost(row.first),
             "next": row.next.map(cost),
             "durable": row.durable,
         })
     });
-    json!({
-        "report": "compare",
-        "version": crate::report::json::VERSION,
-        "passed": passed,
-        "protocols": rows.collect::<Vec<_>>(),
-    })
+    crate::report::json::report(
+        "compare",
+        conclusion,
+        json!({ "protocols": Value::from_iter(rows) }),
+    )
 }

@@ -1,7 +1,9 @@
-//! Zab beside the other protocols: the production actor, in the environment that `check run zab` explores, asked the
-//! same questions.
+//! The row for Zab in `check compare`.
 //!
-//! Spec: `spec/consensus.md`, "Zab". What it must never do: ask an easier question than of the others.
+//! It uses the production actor in the model of `check run zab`, and checks the same kinds of
+//! properties as for the other protocols.
+//!
+//! Spec: `spec/consensus.md`.
 
 use crate::zab::action::CrashOutcome;
 use crate::zab::bounds::Bounds;
@@ -19,25 +21,24 @@ use zab::Mutant;
 
 pub const NAME: &str = "zab";
 
-pub const DURABLE: &str = "every server: the epoch that it accepts, its history and the epoch that it takes part in, \
-                           before it says so";
+pub const DURABLE: &str = "Every server saves its accepted epoch, its history and its current epoch before it acknowledges them.";
 
-/// Its invariants, by what they are about.
-pub const TERMS: &[(PropertyKind, &[&str])] = &[
+/// The invariants of Zab for each kind of property.
+pub const PROPERTIES: &[(PropertyKind, &[&str])] = &[
     (PropertyKind::Agreement, &["agreement", "total_order"]),
     (PropertyKind::Validity, &["integrity"]),
     (PropertyKind::Stability, &["committed_survives"]),
     (PropertyKind::Leadership, &["leadership1", "leadership2"]),
 ];
 
-/// Where they are asked here; `check` asks within larger bounds.
+/// The bounds for the comparison. `check` uses larger ones.
 const BOUNDS: Bounds = Bounds::new(3, 1, 1, 1);
 
 const LEADER: ServerId = ServerId(1);
 
-/// The model, with the invariants above.
+/// Builds the model that checks the invariants in [`PROPERTIES`].
 pub fn exploration() -> Box<dyn Exploration> {
-    let ids: Vec<_> = TERMS
+    let ids: Vec<_> = PROPERTIES
         .iter()
         .flat_map(|(_, ids)| ids.iter().copied())
         .collect();
@@ -51,34 +52,37 @@ pub fn exploration() -> Box<dyn Exploration> {
     ))
 }
 
-/// Whether a write can be committed while so many of three servers are down for good.
-pub fn goes_on_without(down: u8) -> bool {
+/// Returns whether a write can be committed while `down` of three servers stay down.
+pub fn commits_without(down: u8) -> bool {
     let model = model(Bounds::new(3, 1, 1, down));
     let mut world = model.init_states().swap_remove(0);
-    for server in (1..=down).map(|place| ServerId(4 - place)) {
+    for server in (1..=down).map(|index| ServerId(4 - index)) {
         let crash = Action::Crash {
             server,
             left: CrashOutcome::default(),
         };
-        world = model.next_state(&world, crash).expect("it was up");
+        world = model
+            .next_state(&world, crash)
+            .expect("the server is running");
     }
-    let lasting = |action: &Action| !matches!(action, Action::Restart(_) | Action::Crash { .. });
+    let keeps_servers_down =
+        |action: &Action| !matches!(action, Action::Restart(_) | Action::Crash { .. });
     let mut known = HashSet::from([fingerprint(&world)]);
-    let mut waiting = vec![world];
-    while let Some(world) = waiting.pop() {
+    let mut frontier = vec![world];
+    while let Some(world) = frontier.pop() {
         if world.ids().any(|id| committed(&world, id) > Zxid::ZERO) {
             return true;
         }
         let mut actions = Vec::new();
         model.actions(&world, &mut actions);
-        let next = actions.into_iter().filter(lasting);
+        let next = actions.into_iter().filter(keeps_servers_down);
         let next = next.filter_map(|action| model.next_state(&world, action));
-        waiting.extend(next.filter(|world| known.insert(fingerprint(world))));
+        frontier.extend(next.filter(|world| known.insert(fingerprint(world))));
     }
     false
 }
 
-/// The costs of the first write, with the leader's beginning, and of the next one.
+/// Returns the cost of the first write, including discovery and synchronization, and of the next one.
 pub fn measure() -> (Cost, Option<Cost>) {
     let model = model(Bounds::new(3, 2, 0, 0));
     let mut world = model.init_states().swap_remove(0);
@@ -98,8 +102,8 @@ pub fn measure() -> (Cost, Option<Cost>) {
         let mut delays = 0;
         while committed(&world, LEADER) == before {
             delays += 1;
-            let went_on = round(&model, &mut world, &mut known, cost);
-            assert!(went_on, "without faults a write is committed");
+            let delivered = round(&model, &mut world, &mut known, cost);
+            assert!(delivered, "without faults a write is committed");
         }
         cost.delays = delays;
         settle(&model, &mut world, &mut known, cost);
@@ -125,12 +129,13 @@ fn committed(world: &World, id: ServerId) -> Zxid {
     state.map_or(Zxid::ZERO, |state| state.committed())
 }
 
-/// Lets all messages arrive.
+/// Delivers messages until none are in flight.
 fn settle(model: &Environment, world: &mut World, known: &mut HashSet<usize>, cost: &mut Cost) {
     while round(model, world, known, cost) {}
 }
 
-/// Lets all messages arrive that are under way, but not what comes of them. `false` if there are none.
+/// Delivers the messages that are in flight now, but not the responses to them. Returns `false` if
+/// there are none.
 fn round(
     model: &Environment,
     world: &mut World,
@@ -165,21 +170,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_costs_of_zab_are_those_of_the_textbooks() {
-        // Propose, Ack, Commit, for each of two followers.
+    fn broadcast_costs_six_messages_and_two_delays() {
+        // Each of the two followers accounts for one Propose, one Ack and one Commit.
         let (first, next) = measure();
         let next = next.expect("Zab has a log");
         assert_eq!((next.messages, next.delays), (6, 2));
         assert!(
             first.messages > next.messages,
-            "the leader's beginning comes first"
+            "the first write includes discovery and synchronization"
         );
     }
 
     #[test]
-    fn a_minority_stops_zab_no_more_than_paxos_and_a_majority_does() {
-        assert!(goes_on_without(0));
-        assert!(goes_on_without(1));
-        assert!(!goes_on_without(2));
+    fn zab_commits_without_a_minority_but_not_without_a_majority() {
+        assert!(commits_without(0));
+        assert!(commits_without(1));
+        assert!(!commits_without(2));
     }
 }

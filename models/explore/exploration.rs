@@ -10,8 +10,8 @@ use search::engine::{self, CheckpointConfig, Limits, Outcome};
 
 /// A bounded model whose state type is hidden. Every [`Checked`] model implements this trait.
 pub trait Exploration {
-    /// Returns the model's name and bounds in the form that `spec/checked.txt` uses.
-    fn heading(&self) -> String;
+    /// Returns the name, bounds and invariants of the model.
+    fn model_info(&self) -> ModelInfo;
 
     /// Returns the arguments of `check run` that select this model and its bounds.
     fn command(&self) -> String;
@@ -50,8 +50,8 @@ pub trait Exploration {
 }
 
 impl<M: Checked + Send + 'static> Exploration for M {
-    fn heading(&self) -> String {
-        self.info().heading()
+    fn model_info(&self) -> ModelInfo {
+        self.info()
     }
 
     fn command(&self) -> String {
@@ -65,7 +65,7 @@ impl<M: Checked + Send + 'static> Exploration for M {
             ..keep
         });
         let limits = Limits { keep, ..limits };
-        let outcome = run::explore(&self.heading(), self, limits, &|_, _| {});
+        let outcome = run::explore(&self.info().heading(), self, limits, &|_, _| {});
         Run::of(self, outcome)
     }
 

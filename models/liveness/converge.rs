@@ -116,9 +116,39 @@ pub fn run_all(
     limits: Limits,
     coverage: &Coverage,
 ) -> Conclusion {
-    let mut done = Vec::new();
     let table = lengths();
     outln!("\n{TABLE_INTRO}\n{}", table.header());
+    let done = search_all(runs, limits, coverage, |explored| {
+        explored.print_lengths(&table)
+    });
+    outln!("\nShare of states by rounds until convergence, with the schedule restart:\n");
+    outln!("{}", distribution(&done));
+    for explored in &done {
+        explored.print_violation();
+        if worst {
+            explored.print_worst();
+        }
+    }
+    conclude(&done, runs.len())
+}
+
+/// Runs the same searches as [`run_all`], but prints nothing.
+pub fn run_quietly(
+    runs: &[(&'static Spec, Bounds)],
+    limits: Limits,
+    coverage: &Coverage,
+) -> Conclusion {
+    conclude(&search_all(runs, limits, coverage, |_| {}), runs.len())
+}
+
+/// Searches each configuration until one has a violation. Calls `on_result` after each search.
+fn search_all(
+    runs: &[(&'static Spec, Bounds)],
+    limits: Limits,
+    coverage: &Coverage,
+    on_result: impl Fn(&Explored),
+) -> Vec<Explored> {
+    let mut done = Vec::new();
     for (spec, bounds) in runs {
         let checked = model(spec, *bounds, Mutant::Unmodified);
         let title = format!("convergence of {} {bounds}", spec.setting.name);
@@ -132,21 +162,13 @@ pub fn run_all(
             outcome,
             found,
         };
-        explored.print_lengths(&table);
+        on_result(&explored);
         done.push(explored);
         if end == End::Violation || run::interrupted() {
             break;
         }
     }
-    outln!("\nShare of states by rounds until convergence, with the schedule restart:\n");
-    outln!("{}", distribution(&done));
-    for explored in &done {
-        explored.print_violation();
-        if worst {
-            explored.print_worst();
-        }
-    }
-    conclude(&done, runs.len())
+    done
 }
 
 fn conclude(done: &[Explored], planned: usize) -> Conclusion {

@@ -1,4 +1,4 @@
-//! The models in which what is broken is caught.
+//! Builds the models in which the mutants of the Zab actor are searched.
 
 use crate::bugs::{self, case::Case};
 use crate::liveness::{converge, convergence};
@@ -8,14 +8,14 @@ use crate::zab::model::{Environment, Setting};
 use explore::exploration::{Exploration, MutantCase};
 use zab::Mutant;
 
-/// Every mutant and every bug that a variant brings back, each with where it is caught.
+/// Returns the name and the case of every mutant and every reproduced bug of the Zab actor.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
     let mutants = super::ALL.iter().map(|mutant| (mutant.name, &mutant.case));
     mutants.chain(bugs::found())
 }
 
-/// The model `setting` of a variant of the protocol, which knows what the command line calls it. The ids are those of
-/// invariants and of properties of convergence.
+/// Builds a model that runs `variant` and knows the mutant's name on the command line. `ids` are the
+/// ids of the invariants and liveness properties to check.
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
@@ -23,28 +23,28 @@ pub fn environment(
     ids: &[&str],
     witnesses: bool,
 ) -> Environment {
-    let is_it = |case: &Case| case.variant == variant && case.model == setting.name;
+    let matches = |case: &Case| case.variant == variant && case.model == setting.name;
     Environment {
-        mutant: all().find(|(_, case)| is_it(case)).map(|(name, _)| name),
+        mutant: all().find(|(_, case)| matches(case)).map(|(name, _)| name),
         ..convergence::environment(setting, bounds, variant, ids, witnesses)
     }
 }
 
 impl Case {
-    /// The model and the bounds, to be read.
+    /// Returns the model and its bounds, for display.
     pub fn configuration(&self) -> String {
         format!("{} {}", self.model, self.bounds)
     }
 
-    /// The same within the next smaller bounds: there nothing must be found.
+    /// Returns this case within each of the next smaller bounds.
     pub fn smaller(&self) -> impl Iterator<Item = Self> {
         let with = |bounds| Self { bounds, ..*self };
         self.bounds.smaller().into_iter().map(with)
     }
 
-    /// The model of this variant, which checks the one invariant that must fall.
+    /// Builds the model of the mutant. It checks only the invariant of this case.
     pub fn environment(&self) -> Environment {
-        let spec = catalogue::find(self.model).expect("a case names a model of the catalogue");
+        let spec = catalogue::find(self.model).expect("the model of a case exists");
         environment(
             spec.setting,
             self.bounds,
@@ -54,10 +54,10 @@ impl Case {
         )
     }
 
-    /// The model of the protocol as it should be, within the same bounds and with every invariant, or
-    /// asked for convergence if the variant is.
-    pub fn faithful(&self) -> Environment {
-        let spec = catalogue::find(self.model).expect("a case names a model of the catalogue");
+    /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if this
+    /// case is about liveness, and otherwise every invariant.
+    pub fn unmodified(&self) -> Environment {
+        let spec = catalogue::find(self.model).expect("the model of a case exists");
         if convergence::IDS.contains(&self.invariant) {
             return converge::model(spec, self.bounds, Mutant::Unmodified).model;
         }

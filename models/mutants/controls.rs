@@ -1,4 +1,7 @@
-//! The controls: within the same bounds the unmodified protocol passes, and within smaller ones nothing is found.
+//! Control experiments for mutants.
+//!
+//! The unmodified protocol must pass the bounds in which a mutant is caught, and the mutant must
+//! not be caught within smaller bounds.
 
 use crate::bugs::case::Case;
 use console::outln;
@@ -7,133 +10,115 @@ use explore::exploration::MutantCase;
 use explore::run::{explore, interrupted};
 use explore::trace::TraceReport;
 use search::engine::{End, Limits, Outcome};
+use serde::Serialize;
+use std::collections::BTreeSet;
 
-/// How the unmodified protocol does where bugs were found.
-pub struct Faithful {
-    /// How many different bounds there are.
-    pub places: usize,
+/// The result of several searches that must all finish without a violation.
+#[derive(Default, Serialize)]
+pub struct Controls {
+    /// The number of searches that should run.
+    pub planned: usize,
+    /// The number of searches that finished without a violation.
     pub passed: usize,
-    /// The bounds that it does not pass.
+    /// A description of each search that found a violation.
     pub failed: Vec<String>,
 }
 
-pub fn explore_faithful<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Faithful {
-    let mut places: Vec<&Case> = Vec::new();
-    for case in cases {
-        if places
-            .iter()
-            .all(|known| known.configuration() != case.configuration())
-        {
-            places.push(case);
-        }
-    }
-    let mut faithful = Faithful {
-        places: places.len(),
-        passed: 0,
-        failed: Vec::new(),
-    };
-    for place in places {
-        let title = format!("faithful in {}", place.configuration());
-        let outcome = explore(&title, &place.faithful(), limits, &|_, _| {});
-        match outcome.end {
-            End::Complete => faithful.passed += 1,
-            End::Violation | End::Stopped | End::OutOfMemory | End::Failed => {
-                faithful.failed.push(place.configuration())
-            }
-        }
-        if interrupted() {
-            break;
-        }
-    }
-    faithful
-}
-
-impl Faithful {
-    pub fn print(&self) {
-        for place in &self.failed {
-            outln!("The unmodified protocol does not pass {place}");
-        }
+impl Controls {
+    /// Searches the unmodified protocol in each distinct configuration of `cases`.
+    pub fn unmodified<'a>(cases: impl Iterator<Item = &'a Case>, limits: Limits) -> Self {
+        let mut seen = BTreeSet::new();
+        let cases = cases.filter(|case| seen.insert(case.configuration()));
+        Self::run(cases, |case| {
+            let title = format!("unmodified {}", case.configuration());
+            let outcome = explore(&title, &case.unmodified(), limits, &|_, _| {});
+            let failure = format!(
+                "The unmodified protocol does not pass {}",
+                case.configuration()
+            );
+            (outcome.end, failure)
+        })
     }
 
-    pub fn conclusion(&self) -> Conclusion {
-        let Self { places, passed, .. } = self;
-        let verdict = match passed == places {
-            true => Verdict::Passed,
-            false => Verdict::Failed,
-        };
-        let reason = match (*passed, *places) {
-            (1, 1) => "the unmodified protocol passes the same bounds".to_owned(),
-            _ => format!("the unmodified protocol passes {passed} of {places} of their bounds"),
-        };
-        Conclusion::new(verdict, reason)
+    /// Searches each case within its next smaller bounds.
+    pub fn smaller<'a>(
+        cases: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
+        limits: Limits,
+    ) -> Self {
+        let smaller = cases.flat_map(|(name, case)| {
+            case.smaller_cases()
+                .into_iter()
+                .map(move |case| (name, case))
+        });
+        Self::run(smaller, |(name, case)| {
+            let (outcome, _) = find_violation(name, &*case, limits, false);
+            let (invariant, configuration) = (case.invariant(), case.configuration());
+            (
+                outcome.end,
+                format!("{name}: {invariant} is also violated in {configuration}"),
+            )
+        })
     }
-}
 
-/// What becomes of cases within the next smaller bounds.
-pub struct Smaller {
-    pub explored: usize,
-    /// Where something is found, or the exploration was stopped.
-    pub found_in: Vec<String>,
-}
-
-/// Explores the next smaller bounds of each case: nothing should be found there.
-pub fn explore_smaller<'a>(
-    cases: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
-    limits: Limits,
-) -> Smaller {
-    let mut smaller = Smaller {
-        explored: 0,
-        found_in: Vec::new(),
-    };
-    for (name, case) in cases {
-        for place in case.smaller_cases() {
-            let (outcome, _) = find_violation(name, &*place, limits, false);
-            smaller.explored += 1;
-            if outcome.end != End::Complete {
-                let (invariant, place) = (case.invariant(), place.configuration());
-                let found = format!("{name}: {invariant} is violated in {place} as well");
-                smaller.found_in.push(found);
-            }
+    /// Calls `search` for each case. It returns how the search ended and the text for a failure.
+    fn run<T>(cases: impl Iterator<Item = T>, search: impl Fn(T) -> (End, String)) -> Self {
+        let mut controls = Self::default();
+        for case in cases {
+            controls.planned += 1;
             if interrupted() {
-                return smaller;
+                continue;
+            }
+            match search(case) {
+                (End::Complete, _) => controls.passed += 1,
+                (End::Violation, failure) => controls.failed.push(failure),
+                (End::Stopped | End::OutOfMemory | End::Failed, _) => {}
             }
         }
-    }
-    smaller
-}
-
-impl Smaller {
-    fn holds(&self) -> bool {
-        self.found_in.is_empty() && !interrupted()
+        controls
     }
 
-    pub fn print(&self) {
-        for found in &self.found_in {
-            outln!("{found}");
+    /// Prints one line for each search that found a violation.
+    pub fn print_failures(&self) {
+        for failure in &self.failed {
+            outln!("{failure}");
         }
     }
 
-    pub fn conclusion(&self) -> Conclusion {
-        let (explored, found) = (self.explored, self.found_in.len());
-        let verdict = match self.holds() {
-            true => Verdict::Passed,
-            false => Verdict::Failed,
-        };
-        let reason = match found {
-            0 => format!("none of {explored} smaller bounds would do"),
-            _ => format!("{found} of {explored} smaller bounds would do as well"),
-        };
-        Conclusion::new(verdict, reason)
+    /// Returns the verdict for the result of [`Self::unmodified`].
+    pub fn unmodified_conclusion(&self) -> Conclusion {
+        self.conclusion("the unmodified protocol within the same bounds")
+    }
+
+    /// Returns the verdict for the result of [`Self::smaller`].
+    pub fn smaller_conclusion(&self) -> Conclusion {
+        self.conclusion("the next smaller bounds")
+    }
+
+    fn conclusion(&self, subject: &str) -> Conclusion {
+        let (planned, passed, failed) = (self.planned, self.passed, self.failed.len());
+        if failed > 0 {
+            let reason = format!("{failed} of {planned} searches of {subject} found a violation");
+            Conclusion::new(Verdict::Failed, reason)
+        } else if passed < planned {
+            let reason = format!("{passed} of {planned} searches of {subject} finished");
+            Conclusion::new(Verdict::Incomplete, reason)
+        } else {
+            Conclusion::new(
+                Verdict::Passed,
+                format!("there is no violation in {subject}"),
+            )
+        }
     }
 }
 
-/// Explores a broken variant, with its counterexample if that is wanted.
+/// Searches a mutant for a violation. Also returns the counterexample if `with_trace` is set.
 pub fn find_violation(
     name: &str,
     case: &dyn MutantCase,
     limits: Limits,
-    told: bool,
+    with_trace: bool,
 ) -> (Outcome, Option<TraceReport>) {
     let title = format!("{name} in {}", case.configuration());
-    case.exploration().find_violation(&title, limits, told)
+    case.exploration()
+        .find_violation(&title, limits, with_trace)
 }

@@ -1,7 +1,9 @@
-//! Broken variants of the protocol, and the invariant that each must break.
+//! The mutants of the Zab actor and the invariant that each must violate.
 //!
-//! Spec: `spec/invariants.toml`, "mutants". A check that never failed is not trusted: here every
-//! invariant is seen to fail, in the smallest bounds that show it. May use: `bugs`, `liveness`, every model, and below.
+//! An invariant that has never failed may be checking nothing. Each invariant therefore has at least
+//! one mutant that violates it, searched within the smallest bounds that show the violation.
+//!
+//! Spec: `spec/invariants.toml`.
 
 pub mod cases;
 pub mod controls;
@@ -13,7 +15,7 @@ use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
 use explore::exploration::MutantCase;
 use zab::Mutant;
 
-/// A variant, and where it is caught.
+/// The name of a mutant and one of its cases.
 pub struct NamedMutant {
     pub name: &'static str,
     pub case: Case,
@@ -35,37 +37,38 @@ const fn mutant(
     NamedMutant { name, case }
 }
 
-/// Two servers, whose first write makes the second and a third the voters.
-const TWO_MOVE_ON: Bounds = Bounds {
+/// Two servers. The first write changes the voters from servers 1 and 2 to servers 2 and 3.
+const REPLACE_ONE_VOTER: Bounds = Bounds {
     reconfigure: Some(Reconfiguration::of_range(1, 2, 3)),
     ..Bounds::new(2, 1, 0, 0)
 };
 
-/// Every mutant with its case.
+/// Returns the cases of the mutants of the Zab actor.
 pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
     let boxed = |mutant: &NamedMutant| Box::new(mutant.case) as Box<dyn MutantCase>;
     ALL.iter().map(move |mutant| (mutant.name, boxed(mutant)))
 }
 
-/// Those of all models.
+/// Returns the cases of the mutants of all models.
 pub fn everywhere() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
-    all().chain(elsewhere())
+    all().chain(of_other_models())
 }
 
-/// Those of the service and of the other protocols.
-pub fn elsewhere() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
+/// Returns the cases of the mutants of the service and of the other protocols.
+pub fn of_other_models() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
     let others = protocols::ALL.iter().flat_map(|kind| kind.mutants());
     service::mutants::all().chain(others)
 }
 
-/// The mutant, or the bug of the past, with this name, in its first case.
+/// Returns the first case of the mutant or reproduced bug called `name`.
 pub fn find(name: &str) -> Option<Box<dyn MutantCase>> {
     let bugs = bugs::found().map(|(name, case)| (name, Box::new(*case) as Box<dyn MutantCase>));
     let mut all = everywhere().chain(bugs);
     all.find(|(known, _)| *known == name).map(|(_, case)| case)
 }
 
-/// Every mutant; each invariant stands in at least one row. Of the rows of a mutant the first shows most of the harm.
+/// The cases of all mutants of the Zab actor. If a mutant has several cases, the first one shows the
+/// most serious consequence.
 pub const ALL: &[NamedMutant] = &[
     mutant(
         "commit_without_quorum",
@@ -102,28 +105,28 @@ pub const ALL: &[NamedMutant] = &[
         "reconfigured_by_old",
         Mutant::ReconfiguredByOld,
         "zab",
-        TWO_MOVE_ON,
+        REPLACE_ONE_VOTER,
         "reconfigured_by_both",
     ),
     mutant(
         "reconfigured_by_new",
         Mutant::ReconfiguredByNew,
         "zab",
-        TWO_MOVE_ON,
+        REPLACE_ONE_VOTER,
         "reconfigured_by_both",
     ),
     mutant(
         "acknowledged_by_old",
         Mutant::AcknowledgedByOld,
         "zab",
-        TWO_MOVE_ON,
+        REPLACE_ONE_VOTER,
         "committed_survives",
     ),
     mutant(
         "activated_when_proposed",
         Mutant::ActivatedWhenProposed,
         "zab",
-        TWO_MOVE_ON,
+        REPLACE_ONE_VOTER,
         "activated_after_commit",
     ),
     mutant(

@@ -1,6 +1,8 @@
-//! Where what is broken is caught without budgets.
+//! The cases of the mutants in the unbounded model.
 //!
-//! Spec: `spec/12-unbounded-model.md`, "How far to trust it". Each case has the ensemble and the invariant that it has with budgets.
+//! Each case has the same ensemble and the same invariant as its bounded counterpart.
+//!
+//! Spec: `spec/12-unbounded-model.md`.
 
 use super::cases;
 use crate::liveness::convergence;
@@ -9,7 +11,7 @@ use crate::unbounded::bounds::Bounds;
 use explore::exploration::{Exploration, MutantCase};
 use zab::Mutant;
 
-/// A mutant or a bug in the model without budgets.
+/// The case of a mutant or a reproduced bug in the unbounded model.
 #[derive(Clone, Copy)]
 pub struct Case {
     pub name: &'static str,
@@ -18,21 +20,23 @@ pub struct Case {
     invariant: &'static str,
 }
 
-/// Those that break an invariant of the models zab and election.
+/// Returns a case for each mutant that violates a safety invariant of the zab or election model.
 pub fn cases() -> impl Iterator<Item = Case> {
     let safe = cases::all().filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
     safe.filter_map(|(name, case)| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.variant) {
-            // Each server begins epochs by itself then. That search was not seen to end; the mutant has another case.
+            // Each server can start epochs alone, and this search has never been seen to finish.
+            // The mutant has another case.
             ("election", Mutant::HalfIsQuorum) => return None,
             ("election", _) => Bounds::ELECTION,
-            // They do what the order of epochs rests on never being done: go back to an earlier one, or report before all is saved.
+            // The reduction to sequential epochs assumes that no server returns to an earlier epoch
+            // or reports before its saves are durable. These mutants break that assumption.
             (
                 "zab",
                 Mutant::StaleEpochAccepted | Mutant::StaleProposalAccepted | Mutant::QueueKept,
             ) => like.with_overlap().with_epochs(2),
-            ("zab", Mutant::SnapInParts) => like.with_epochs(1), // To be done sooner.
+            ("zab", Mutant::SnapInParts) => like.with_epochs(1), // Keeps the search short.
             ("zab", _) if like.is_in_order() => like,
             ("zab", _) => like.with_epochs(2),
             _ => return None,
@@ -46,13 +50,13 @@ pub fn cases() -> impl Iterator<Item = Case> {
     })
 }
 
-/// The same, each with its name.
+/// Returns the same cases as [`cases()`], each with its name.
 pub fn all() -> impl Iterator<Item = (&'static str, Box<dyn MutantCase>)> {
     cases().map(|case| (case.name, Box::new(case) as Box<dyn MutantCase>))
 }
 
 impl Case {
-    /// The model of this variant, which checks the invariants with these ids.
+    /// Builds the model of the mutant, which checks the invariants in `ids`.
     pub fn model(&self, ids: &[&str]) -> Unbounded {
         let mut model = Unbounded::new(self.bounds, self.variant, ids);
         model.environment.mutant = Some(self.name);
@@ -74,7 +78,7 @@ impl MutantCase for Case {
     }
 
     fn smaller_cases(&self) -> Vec<Box<dyn MutantCase>> {
-        Vec::new() // There is no budget to make smaller.
+        Vec::new() // The unbounded model has no budgets to reduce.
     }
 }
 
@@ -84,7 +88,7 @@ mod tests {
     use search::engine::{self, End, Limits, Progress};
 
     #[test]
-    fn every_mutant_and_every_bug_falls_without_budgets_too() {
+    fn unbounded_model_catches_every_mutant_and_bug() {
         let limits = Limits {
             max_states: Some(400_000),
             ..Limits::none(2)
@@ -94,8 +98,8 @@ mod tests {
                 engine::search(&case.model(&[case.invariant]), limits, &Progress::default());
             assert_eq!(outcome.end, End::Violation, "{}", case.name);
         }
-        let elsewhere = cases::all().filter(|(name, _)| cases().all(|case| case.name != *name));
-        let safety = elsewhere.filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
+        let bounded_only = cases::all().filter(|(name, _)| cases().all(|case| case.name != *name));
+        let safety = bounded_only.filter(|(_, case)| !convergence::IDS.contains(&case.invariant));
         let names: Vec<_> = safety.map(|(name, _)| name).collect();
         assert_eq!(
             names,
@@ -104,7 +108,7 @@ mod tests {
                 "stale_commit_readmits",
                 "epoch_ids_ignored"
             ],
-            "disks with names have budgets"
+            "only the mutants about replaced disks need a bounded model"
         );
     }
 }

@@ -10,7 +10,7 @@ mod hunt;
 mod run;
 mod scene;
 mod step;
-mod stories;
+
 #[cfg(test)]
 mod tests;
 mod view;

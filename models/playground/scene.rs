@@ -2,8 +2,7 @@
 //!
 //! What it must never do: be stingy. In the models each kind of event has a budget, so that a search comes to an end; a visitor has plenty.
 
-use super::stories;
-use crate::bugs::{self, case::Case, elsewhere};
+use crate::bugs::{self, case::Case};
 use crate::mutants::cases;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
@@ -37,13 +36,12 @@ const PLENTY: u8 = 250;
 /// Everything that can be opened.
 pub fn all() -> &'static [Scene] {
     static ALL: LazyLock<Vec<Scene>> = LazyLock::new(|| {
-        let own = bugs::ALL.iter().filter_map(of_bug);
-        let others = elsewhere::all().iter().filter_map(of_elsewhere);
+        let of_bugs = bugs::all().iter().filter_map(of_bug);
         let faithful = [
             faithful("zab", "Zab as it is", false),
             faithful("slow-disks", "Zab as it is, with slow disks", true),
         ];
-        faithful.into_iter().chain(own).chain(others).collect()
+        faithful.into_iter().chain(of_bugs).collect()
     });
     &ALL
 }
@@ -61,23 +59,8 @@ fn faithful(name: &'static str, title: &'static str, pending_saves: bool) -> Sce
     }
 }
 
+/// Returns the scenario for a bug whose mutant belongs to the Zab actor.
 fn of_bug(bug: &'static bugs::Bug) -> Option<Scene> {
-    let is_of_paper = bug.name.starts_with("paper");
-    Some(Scene {
-        system: if is_of_paper {
-            "The paper on Zab"
-        } else {
-            "ZooKeeper"
-        },
-        happened: stories::paragraph(bug.name, "What happened:"),
-        decision: stories::paragraph(bug.name, "The decision:"),
-        broken: Some((bug.name, bug.case()?)),
-        ..faithful(bug.name, bug.title, false)
-    })
-}
-
-/// A bug of another system whose decision a variant of the replication protocol takes wrongly, too.
-fn of_elsewhere(bug: &'static elsewhere::Elsewhere) -> Option<Scene> {
     let mutant = bug.mutant()?;
     Some(Scene {
         system: &bug.system,

@@ -120,8 +120,10 @@ pub fn conclusion(all: &[Found<'_>], planned: usize) -> Conclusion {
     let found = all.iter().filter(|found| found.as_claimed()).count();
     let verdict = if found == planned {
         Verdict::Passed
-    } else {
+    } else if all.iter().any(|found| found.outcome.end == End::Complete) {
         Verdict::Failed
+    } else {
+        Verdict::Incomplete
     };
     let reason = format!("{found} of {planned} expected counterexamples were found");
     Conclusion::new(verdict, reason)

@@ -1,29 +1,29 @@
-//! What a person reads of broken variants, and of the bugs of the past.
+//! The table that shows how each mutant was caught.
 
-use crate::bugs::{Bug, Fate};
-use display::style::wrapped;
-use display::table::{
-    StreamingTable, align_right, grouped, number_column, seconds, table_of, text_column,
-};
+use display::table::{StreamingTable, grouped, number_column, seconds, text_column};
 use explore::exploration::MutantCase;
-use search::engine::Outcome;
-use std::fmt::Write as _;
+use search::engine::{End, Outcome};
 
-/// The table of broken variants, which is printed row by row: `title` is what they are.
+/// The legend above the table.
+pub const LEGEND: &str = "\
+steps: length of the shortest counterexample; states: distinct states visited before it was found
+";
+
+/// Returns a table layout that fits `cases`. `title` is the heading of the first column.
 pub fn table<'a>(
     title: &'static str,
-    all: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
+    cases: impl Iterator<Item = (&'a str, &'a dyn MutantCase)>,
 ) -> StreamingTable {
-    let (mut names, mut places, mut invariants) = (0, 0, 0);
-    for (name, case) in all {
-        names = names.max(name.len());
-        places = places.max(case.configuration().len());
-        invariants = invariants.max(case.invariant().len());
+    let (mut name_width, mut configuration_width, mut invariant_width) = (0, 0, 0);
+    for (name, case) in cases {
+        name_width = name_width.max(name.len());
+        configuration_width = configuration_width.max(case.configuration().len());
+        invariant_width = invariant_width.max(case.invariant().len());
     }
     let columns = vec![
-        text_column(title, names),
-        text_column("model and bounds", places),
-        text_column("violates", invariants),
+        text_column(title, name_width),
+        text_column("model and bounds", configuration_width),
+        text_column("violates", invariant_width),
         number_column("steps", 8),
         number_column("states", 9),
         number_column("time", 6),
@@ -31,80 +31,25 @@ pub fn table<'a>(
     StreamingTable::new(columns, 1)
 }
 
-/// What became of a broken variant.
+/// Returns the cells for the search of one case.
 pub fn row(name: &str, case: &dyn MutantCase, outcome: &Outcome) -> [String; 6] {
-    let [steps, states, time] = figures(outcome);
-    let (place, invariant) = (case.configuration(), case.invariant().to_owned());
-    [name.to_owned(), place, invariant, steps, states, time]
-}
-
-/// What stands above that table.
-pub const COLUMNS: &str = "\
-steps: of the shortest counterexample; states: distinct ones when it was found
-";
-
-/// What the bugs were, and the figures of those who found some of them before.
-pub fn bugs(rows: &[(&Bug, Option<Outcome>)]) -> String {
-    let mut text = beside_others(rows);
-    for (bug, _) in rows {
-        let about = match &bug.fate {
-            Fate::Found(_) => bug.title.to_owned(),
-            Fate::CannotHappen(why) => format!("{}; cannot happen: {why}", bug.title),
-        };
-        let line = wrapped(&format!("{}: ", bug.name), 4, &about);
-        let _ = writeln!(text, "{line}");
-    }
-    text
-}
-
-/// Depth, states and time of a counterexample.
-pub(super) fn figures(outcome: &Outcome) -> [String; 3] {
-    let caught = outcome.discoveries.first();
+    let [steps, states, time] = cost(outcome);
     [
-        caught.map_or("SURVIVES".to_owned(), |d| (d.depth - 1).to_string()),
-        grouped(caught.map_or(outcome.distinct, |d| d.states)),
-        seconds(outcome.elapsed),
+        name.to_owned(),
+        case.configuration(),
+        case.invariant().to_owned(),
+        steps,
+        states,
+        time,
     ]
 }
 
-/// The bugs that a model checker had found before, with its figures.
-fn beside_others(rows: &[(&Bug, Option<Outcome>)]) -> String {
-    let header = [
-        "bug",
-        "depth",
-        "states",
-        "time",
-        "published:",
-        "depth",
-        "states",
-        "time",
-    ];
-    let mut table = table_of(&header);
-    for (bug, outcome) in rows {
-        let (Some(published), Some(outcome)) = (&bug.published, outcome) else {
-            continue;
-        };
-        let [depth, states, time] = figures(outcome);
-        table.add_row([
-            bug.name.to_owned(),
-            depth,
-            states,
-            time,
-            String::new(),
-            published.depth.to_string(),
-            grouped(published.states),
-            published
-                .seconds
-                .map_or(String::new(), |s| format!("{s} s")),
-        ]);
-    }
-    if table.row_count() == 0 {
-        return String::new();
-    }
-    align_right(&mut table, 1..8);
-    format!(
-        "{}\n\npublished: the same of the model checker that found it in a specification of ZooKeeper\n\
-         (TLC, 16 workers)\n\n",
-        table.trim_fmt()
-    )
+/// Returns the length of the counterexample, the number of states and the time of a search.
+pub(super) fn cost(outcome: &Outcome) -> [String; 3] {
+    let (steps, states) = match outcome.discoveries.first() {
+        Some(violation) => ((violation.depth - 1).to_string(), violation.states),
+        None if outcome.end == End::Complete => ("SURVIVES".to_owned(), outcome.distinct),
+        None => ("stopped".to_owned(), outcome.distinct),
+    };
+    [steps, grouped(states), seconds(outcome.elapsed)]
 }

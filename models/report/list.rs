@@ -1,75 +1,277 @@
-//! What there is to check, in words: `check list`.
+//! `check list`: the models, invariants, scenarios, mutants and historical bugs.
 
-use crate::bugs::{self, elsewhere};
+use crate::bugs::{self, Bug};
 use crate::zab::{catalogue, events};
 use crate::{mutants, service, unbounded};
 use display::style::wrapped;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use std::sync::LazyLock;
 
-/// What there is to check.
-pub fn text() -> String {
-    let mut text = String::new();
-    let mut model = |name: &str, about: &str, bounds: Vec<String>, invariants: Vec<&str>| {
-        let _ = writeln!(text, "{}", wrapped(&format!("{name}: "), 4, about));
-        // The bounds of one run stay together.
-        let bounds = bounds.join(";~").replace(' ', "\u{a0}").replace('~', " ");
-        let bounds = wrapped("  bounds: ", 4, &bounds).replace('\u{a0}', " ");
-        let invariants = wrapped("  invariants: ", 4, &invariants.join(", "));
-        let _ = writeln!(text, "{bounds}\n{invariants}\n");
-    };
-    for spec in catalogue::ALL {
-        let bounds = spec.bounds.iter().map(ToString::to_string).collect();
-        model(spec.setting.name, spec.about, bounds, spec.invariants());
+/// A model with its recorded bounds and the ids of its invariants.
+#[derive(Serialize)]
+pub struct ModelEntry {
+    pub name: &'static str,
+    pub about: &'static str,
+    pub bounds: Vec<String>,
+    pub invariants: Vec<&'static str>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scenarios: Vec<Entry>,
+    /// The ids of the known weaknesses of a teaching protocol.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<&'static str>,
+}
+
+/// A name with a one-sentence description.
+#[derive(Serialize)]
+pub struct Entry {
+    pub name: &'static str,
+    pub about: &'static str,
+}
+
+/// Selects the entries whose name or description contains a text, ignoring case.
+pub struct Filter(String);
+
+impl Filter {
+    /// Creates a filter. Without a text, it selects everything.
+    pub fn new(text: Option<&str>) -> Self {
+        Self(bugs::canonical_name(text.unwrap_or_default()))
     }
-    let bounds = unbounded::BOUNDS.iter().map(ToString::to_string).collect();
-    let ids = unbounded::invariants(unbounded::BOUNDS[0]);
-    model(unbounded::NAME, unbounded::ABOUT, bounds, ids);
-    let bounds = service::BOUNDS.iter().map(ToString::to_string).collect();
-    let ids = service::invariants::ALL.iter().map(|i| i.id).collect();
-    model(service::NAME, service::ABOUT, bounds, ids);
-    for kind in protocols::ALL {
-        let card = kind.info();
-        let bounds = card.bounds.iter().map(ToString::to_string).collect();
-        let ids = kind
-            .invariants()
+
+    /// Returns whether any of `fields` contains the text.
+    pub fn matches(&self, fields: &[&str]) -> bool {
+        fields
             .iter()
-            .map(|invariant| invariant.id)
-            .collect();
-        model(card.name, card.about, bounds, ids);
+            .any(|field| field.to_lowercase().contains(&self.0))
     }
-    let _ = writeln!(
-        text,
-        "in how many bounds of these models two kinds of events meet (columns as rows):\n{}",
-        events::table()
+
+    /// Returns the selected bugs. The name of the system also counts as a match.
+    pub fn bugs(&self) -> impl Iterator<Item = &'static Bug> {
+        let bugs = bugs::all().iter();
+        bugs.filter(|bug| self.matches(&["bugs", &bug.name, &bug.system, &bug.title]))
+    }
+
+    /// Returns the selected models.
+    pub fn models(&self) -> Vec<ModelEntry> {
+        let mut models = models();
+        models.retain(|model| self.matches(&["models", model.name, model.about]));
+        models
+    }
+
+    /// Returns the selected invariants. The name of a model also selects its invariants.
+    pub fn invariants(&self) -> Vec<Entry> {
+        let model = models().into_iter().find(|model| model.name == self.0);
+        let of_model = model.map(|model| model.invariants).unwrap_or_default();
+        let mut invariants = invariants();
+        invariants.retain(|entry| {
+            of_model.contains(&entry.name) || self.matches(&["invariants", entry.name, entry.about])
+        });
+        invariants
+    }
+}
+
+/// Returns every model.
+pub fn models() -> Vec<ModelEntry> {
+    fn model(
+        name: &'static str,
+        about: &'static str,
+        bounds: &[impl ToString],
+        invariants: Vec<&'static str>,
+    ) -> ModelEntry {
+        ModelEntry {
+            name,
+            about,
+            bounds: bounds.iter().map(ToString::to_string).collect(),
+            invariants,
+            scenarios: Vec::new(),
+            claims: Vec::new(),
+        }
+    }
+    let of_zab = catalogue::ALL.iter();
+    let mut models: Vec<_> = of_zab
+        .map(|spec| {
+            model(
+                spec.setting.name,
+                spec.about,
+                spec.bounds,
+                spec.invariants(),
+            )
+        })
+        .collect();
+    let ids = unbounded::invariants(unbounded::BOUNDS[0]);
+    models.push(model(
+        unbounded::NAME,
+        unbounded::ABOUT,
+        unbounded::BOUNDS,
+        ids,
+    ));
+    let ids = service::invariants::ALL
+        .iter()
+        .map(|invariant| invariant.id);
+    models.push(ModelEntry {
+        scenarios: scenarios().collect(),
+        ..model(
+            service::NAME,
+            service::ABOUT,
+            service::BOUNDS,
+            ids.collect(),
+        )
+    });
+    models.extend(protocols::ALL.iter().map(|kind| {
+        let info = kind.info();
+        let ids = kind.invariants().into_iter().map(|invariant| invariant.id);
+        ModelEntry {
+            claims: kind
+                .claims(None)
+                .iter()
+                .map(|claim| claim.property.id)
+                .collect(),
+            ..model(info.name, info.about, info.bounds, ids.collect())
+        }
+    }));
+    models
+}
+
+fn scenarios() -> impl Iterator<Item = Entry> {
+    service::script::ALL.iter().map(|scenario| Entry {
+        name: scenario.name,
+        about: scenario.about,
+    })
+}
+
+/// Returns every invariant with the first sentence of its description.
+fn invariants() -> Vec<Entry> {
+    #[derive(Deserialize)]
+    struct Spec {
+        invariant: Vec<Invariant>,
+    }
+    #[derive(Deserialize)]
+    struct Invariant {
+        id: String,
+        prose: String,
+    }
+    static SPEC: LazyLock<Spec> = LazyLock::new(|| {
+        toml::from_str(include_str!("invariants.toml")).expect("the list of invariants is valid")
+    });
+    let of_keepright = SPEC
+        .invariant
+        .iter()
+        .map(|invariant| (&*invariant.id, &*invariant.prose));
+    let others = protocols::ALL.iter().flat_map(|kind| kind.invariants());
+    let all = of_keepright.chain(others.map(|invariant| (invariant.id, invariant.prose)));
+    all.map(|(name, prose)| Entry {
+        name,
+        about: prose
+            .split_inclusive(". ")
+            .next()
+            .unwrap_or(prose)
+            .trim_end(),
+    })
+    .collect()
+}
+
+/// Formats the entries that `filter` selects. Returns an empty string if there are none.
+pub fn text(filter: &Filter) -> String {
+    let line = |name: &str, about: &str| wrapped(&format!("  {name}: "), 6, about);
+    let mut text = String::new();
+    let mut section = |heading: &str, lines: Vec<String>| {
+        if !lines.is_empty() {
+            text += &format!("{heading}\n{}\n\n", lines.join("\n"));
+        }
+    };
+    let models = filter.models().into_iter().map(|model| {
+        let mut text = line(model.name, model.about);
+        // Details are long, so they are shown only for the model that the filter names.
+        if model.name == filter.0 {
+            text.extend(
+                model
+                    .bounds
+                    .iter()
+                    .map(|bounds| format!("\n      {bounds}")),
+            );
+        }
+        text
+    });
+    section(
+        "Models (check run NAME; to see the recorded bounds: check list NAME)",
+        models.collect(),
     );
-    let _ = writeln!(
-        text,
-        "known weaknesses of the other protocols, for --claim:"
+    let invariants = filter.invariants().into_iter();
+    section(
+        "Invariants",
+        invariants
+            .map(|entry| line(entry.name, entry.about))
+            .collect(),
     );
-    for claimed in protocols::ALL.iter().flat_map(|kind| kind.claims(None)) {
-        let protocols::claims::Property { id, prose, .. } = claimed.property;
-        let _ = writeln!(text, "{}", wrapped(&format!("  {id}: "), 4, prose));
-    }
-    let _ = writeln!(text, "\nscenarios of {}:", service::NAME);
-    for scenario in service::script::ALL {
-        let line = wrapped(&format!("  {}: ", scenario.name), 4, scenario.about);
-        let _ = writeln!(text, "{line}");
-    }
-    let all = mutants::everywhere();
-    let names: BTreeSet<_> = all.map(|(name, _)| name).collect();
-    let names: Vec<_> = names.into_iter().collect();
-    let _ = writeln!(text, "\n{}\n", wrapped("mutants: ", 4, &names.join(", ")));
-    let _ = writeln!(text, "bugs:");
-    for bug in bugs::ALL {
-        let line = wrapped(&format!("  {}: ", bug.name), 4, bug.title);
-        let _ = writeln!(text, "{line}");
-    }
-    let _ = writeln!(text, "\nbugs of other systems:");
-    for bugs in elsewhere::all().chunk_by(|one, next| one.system == next.system) {
-        let names: Vec<_> = bugs.iter().map(|bug| bug.name.as_str()).collect();
-        let line = wrapped(&format!("  {}: ", bugs[0].system), 4, &names.join(", "));
-        let _ = writeln!(text, "{line}");
+    let scenarios =
+        scenarios().filter(|entry| filter.matches(&["scenarios", entry.name, entry.about]));
+    section(
+        "Scenarios (check run service --scenario NAME)",
+        scenarios
+            .map(|entry| line(entry.name, entry.about))
+            .collect(),
+    );
+    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
+    let claims = claims.map(|claim| (claim.property.id, claim.property.prose));
+    let claims = claims.filter(|(id, prose)| filter.matches(&["claims", id, prose]));
+    section(
+        "Known weaknesses of the other protocols (check run PROTOCOL --claim NAME)",
+        claims.map(|(id, prose)| line(id, prose)).collect(),
+    );
+    let mutants = mutants::everywhere().map(|(name, case)| (name, case.invariant()));
+    let mutants: BTreeSet<_> = mutants
+        .filter(|(name, id)| filter.matches(&["mutants", name, id]))
+        .collect();
+    section(
+        "Mutants (check mutants NAME)",
+        mutants
+            .iter()
+            .map(|(name, id)| line(name, &format!("violates {id}")))
+            .collect(),
+    );
+    section(
+        "Historical bugs (check bugs NAME)",
+        filter
+            .bugs()
+            .map(|bug| line(&bug.name, &bug.title))
+            .collect(),
+    );
+    if filter.0.is_empty() || filter.0 == "events" {
+        let heading = "Number of recorded configurations that combine each pair of events";
+        section(heading, vec![events::table().trim_end().to_owned()]);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_invariant_of_every_model_has_a_description() {
+        let described: BTreeSet<_> = invariants().iter().map(|entry| entry.name).collect();
+        for model in models() {
+            for id in model.invariants {
+                assert!(described.contains(id), "{}: {id}", model.name);
+            }
+        }
+    }
+
+    #[test]
+    fn filter_selects_by_name_description_model_and_section() {
+        let list = |filter| text(&Filter::new(Some(filter)));
+        let bug = list("ZOOKEEPER-4643");
+        assert!(bug.contains("zk4643: ") && !bug.contains("Models"), "{bug}");
+        let model = list("zab");
+        assert!(
+            model.contains("(3,2,1,1)") && model.contains("  committed_survives: "),
+            "{model}"
+        );
+        let invariants = list("invariants");
+        assert!(
+            invariants.contains("  agreement: ") && !invariants.contains("zk4643"),
+            "{invariants}"
+        );
+        assert_eq!(list("no such text"), "");
+    }
 }

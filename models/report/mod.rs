@@ -1,9 +1,8 @@
-//! What `check` prints when it is done, as tables or as JSON, and the record of what was explored.
-//!
-//! May use: every model, `mutants`, `bugs`, `explore`, `search`, `display`.
+//! The reports of `check`, as text and as JSON, and the record in `spec/checked.txt`.
 
-pub mod baseline;
+pub mod bugs;
 pub mod cases;
-pub mod elsewhere;
 pub mod json;
 pub mod list;
+pub mod overview;
+pub mod record;

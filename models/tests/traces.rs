@@ -1,19 +1,21 @@
 //! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
 //! and replayed.
 
-use crate::bugs::{self, elsewhere};
+use crate::bugs;
 use crate::cli::AllBounds;
 use crate::cli::reopen::model_of;
 use crate::cli::select::plan;
-use crate::mutants::{self, controls::Faithful};
+use crate::mutants::{self, controls::Controls};
 use crate::replay::files;
-use crate::report::elsewhere::Row;
+use crate::report::bugs::BugResult;
+use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
 use crate::service;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::Environment;
 use crate::zab::state::World;
+use display::conclusion::{Conclusion, Verdict};
 use display::style::{Palette, columns};
 use explore::checked::Checked;
 use explore::erased::AnyModel;
@@ -41,7 +43,7 @@ fn of_zab() -> impl Iterator<Item = Named> {
 fn of_others() -> impl Iterator<Item = Named> {
     let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claimed| (claimed.property.id, claimed.case));
-    mutants::elsewhere().chain(claims)
+    mutants::of_other_models().chain(claims)
 }
 
 type AllTold = Vec<(&'static str, TraceReport)>;
@@ -384,7 +386,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     }
     assert_narrow(&summary::remarks(&runs));
     assert_narrow(&summary::invariant_table(&runs));
-    assert_narrow(&list::text());
+    assert_narrow(&list::text(&Filter::new(None)));
     let claims: Vec<_> = protocols::ALL
         .iter()
         .flat_map(|kind| kind.claims(None))
@@ -407,24 +409,22 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     for (name, case, outcome) in &rows {
         assert_narrow(&table.row(cases::row(name, &**case, outcome)));
     }
-    let tried = bugs::ALL.iter().map(|bug| {
-        let case = bug.case();
-        let outcome = case.map(|case| {
-            case.exploration()
-                .find_violation(bug.name, short(), false)
-                .0
-        });
-        (bug, outcome)
-    });
-    let rows: Vec<_> = tried.collect();
-    assert_narrow(&cases::bugs(&rows));
-    let others: Vec<_> = elsewhere::all().iter().collect();
-    let table = report::elsewhere::table(&others);
+    let all: Vec<_> = bugs::all().iter().collect();
+    let table = report::bugs::table(&all);
     assert_narrow(&table.header());
-    for bug in others {
-        assert_narrow(&report::elsewhere::story(bug));
-        assert_narrow(&table.row(Row { bug, tried: None }.cells()));
+    let search = |bug: &'static bugs::Bug| {
+        let search = bug.mutant().and_then(mutants::find).map(|case| {
+            let (outcome, _) = case.exploration().find_violation(&bug.name, short(), false);
+            (case, outcome.into())
+        });
+        BugResult { bug, search }
+    };
+    let results: Vec<_> = all.into_iter().map(search).collect();
+    for result in &results {
+        assert_narrow(&report::bugs::explanation(result.bug));
+        assert_narrow(&table.row(result.cells()));
     }
+    assert_narrow(&report::bugs::comparison_with_tlc(&results).expect("some costs are published"));
 }
 
 #[test]
@@ -490,7 +490,13 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let (outcome, told) = case.exploration().find_violation(name, LIMITS, true);
     let (invariant, steps) = (case.invariant(), outcome.depth - 1);
     let told: Vec<_> = told.into_iter().collect();
-    let report = parsed(&json::mutants(&[(name, case, outcome)], &told, None, true));
+    let passed = Conclusion::new(Verdict::Passed, "");
+    let report = parsed(&json::mutants(
+        &[(name, case, outcome)],
+        &told,
+        None,
+        &passed,
+    ));
     let row = &report["mutants"][0];
     assert_eq!(
         (&row["name"], &row["invariant"]),
@@ -504,39 +510,36 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let trace: Trace = serde_json::from_value(trace.clone()).expect("a trace");
     assert_eq!(trace, told[0].trace);
 
-    let faithful = Faithful {
-        places: 0,
-        passed: 0,
-        failed: Vec::new(),
-    };
-    let rows: Vec<_> = bugs::ALL.iter().map(|bug| (bug, None)).collect();
-    let others = elsewhere::all().iter();
-    let others: Vec<_> = others.map(|bug| Row { bug, tried: None }).collect();
-    let report = parsed(&json::bugs(&rows, &others, &[], &faithful, None, true));
-    let all = report["bugs"].as_array().expect("a list");
-    for (row, bug) in all.iter().zip(bugs::ALL) {
+    let results: Vec<_> = bugs::all()
+        .iter()
+        .map(|bug| BugResult { bug, search: None })
+        .collect();
+    let report = parsed(&json::bugs(
+        &results,
+        &[],
+        &Controls::default(),
+        None,
+        &passed,
+    ));
+    let rows = report["bugs"].as_array().expect("a list");
+    assert_eq!(rows.len(), results.len());
+    for (row, bug) in rows.iter().zip(bugs::all()) {
         assert_eq!(row["name"], bug.name);
         assert_eq!(row["title"], bug.title);
-        assert_eq!(row["cannot_happen"].is_null(), bug.case().is_some());
-        let published = bug.published.as_ref().map(|figures| figures.states);
-        assert_eq!(
-            row["published"]["states"].as_u64(),
-            published.map(|s| s as u64)
-        );
-    }
-    assert_eq!(all.len(), bugs::ALL.len());
-    let told = report["elsewhere"].as_array().expect("a list");
-    for (row, Row { bug, .. }) in told.iter().zip(&others) {
-        assert_eq!(row["name"], bug.name);
         assert_eq!(row["happened"], bug.happened);
         assert_ne!(row["mutant"].is_null(), row["cannot_happen"].is_null());
+        let published = bug
+            .published
+            .as_ref()
+            .map(|published| published.states as u64);
+        assert_eq!(row["published"]["states"].as_u64(), published);
     }
-    assert_eq!(told.len(), others.len());
+    assert_eq!(report["reproduced"], bugs::found().count());
 }
 
 #[test]
 fn the_json_of_the_list_names_every_model_mutant_and_bug() {
-    let report = parsed(&json::list());
+    let report = parsed(&json::list(&Filter::new(None)));
     let names = |list: &str| -> Vec<String> {
         let rows = report[list].as_array().expect("a list");
         let name = |row: &Value| row["name"].as_str().expect("a name").to_owned();
@@ -563,10 +566,8 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
     );
     assert_eq!(
         names("bugs"),
-        bugs::ALL.iter().map(|bug| bug.name).collect::<Vec<_>>()
+        bugs::all().iter().map(|bug| &*bug.name).collect::<Vec<_>>()
     );
-    let others = elsewhere::all().iter().map(|bug| bug.name.as_str());
-    assert_eq!(names("elsewhere"), others.collect::<Vec<_>>());
 }
 
 /// Serializes a report and parses it again, as a consumer would.

@@ -1,0 +1,129 @@
+//! The options `--checkpoint`, `--resume` and `--spill` of `check run`.
+//!
+//! If no matching checkpoint exists, `--resume` fails instead of silently starting again.
+
+use clap::Args;
+use search::engine::{CheckpointConfig, CheckpointInfo};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The directories for checkpoints and for the spilled frontier.
+#[derive(Args)]
+pub struct CheckpointOptions {
+    /// Periodically save the state of the search in this directory
+    #[arg(long, value_name = "DIR", group = "directory")]
+    checkpoint: Option<PathBuf>,
+    /// The minimum time between checkpoints. They are taken only between two levels of the search
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        requires = "directory",
+        default_value_t = 600
+    )]
+    checkpoint_interval: u64,
+    /// Resume from the checkpoint in this directory, and save later checkpoints there
+    #[arg(long, value_name = "DIR", group = "directory")]
+    resume: Option<PathBuf>,
+    /// Keep all but a million frontier states in a file in this directory, which leaves more memory
+    /// for visited states
+    #[arg(long, value_name = "DIR")]
+    spill: Option<PathBuf>,
+}
+
+impl CheckpointOptions {
+    /// Returns the checkpoint directory, if any.
+    pub fn directory(&self) -> Option<&PathBuf> {
+        self.checkpoint.as_ref().or(self.resume.as_ref())
+    }
+
+    /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at once
+    /// and not hours later.
+    pub fn spill_directory(&self) -> Result<Option<&'static Path>, String> {
+        let Some(directory) = self.spill.clone() else {
+            return Ok(None);
+        };
+        std::fs::create_dir_all(&directory)
+            .map_err(|error| format!("--spill: {}: {error}", directory.display()))?;
+        Ok(Some(Box::leak(directory.into_boxed_path())))
+    }
+
+    /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches. When
+    /// resuming, a checkpoint must match one of them and the number of `processes`.
+    pub fn config(
+        &self,
+        planned: &[String],
+        processes: usize,
+    ) -> Result<Option<CheckpointConfig>, String> {
+        let Some(directory) = self.directory() else {
+            return Ok(None);
+        };
+        if let Some(directory) = &self.resume {
+            let saved = CheckpointInfo::all_in(directory);
+            let is_planned =
+                |info: &CheckpointInfo| info.processes == processes && planned.contains(&info.what);
+            if !saved.iter().any(is_planned) {
+                let path = directory.display();
+                return Err(match saved.last() {
+                    None => format!("--resume: there is no checkpoint in {path}"),
+                    Some(info) => format!(
+                        "--resume: the checkpoint in {path} belongs to a different search: {}",
+                        difference(info, planned, processes)
+                    ),
+                });
+            }
+        }
+        Ok(Some(CheckpointConfig {
+            directory: Box::leak(directory.clone().into_boxed_path()),
+            every: Duration::from_secs(self.checkpoint_interval),
+            resume: self.resume.is_some(),
+            what: "",
+        }))
+    }
+}
+
+/// Describes a checkpoint and how it differs from the planned search.
+fn difference(saved: &CheckpointInfo, planned: &[String], processes: usize) -> String {
+    let CheckpointInfo { what, depth, .. } = saved;
+    let mut text = format!("check run {what}, to depth {depth}");
+    if saved.processes != processes {
+        let (theirs, ours) = (saved.processes, processes);
+        text.push_str(&format!(
+            "\n  processes: {theirs} in the checkpoint, {ours} now"
+        ));
+    }
+    if let [planned] = planned {
+        let (theirs, ours) = (options(what), options(planned));
+        let names: BTreeSet<&str> = theirs.keys().chain(ours.keys()).copied().collect();
+        for name in names {
+            let [theirs, ours] = [&theirs, &ours].map(|all| all.get(name).map_or("unset", |v| *v));
+            if theirs != ours {
+                text.push_str(&format!(
+                    "\n  {name}: {theirs} in the checkpoint, {ours} now"
+                ));
+            }
+        }
+    }
+    text
+}
+
+/// Splits a command into its model and its options, each with its value.
+fn options(command: &str) -> BTreeMap<&str, &str> {
+    let (model, options) = command.split_once(" --").unwrap_or((command, ""));
+    let options = options.split(" --").filter(|option| !option.is_empty());
+    let options = options.map(|option| option.split_once(' ').unwrap_or((option, "set")));
+    options.chain([("model", model)]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_options_with_and_without_values() {
+        let all = options("zab --writes 2 --pending-saves");
+        let expected = [("model", "zab"), ("pending-saves", "set"), ("writes", "2")];
+        assert_eq!(all, BTreeMap::from(expected));
+        assert_eq!(options("paxos"), BTreeMap::from([("model", "paxos")]));
+    }
+}

@@ -1,0 +1,147 @@
+//! `check` without a subcommand: the quick suite, or every recorded configuration with `--all`.
+
+use super::limits::SearchLimits;
+use super::run::{self, Engine, Format};
+use super::select::Plan;
+use crate::liveness::converge;
+use crate::report::{overview, record};
+use crate::unbounded;
+use clap::Args;
+use console::outln;
+use explore::exploration::Exploration;
+use explore::output::OutputOptions;
+use explore::progress::{recorded_states, set_planned_states};
+use std::path::PathBuf;
+
+/// The quick suite has every configuration in `spec/checked.txt` with at most this many states.
+const QUICK_MAX_STATES: usize = 70_000;
+
+/// The same limit for the unbounded model, in which a state takes about ten times as long.
+const QUICK_MAX_UNBOUNDED_STATES: usize = 35_000;
+
+/// Larger configurations that the quick suite also has. They combine writes with leader changes, or
+/// are needed to reach a witness.
+const QUICK_EXTRAS: &[&str] = &[
+    "zab (3,2,1,1)",
+    "ensemble (3,2,1,0)",
+    "alone (3,2,0,0) wipes 1",
+];
+
+/// The options of `check` without a subcommand.
+#[derive(Args)]
+pub struct Suite {
+    /// Search every recorded configuration and check convergence (several minutes, about 3 GB)
+    #[arg(long)]
+    all: bool,
+    /// Print a row for each configuration and each invariant
+    #[arg(short, long, help_heading = "Output")]
+    verbose: bool,
+    /// Print how often each kind of input was exercised in each server state
+    #[arg(long, conflicts_with = "json", help_heading = "Output")]
+    coverage: bool,
+    /// Write the state counts to this file, in the format of spec/checked.txt, if all invariants hold
+    #[arg(long, value_name = "FILE", requires = "all", help_heading = "Output")]
+    record: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Output")]
+    output: OutputOptions,
+    #[command(flatten, next_help_heading = "Limits")]
+    pub limits: SearchLimits,
+}
+
+impl Suite {
+    /// Runs the suite. Returns `Ok(true)` if it passes.
+    pub fn run(&self) -> Result<bool, String> {
+        let limits = self.limits.get();
+        let format = if self.verbose || self.output.json {
+            Format::detailed(&self.output)
+        } else {
+            Format::Overview
+        };
+        let mut plan = Plan::all();
+        let recorded = plan.runs.len();
+        if !self.all {
+            plan.runs.retain(|model| is_quick(&**model));
+        }
+        let selected = plan.runs.len();
+        let sizes = plan
+            .runs
+            .iter()
+            .filter_map(|model| recorded_states(&model.model_info().heading()));
+        set_planned_states(sizes.sum());
+        let mut results = run::run_all(plan, Engine::Check, limits, format, &self.output.files)?;
+        set_planned_states(0);
+        let coverage = results.coverage();
+        if self.all && results.conclusion.is_passed() {
+            if let Some(file) = &self.record {
+                record::write(file, &results.runs)?;
+            }
+            let configurations = converge::runs(None);
+            let liveness = if format == Format::Tables {
+                converge::run_all(&configurations, false, limits, &coverage)
+            } else {
+                converge::run_quietly(&configurations, limits, &coverage)
+            };
+            results.conclusion = results
+                .conclusion
+                .and(liveness)
+                .and(run::coverage_conclusion(&coverage));
+        }
+        if self.coverage {
+            outln!("{}", coverage.table());
+        }
+        if format != Format::Json && results.conclusion.is_passed() {
+            outln!("\n{}", overview::scope(&results.runs));
+            if !self.all {
+                outln!(
+                    "This was the quick suite: safety in {selected} of the {recorded} recorded configurations.\n\
+                     For all of them and for convergence: check --all. To see a counterexample: check bugs zk4643\n"
+                );
+            }
+        }
+        Ok(results.finish())
+    }
+}
+
+fn is_quick(model: &dyn Exploration) -> bool {
+    let info = model.model_info();
+    let limit = if info.name == unbounded::NAME {
+        QUICK_MAX_UNBOUNDED_STATES
+    } else {
+        QUICK_MAX_STATES
+    };
+    let heading = info.heading();
+    QUICK_EXTRAS.contains(&&*heading)
+        || recorded_states(&heading).is_some_and(|states| states <= limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::select;
+    use super::*;
+
+    #[test]
+    fn quick_suite_covers_every_model_with_a_sixth_of_the_recorded_states() {
+        let (mut all_states, mut quick_states, mut quick) = (0, 0, Vec::new());
+        for model in Plan::all().runs {
+            let info = model.model_info();
+            let states = recorded_states(&info.heading());
+            let states =
+                states.unwrap_or_else(|| panic!("spec/checked.txt lacks {}", info.heading()));
+            all_states += states;
+            if is_quick(&*model) {
+                quick_states += states;
+                quick.push(info);
+            }
+        }
+        assert!(
+            quick_states * 6 <= all_states,
+            "{quick_states} of {all_states}"
+        );
+        for name in select::models() {
+            assert!(quick.iter().any(|info| info.name == name), "{name}");
+        }
+        for extra in QUICK_EXTRAS {
+            assert!(quick.iter().any(|info| info.heading() == *extra), "{extra}");
+        }
+    }
+}

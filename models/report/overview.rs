@@ -1,0 +1,106 @@
+//! The short report of `check` without a subcommand: one row per model, then the scope of the verdict.
+
+use display::style::wrapped;
+use display::table::{StreamingTable, grouped, number_column, seconds, text_column};
+use explore::run::Run;
+use explore::summary;
+use search::engine::End;
+
+/// The text above the table.
+pub const INTRODUCTION: &str = "\
+Searching every reachable state of small ensembles. The Zab and service models run the same protocol
+code as the server.
+";
+
+/// The subject of each model that runs production code.
+const SUBJECTS: &[(&str, &str)] = &[
+    ("election", "leader election"),
+    ("zab", "discovery, synchronization and broadcast"),
+    ("ensemble", "all four phases together"),
+    ("replaced", "voters whose disks are replaced"),
+    ("alone", "a server that was run standalone"),
+    ("links", "partial network partitions"),
+    ("unbounded", "executions of any length (abstracted)"),
+    ("service", "sessions, znodes and watches"),
+];
+
+fn subject(model: &str) -> Option<&'static str> {
+    SUBJECTS
+        .iter()
+        .find(|(name, _)| *name == model)
+        .map(|(_, subject)| *subject)
+}
+
+/// Returns the layout of the table.
+pub fn table() -> StreamingTable {
+    let columns = vec![
+        text_column("model", 14),
+        text_column("subject", 40),
+        number_column("searches", 8),
+        number_column("states", 10),
+        number_column("time", 7),
+        text_column("result", 11),
+    ];
+    StreamingTable::new(columns, 1)
+}
+
+/// Returns the cells for the searches of one model. `runs` must not be empty, and `planned` is the
+/// number of searches that should have run.
+pub fn row(runs: &[Run], planned: usize) -> [String; 6] {
+    let outcomes = || runs.iter().map(|run| &run.outcome);
+    let result = match outcomes().rfind(|outcome| outcome.end != End::Complete) {
+        Some(outcome) => summary::end_label(outcome.end),
+        None if runs.len() < planned => summary::end_label(End::Stopped),
+        None => "ok",
+    };
+    [
+        runs[0].name.to_owned(),
+        subject(runs[0].name)
+            .unwrap_or("teaching model, for comparison")
+            .to_owned(),
+        runs.len().to_string(),
+        grouped(outcomes().map(|outcome| outcome.distinct).sum()),
+        seconds(outcomes().map(|outcome| outcome.elapsed).sum()),
+        result.to_owned(),
+    ]
+}
+
+/// Describes the bounds and the assumptions under which the verdict for `runs` holds.
+pub fn scope(runs: &[Run]) -> String {
+    let models = runs.chunk_by(|run, next| run.name == next.name);
+    let largest = models
+        .filter_map(|runs| runs.iter().max_by_key(|run| run.outcome.distinct))
+        .filter(|run| subject(run.name).is_some())
+        .map(|run| format!("  {:<10} {}\n", run.name, run.bounds));
+    let assumptions = format!(
+        "messages can be lost, duplicated, delayed and reordered, but not forged. Servers fail by \
+         crashing, and data that a disk has reported as durable survives a crash. The models do not \
+         include the network transport, the file formats or real clocks. A hash collision hides a \
+         state with probability {:.0e}. See spec/0-assumptions.md.",
+        summary::collision_probability(runs)
+    );
+    format!(
+        "Bounds of the largest search of each model. The numbers are (servers, writes, timeouts, \
+         crashes),\nand for the service (servers, elections, crashes, reconnects, expirations):\n{}\n{}\n",
+        largest.collect::<String>(),
+        wrapped("Assumptions: ", 2, &assumptions)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_model_of_production_code_has_a_subject() {
+        for model in super::super::list::models() {
+            let is_teaching_model = protocols::find(model.name).is_some();
+            assert_eq!(
+                subject(model.name).is_none(),
+                is_teaching_model,
+                "{}",
+                model.name
+            );
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Tests the reports of the `check` program.
+
+use serde_json::Value;
+use std::process::Command;
+
+/// Runs `check` and returns its standard output and its exit code.
+fn check(arguments: &str) -> (String, Option<i32>) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
+    let output = command
+        .args(arguments.split_whitespace())
+        .output()
+        .expect("check starts");
+    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
+    (text, output.status.code())
+}
+
+fn last_line(text: &str) -> &str {
+    text.lines().last().unwrap_or_default()
+}
+
+#[test]
+fn a_search_that_stops_early_is_incomplete_and_not_failed() {
+    for arguments in [
+        "--max-states 100",
+        "run zab --writes 2 --timeouts 1 --max-states 1000",
+        "run paxos --claim paxos_duel --max-states 2",
+        "bugs zk4646 --max-states 1000",
+        // The mutant is caught, but the search of the unmodified protocol stops early.
+        "bugs zk4643 --max-states 10000",
+        "mutants no_trunc --max-states 1000 --smallest",
+    ] {
+        let (text, code) = check(arguments);
+        assert!(
+            last_line(&text).starts_with("INCOMPLETE"),
+            "{arguments}: {text}"
+        );
+        for claim in ["SURVIVES", "does not pass", "FAILED", "also violated"] {
+            assert!(!text.contains(claim), "{arguments}: {text}");
+        }
+        assert_eq!(code, Some(1), "{arguments}");
+    }
+}
+
+#[test]
+fn the_default_report_has_one_row_per_model() {
+    let (text, _) = check("--max-states 100");
+    let (list, _) = check("list --json");
+    let list: Value = serde_json::from_str(&list).expect("the list is JSON");
+    for model in list["models"].as_array().expect("a list of models") {
+        let name = model["name"].as_str().expect("a name");
+        let rows = text
+            .lines()
+            .filter(|line| line.starts_with(&format!("{name}  ")));
+        assert_eq!(rows.count(), 1, "{name}: {text}");
+    }
+    let (report, _) = check("--max-states 100 --json");
+    let report: Value = serde_json::from_str(&report).expect("the report is JSON");
+    assert_eq!(report["passed"], false);
+}
+
+#[test]
+fn a_bug_is_explained_and_linked_to_its_report() {
+    let (text, code) = check("bugs ZOOKEEPER-962");
+    for expected in [
+        "What happened: ",
+        "https://issues.apache.org/jira/browse/ZOOKEEPER-962",
+        "local_primary_order is violated after",
+        "PASSED: the bug was reproduced and caught",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    assert_eq!(code, Some(0));
+}
+
+#[test]
+fn the_unbounded_verdict_is_not_printed_if_no_write_is_possible() {
+    let (text, _) = check("run unbounded --max-in-flight 0");
+    let verdict = last_line(&text);
+    assert!(
+        verdict.contains("vacuous") && !verdict.contains("any number"),
+        "{verdict}"
+    );
+}
+
+#[test]
+fn two_phase_commit_has_agreement_but_can_block() {
+    let (report, code) = check("compare --json");
+    let report: Value = serde_json::from_str(&report).expect("the report is JSON");
+    let mut protocols = report["protocols"]
+        .as_array()
+        .expect("a list of protocols")
+        .iter();
+    let row = protocols
+        .find(|row| row["name"] == "two_phase")
+        .expect("a row for two_phase");
+    assert_eq!(row["verdicts"]["agreement"], "holds");
+    assert_eq!(row["verdicts"]["progress"], "in part");
+    assert_eq!(code, Some(0));
+}
