@@ -40,10 +40,10 @@ pub struct Options {
     #[arg(default_value_t)]
     hosts: ConnectString,
     /// The number of clients.
-    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
     /// The number of requests that each client keeps in flight.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "rate")]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "rate")]
     outstanding: u16,
     /// The percentage of requests that are reads. The others are writes.
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=100))]

@@ -29,24 +29,24 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(clap::Args)]
 pub struct Options {
     /// The number of servers, from 1 to 9.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     servers: u8,
     /// The directory for data, configurations and logs. Existing data is reused [default: a new
     /// temporary directory].
     #[arg(long)]
     dir: Option<PathBuf>,
     /// The client port of the first server. The other servers use the following ports.
-    #[arg(long, default_value_t = 2181)]
+    #[arg(long, value_name = "PORT", default_value_t = 2181)]
     client_port: u16,
     /// The UDP peer port of the first server. The other servers use the following ports.
-    #[arg(long, default_value_t = 2888)]
+    #[arg(long, value_name = "PORT", default_value_t = 2888)]
     peer_port: u16,
     /// The HTTP port of the first server's status page. The other servers use the following ports
     /// [default: 8080, if the ports are free].
-    #[arg(long)]
+    #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
     /// The tickTime of the servers, in milliseconds.
-    #[arg(long, default_value_t = 2000)]
+    #[arg(long, value_name = "MS", default_value_t = 2000)]
     tick_time: u32,
     /// Record a journal for `check replay` in DIR/server-N/journal.
     #[arg(long)]

@@ -136,7 +136,7 @@ fn read_auth(file: &Path) -> Result<Request, String> {
     })
 }
 
-/// Returns the leader, or an error if there is none or it does not support the transfer.
+/// Returns the leader, or an error if there is no leader or it does not support the transfer.
 fn current_leader(ensemble: &EnsembleStatus) -> Result<&ServerStatus, String> {
     let leader = status::leader(&ensemble.servers).ok_or_else(|| ensemble.summary.clone())?;
     match &leader.version {

@@ -1,6 +1,6 @@
 //! The TLS options that all client tools share.
 
-use client::{Connector, ConnectorError};
+use client::{Connector, TlsError};
 use std::path::PathBuf;
 
 #[derive(clap::Args)]
@@ -16,7 +16,7 @@ pub struct TlsOptions {
 
 impl TlsOptions {
     /// Returns a TLS connector if `--tls-ca` was given, and a plaintext connector otherwise.
-    pub fn connector(&self) -> Result<Connector, ConnectorError> {
+    pub fn connector(&self) -> Result<Connector, TlsError> {
         match &self.tls_ca {
             None => Ok(Connector::default()),
             Some(ca) => Connector::with_tls(ca, self.tls_cert.as_deref()),

@@ -5,10 +5,10 @@ use rustls::ClientConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
-use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
+use tls::TlsError;
 use tls::pem::PemFile;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -26,17 +26,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 #[derive(Clone, Default)]
 pub struct Connector(Option<TlsConnector>);
 
-/// The reason why a TLS connector could not be created.
-#[derive(Debug, thiserror::Error)]
-pub enum ConnectorError {
-    /// A PEM file is unreadable or invalid.
-    #[error(transparent)]
-    Pem(Box<dyn Error + Send + Sync>),
-    /// The TLS library rejected the configuration.
-    #[error("cannot set up TLS: {0}")]
-    Tls(#[from] rustls::Error),
-}
-
 impl Connector {
     /// Creates a connector that uses TLS.
     ///
@@ -47,10 +36,10 @@ impl Connector {
     /// # Errors
     ///
     /// Returns an error if a file is unreadable or invalid.
-    pub fn with_tls(ca: &Path, cert: Option<&Path>) -> Result<Self, ConnectorError> {
+    pub fn with_tls(ca: &Path, cert: Option<&Path>) -> Result<Self, TlsError> {
         let provider = Arc::new(ring::default_provider());
         let file = |option, path| PemFile { option, path };
-        let (_, roots) = file("--tls-ca", ca).authorities().map_err(pem_error)?;
+        let (_, roots) = file("--tls-ca", ca).authorities()?;
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
@@ -58,7 +47,7 @@ impl Connector {
             None => config.with_no_client_auth(),
             Some(path) => {
                 let key = file("--tls-cert", path).certified_key(&provider);
-                let key = SingleCertAndKey::from(key.map_err(pem_error)?);
+                let key = SingleCertAndKey::from(key?);
                 config.with_client_cert_resolver(Arc::new(key))
             }
         };
@@ -81,8 +70,4 @@ impl Connector {
             .map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
         Ok(Box::new(tls.connect(name, stream).await?))
     }
-}
-
-fn pem_error(error: impl Into<Box<dyn Error + Send + Sync>>) -> ConnectorError {
-    ConnectorError::Pem(error.into())
 }

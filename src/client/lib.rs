@@ -25,8 +25,9 @@ pub mod wire;
 
 pub use connect_string::{ConnectString, ConnectStringError};
 pub use connection::Connection;
-pub use connector::{Connector, ConnectorError};
+pub use connector::Connector;
 pub use session::{Listener, RequestError, Session, SessionEvent};
+pub use tls::TlsError;
 
 /// Builds the single-threaded runtime on which the blocking interfaces run their I/O.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {

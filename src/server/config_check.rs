@@ -38,7 +38,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
     let servers = config.members.iter().flat_map(|members| members.servers());
     let one_port = servers.filter(|(_, address)| {
         let mut addresses = address.addresses.iter();
-        addresses.any(|place| place.peer.port == place.election_port)
+        addresses.any(|address| address.peer.port == address.election_port)
     });
     one_port
         .map(|(id, address)| {
@@ -67,10 +67,10 @@ pub fn listeners(config: &Config) -> Vec<String> {
     }
     let members = config.members.as_ref();
     let own = members.and_then(|members| members.servers().get(&config.my_id));
-    for place in own.into_iter().flat_map(|own| &own.addresses) {
-        let host = place.peer.host.as_str();
+    for address in own.into_iter().flat_map(|own| &own.addresses) {
+        let host = address.peer.host.as_str();
         let host = Some(host).filter(|_| !config.peers.listen_on_all_ips);
-        put("other servers", "UDP", host, place.peer.port);
+        put("other servers", "UDP", host, address.peer.port);
     }
     let mut http = |purpose, protocol, HttpAddress { host, port, .. }: &HttpAddress| {
         put(purpose, protocol, host.as_deref(), *port);

@@ -226,7 +226,9 @@ impl<S: Io> EventLoop<S> {
                         self.io.send_to_client(connection, output);
                     }
                 }
-                Command::Send(_, Msg::Warning(warning)) => tracing::warn!(detail = %warning.detail, "{}", warning.message),
+                Command::Send(_, Msg::Warning(warning)) => {
+                    tracing::warn!(detail = %warning.detail, "{}", warning.message)
+                }
                 Command::Send(_, Msg::Reaction(outcome)) => {
                     self.io.on_step_outcome(outcome);
                     self.state_logger.on_step_outcome(outcome, input);

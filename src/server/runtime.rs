@@ -183,8 +183,8 @@ async fn serve(
     let first_message = u64::from_ne_bytes(random()?);
     let transport = transport(&config, first_message, system_random())
         .map_err(|error| RunError::Credentials(error.into()))?;
-    if let Some(proof) = &config.peers.credentials {
-        sockets.watch_credentials(proof.clone());
+    if let Some(credentials) = &config.peers.credentials {
+        sockets.watch_credentials(credentials.clone());
     }
     let machine = Machine {
         sockets,
@@ -347,7 +347,7 @@ fn log_start(config: &Config, dir: &DataDir<ZooKeeper, ZooKeeperCodec>, listener
     tracing::info!(
     id = config.my_id.0,
     ensemble_size = config.members.as_ref().map_or(1, |members| members.servers().len()),
-    client_ports = ports.join(", "),
+    listeners = ports.join(", "),
     data_dir = %config.data_dir.display(),
     last_zxid = format_args!("{:#x}", storage.history.last_zxid().0),
     epoch = storage.current_epoch.0,
@@ -404,10 +404,10 @@ pub fn actor_configs(
 /// Returns an error if a key or certificate file is unreadable or invalid.
 pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<Transport, String> {
     let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
-    let Some(proof) = &config.peers.credentials else {
+    let Some(credentials) = &config.peers.credentials else {
         return Ok(transport);
     };
-    let identity = Identity::load(proof, random)?;
+    let identity = Identity::load(credentials, random)?;
     let channels = Channels::new(config.my_id, identity, config.peers.allow_plaintext);
     Ok(transport.over(channels))
 }

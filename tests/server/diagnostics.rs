@@ -207,8 +207,8 @@ fn the_log_names_the_port_that_the_system_has_chosen() {
     };
     let chosen = |server: &Server| {
         let log = server.log();
-        let (_, rest) = log.split_once("clients on port ")?;
-        rest.split(',').next()?.parse::<u16>().ok()
+        let (_, rest) = log.split_once("listeners=\"port ")?;
+        rest.split('"').next()?.parse::<u16>().ok()
     };
     server.wait_until(|server| chosen(server).is_some());
     server.port = chosen(&server).unwrap();

@@ -62,7 +62,11 @@ fn standalone_server_serves_a_client() {
     let second = Duration::from_secs(1);
     let (replica, mut state) = (replica(second, second), None);
     assert_eq!(run(&replica, &mut state, Input::Start(Box::default())), []);
-    let actual = run(&replica, &mut state, Input::Client(1 << 32, connect_input()));
+    let actual = run(
+        &replica,
+        &mut state,
+        Input::Client(1 << 32, connect_input()),
+    );
     assert!(
         matches!(&actual[..], [ClientOutput::Connected(_)]),
         "{actual:?}"

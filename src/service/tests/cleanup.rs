@@ -58,7 +58,10 @@ fn an_empty_container_that_had_a_child_is_deleted_on_every_server() {
     assert!(harness.call(&client, 3, exists("/c", true)).is_ok());
     assert!(harness.call(&client, 4, delete("/c/x")).is_ok());
     advance(&mut harness, MINUTE - TICK);
-    assert!(exists_everywhere(&harness, "/c"), "the next sweep is not due yet");
+    assert!(
+        exists_everywhere(&harness, "/c"),
+        "the next sweep is not due yet"
+    );
     advance(&mut harness, TICK);
     assert!(!exists_everywhere(&harness, "/c"));
     let zxid = harness.log.len() as u32;
@@ -79,9 +82,17 @@ fn never_used_container_stays_unless_a_timeout_is_configured() {
     );
     advance(&mut harness, 100 * MINUTE);
     assert!(exists_everywhere(&harness, "/c"));
-    harness.servers.get_mut(&1).unwrap().0.container_never_used_ms = 101 * MINUTE;
+    harness
+        .servers
+        .get_mut(&1)
+        .unwrap()
+        .0
+        .container_never_used_ms = 101 * MINUTE;
     advance(&mut harness, MINUTE);
-    assert!(exists_everywhere(&harness, "/c"), "the timeout must be exceeded");
+    assert!(
+        exists_everywhere(&harness, "/c"),
+        "the timeout must be exceeded"
+    );
     advance(&mut harness, MINUTE);
     assert!(!exists_everywhere(&harness, "/c"));
 }
@@ -199,12 +210,20 @@ fn sweep_respects_the_deletion_rate_limit() {
     }
     advance(&mut harness, MINUTE + TICK);
     assert_eq!(
-        harness.service(1).tree().containers_and_ttl_znodes().count(),
+        harness
+            .service(1)
+            .tree()
+            .containers_and_ttl_znodes()
+            .count(),
         1
     );
     advance(&mut harness, MINUTE);
     assert_eq!(
-        harness.service(1).tree().containers_and_ttl_znodes().count(),
+        harness
+            .service(1)
+            .tree()
+            .containers_and_ttl_znodes()
+            .count(),
         0
     );
 }
@@ -231,7 +250,10 @@ fn first_sweep_runs_one_interval_after_the_leader_starts() {
     let mut env = Env::new(config);
     service.begin_leading(&mut env, Epoch(1), std::iter::empty());
     advance(&mut harness, MINUTE - TICK);
-    assert!(exists_everywhere(&harness, "/c"), "an interval has not passed");
+    assert!(
+        exists_everywhere(&harness, "/c"),
+        "an interval has not passed"
+    );
     let mut actual = harness.service(1).clone();
     let config = &harness.servers[&1].0;
     actual.sweep(config);

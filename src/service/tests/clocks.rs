@@ -1,6 +1,6 @@
 //! Tests with clocks that are wrong or jump, and with incarnation ids that repeat.
 
-use super::cleanup::{extended, exists_everywhere, advance, with_ttl};
+use super::cleanup::{advance, exists_everywhere, extended, with_ttl};
 use super::*;
 use znode::TxnBody;
 
@@ -76,7 +76,10 @@ fn clock_jump_and_correction_do_not_affect_a_ttl() {
     );
     harness.skew_ms.insert(1, 1000 * HOUR);
     advance(&mut harness, MINUTE);
-    assert!(exists_everywhere(&harness, "/t"), "the jump does not count as elapsed time");
+    assert!(
+        exists_everywhere(&harness, "/t"),
+        "the jump does not count as elapsed time"
+    );
     harness.skew_ms.clear();
     advance(&mut harness, MINUTE);
     advance(&mut harness, MINUTE);
@@ -157,7 +160,11 @@ fn installing_a_snapshot_does_not_age_znodes() {
     let mut harness = extended(1);
     let client = harness.connect(1, 1);
     for (xid, at) in (1..).zip(["/t", "/changed"]) {
-        assert!(harness.call(&client, xid, create(at, with_ttl(HOUR))).is_ok());
+        assert!(
+            harness
+                .call(&client, xid, create(at, with_ttl(HOUR)))
+                .is_ok()
+        );
     }
     advance(&mut harness, MINUTE);
     let mut tree = harness.service(1).tree().clone();

@@ -191,7 +191,10 @@ fn recursive_removal_is_atomic() {
         MultiResult::Create("/a/new".into()),
         MultiResult::Done(opcode::TRY_REMOVE),
     ];
-    assert_eq!(harness.call(&client, 4, multi), Ok(Response::Multi(results)));
+    assert_eq!(
+        harness.call(&client, 4, multi),
+        Ok(Response::Multi(results))
+    );
     assert_eq!(paths(&harness), ["/", "/a", "/a/new", "/e", "/f"]);
 }
 
@@ -207,7 +210,11 @@ fn recursive_removal_is_limited_to_one_mebibyte_of_log() {
         assert!(harness.call(&client, 2, create(&path, PERSISTENT)).is_ok());
     }
     let one_more = "/a/b";
-    assert!(harness.call(&client, 2, create(one_more, PERSISTENT)).is_ok());
+    assert!(
+        harness
+            .call(&client, 2, create(one_more, PERSISTENT))
+            .is_ok()
+    );
     let mut remove = || harness.call(&client, 3, remove_all("/a", 99));
     assert_eq!(remove(), Err(ErrorCode::NotEmpty));
     assert!(harness.call(&client, 4, delete(one_more)).is_ok());
@@ -319,7 +326,11 @@ fn listings_return_the_requested_kinds_stats_and_data() {
         (below(2), Response::Children(names(&["/a/b", "/a/e"]))),
     ] {
         let context = format!("{requested:?}");
-        assert_eq!(harness.call(&client, 3, requested), Ok(response), "{context}");
+        assert_eq!(
+            harness.call(&client, 3, requested),
+            Ok(response),
+            "{context}"
+        );
     }
 }
 
@@ -429,7 +440,11 @@ fn feature_znodes_exist_only_if_keeper_operations_are_enabled() {
         ),
     ] {
         let context = format!("{requested:?}");
-        assert_eq!(harness.call(&client, 3, requested), Ok(response), "{context}");
+        assert_eq!(
+            harness.call(&client, 3, requested),
+            Ok(response),
+            "{context}"
+        );
     }
     // The feature znodes are not in the tree.
     assert_eq!(paths(&harness), ["/"]);

@@ -13,7 +13,10 @@ fn harness(upgrading: bool) -> Harness {
 }
 
 fn is_local(harness: &Harness, sid: u8, client: &Client) -> bool {
-    harness.service(sid).local_sessions().contains(client.session)
+    harness
+        .service(sid)
+        .local_sessions()
+        .contains(client.session)
 }
 
 fn is_global(harness: &Harness, client: &Client) -> bool {
@@ -89,7 +92,10 @@ fn local_session_cannot_create_ephemerals() {
         MultiResult::Error(None),
         error(ErrorCode::EphemeralOnLocalSession),
     ];
-    assert_eq!(harness.call(&client, 3, multi), Ok(Response::Multi(outputs)));
+    assert_eq!(
+        harness.call(&client, 3, multi),
+        Ok(Response::Multi(outputs))
+    );
     let first = Request::Check {
         path: "/none".into(),
         version: -1,
@@ -99,7 +105,10 @@ fn local_session_cannot_create_ephemerals() {
         error(ErrorCode::RuntimeInconsistency),
     ];
     let multi = Request::Multi(vec![first, ephemeral("/e")]);
-    assert_eq!(harness.call(&client, 4, multi), Ok(Response::Multi(outputs)));
+    assert_eq!(
+        harness.call(&client, 4, multi),
+        Ok(Response::Multi(outputs))
+    );
     assert_eq!(harness.log.len(), 5, "each failed write has a transaction");
     let made = harness.call(&client, 9, create("/s-", CreateMode::PersistentSequential));
     assert_eq!(made, path("/s-0000000000"));
@@ -167,7 +176,10 @@ fn leader_tracks_the_timeout_of_an_upgraded_session() {
     let client = harness.connect(2, 1);
     assert_eq!(harness.call(&client, 1, ephemeral("/e")), path("/e"));
     for xid in 2..9 {
-        assert_eq!(harness.call(&client, xid, Request::Ping), Ok(Response::Empty));
+        assert_eq!(
+            harness.call(&client, xid, Request::Ping),
+            Ok(Response::Empty)
+        );
         harness.session_ticks(3);
     }
     assert!(is_global(&harness, &client));
@@ -260,7 +272,10 @@ fn inactive_local_session_expires_on_its_server() {
         harness.session_ticks(3);
         assert_eq!(harness.receive(silent.id), []);
         for xid in 0..20 {
-            assert_eq!(harness.call(&active, xid, Request::Ping), Ok(Response::Empty));
+            assert_eq!(
+                harness.call(&active, xid, Request::Ping),
+                Ok(Response::Empty)
+            );
             harness.session_ticks(2);
         }
         assert_eq!(harness.receive(silent.id), [ClientOutput::Close]);

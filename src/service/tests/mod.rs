@@ -194,7 +194,12 @@ impl Harness {
     }
 
     /// Passes the result of an authentication request to the connection's server.
-    fn send_auth_result(&mut self, id: Id, auth_ids: Vec<AuthId>, result: Result<Response, ErrorCode>) {
+    fn send_auth_result(
+        &mut self,
+        id: Id,
+        auth_ids: Vec<AuthId>,
+        result: Result<Response, ErrorCode>,
+    ) {
         let sid = self.at[&id];
         let xid = -4;
         let input = ClientInput::Auth {

@@ -34,7 +34,10 @@ fn responses_are_sent_in_request_order() {
             panic!("{received:?}");
         };
         assert!(matches!(&reply.result, Ok(Response::Data(data, _)) if data[..] == *b"x"));
-        assert_eq!(received[4], client.reply(6, 3, Err(ErrorCode::Unimplemented)));
+        assert_eq!(
+            received[4],
+            client.reply(6, 3, Err(ErrorCode::Unimplemented))
+        );
     }
 }
 
@@ -96,7 +99,10 @@ fn lost_forward_is_retransmitted() {
     assert_eq!(harness.receive(client.id), []);
     // The first write of the stream has opened the session.
     let stream = harness.service(2).stream().unwrap();
-    assert_eq!(harness.service(2).forwarded_in_flight(), Some((stream, 2, 4)));
+    assert_eq!(
+        harness.service(2).forwarded_in_flight(),
+        Some((stream, 2, 4))
+    );
     harness.at(2, |service, env| service.on_retransmit_timeout(env));
     harness.settle();
     assert_eq!(
@@ -152,7 +158,11 @@ fn retransmission_timer_starts_with_the_first_pending_write() {
             create("/n-", CreateMode::PersistentSequential),
         );
     }
-    assert_eq!(set(&harness), before + 1, "later writes do not restart the timer");
+    assert_eq!(
+        set(&harness),
+        before + 1,
+        "later writes do not restart the timer"
+    );
     harness.in_flight.clear();
     harness.at(2, |service, env| service.on_retransmit_timeout(env));
     assert_eq!(set(&harness), before + 2, "the network may lose them again");
@@ -210,5 +220,8 @@ fn late_acknowledgement_of_an_earlier_stream_is_ignored() {
     harness.deliver(LEADER, 2, late);
     harness.at(2, |service, env| service.on_retransmit_timeout(env));
     harness.settle();
-    assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
+    assert!(matches!(
+        &harness.receive(id)[..],
+        [ClientOutput::Connected(_)]
+    ));
 }

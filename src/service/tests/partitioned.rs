@@ -43,7 +43,11 @@ fn leaderless_server_serves_reads_to_read_only_clients() {
     }
     assert!(harness.service(1).is_read_only());
     let id = harness.handshake(1, 6, connect_request());
-    assert_eq!(harness.receive(id), [ClientOutput::Close], "the client does not accept read-only mode");
+    assert_eq!(
+        harness.receive(id),
+        [ClientOutput::Close],
+        "the client does not accept read-only mode"
+    );
     let ahead = ConnectRequest {
         last_zxid_seen: Zxid::new(Epoch(1), 99),
         ..read_only_request()

@@ -68,7 +68,8 @@ fn clients_cannot_read_change_or_list_the_secret() {
         panic!("it was not set");
     };
     assert_eq!((actual.num_children, actual.cversion), (2, -2));
-    let Ok(Response::Multi(results)) = harness.call(&client, 1, Request::Multi(vec![change()])) else {
+    let Ok(Response::Multi(results)) = harness.call(&client, 1, Request::Multi(vec![change()]))
+    else {
         panic!("it was not set");
     };
     let [MultiResult::SetData(actual)] = &results[..] else {

@@ -150,11 +150,18 @@ fn responses_reveal_only_the_existence_of_an_unreadable_znode() {
     // A missing znode gives NoNode to any client, and ACLs are not inherited.
     let none = harness.call(&other_client, 1, get("/p/none", false));
     assert_eq!(none, Err(ErrorCode::NoNode));
-    assert!(harness.call(&other_client, 1, get("/p/open", false)).is_ok());
+    assert!(
+        harness
+            .call(&other_client, 1, get("/p/open", false))
+            .is_ok()
+    );
     let error = |error| MultiResult::Error(Some(error));
     let reads = Request::MultiRead(vec![get("/p", false), get("/none", false)]);
     let parts = vec![error(ErrorCode::NoAuth), error(ErrorCode::NoNode)];
-    assert_eq!(harness.call(&other_client, 1, reads), Ok(Response::Multi(parts)));
+    assert_eq!(
+        harness.call(&other_client, 1, reads),
+        Ok(Response::Multi(parts))
+    );
     let check = Request::Check {
         path: path(),
         version: 7,
@@ -164,7 +171,10 @@ fn responses_reveal_only_the_existence_of_an_unreadable_znode() {
         error(ErrorCode::NoAuth),
         error(ErrorCode::RuntimeInconsistency),
     ];
-    assert_eq!(harness.call(&other_client, 1, multi), Ok(Response::Multi(parts)));
+    assert_eq!(
+        harness.call(&other_client, 1, multi),
+        Ok(Response::Multi(parts))
+    );
     let ephemerals = Request::GetEphemerals { prefix: "/".into() };
     let own = harness.call(&other_client, 1, ephemerals);
     assert_eq!(own, Ok(Response::Ephemerals(vec![])));

@@ -257,7 +257,10 @@ fn read_uses_the_identities_from_when_it_was_sent() {
                 ClientOutput::Reply { reply, .. } if reply.xid == xid => Some(reply.result.clone()),
                 _ => None,
             };
-            actual.iter().find_map(reply).expect("the request has a response")
+            actual
+                .iter()
+                .find_map(reply)
+                .expect("the request has a response")
         };
         assert_eq!(result(2), Err(ErrorCode::NoAuth));
         let rejected = MultiResult::Error(Some(ErrorCode::NoAuth));

@@ -180,7 +180,11 @@ fn single_voter_is_allowed_if_standalone_is_disabled() {
 #[test]
 fn membership_from_reconfig_is_distinguished_from_zookeepers() {
     let (mut harness, client) = harness();
-    assert_eq!(agreed(harness.service(1).tree()), None, "it comes from the configuration file");
+    assert_eq!(
+        agreed(harness.service(1).tree()),
+        None,
+        "it comes from the configuration file"
+    );
     assert!(
         harness
             .call(&client, 1, Request::Reconfig(leaving("3")))
@@ -237,7 +241,10 @@ fn conditional_reconfig_checks_the_version() {
     );
     assert_eq!(harness.call(&client, 1, at(0)), Err(ErrorCode::BadVersion));
     assert!(harness.call(&client, 2, at(first as i64)).is_ok());
-    let version = agreed(harness.service(1).tree()).unwrap().version().unwrap();
+    let version = agreed(harness.service(1).tree())
+        .unwrap()
+        .version()
+        .unwrap();
     assert_eq!(
         harness.call(&client, 3, at(first as i64)),
         Err(ErrorCode::BadVersion)

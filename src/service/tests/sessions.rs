@@ -217,7 +217,8 @@ fn resuming_renegotiates_and_restarts_the_timeout() {
         assert_eq!(response.timeout_ms, given_ms, "at {elsewhere}");
         // The old connection loses the session, whether or not the timeout changed.
         assert_eq!(harness.receive(client.id), [ClientOutput::Close]);
-        let outputs = |harness: &Harness, sid| harness.service(sid).tree().sessions()[&client.session];
+        let outputs =
+            |harness: &Harness, sid| harness.service(sid).tree().sessions()[&client.session];
         assert!((1..=3).all(|sid| outputs(&harness, sid) == given_ms));
         harness.session_ticks(ticks - 1);
         assert!(
@@ -248,7 +249,10 @@ fn closing_a_session_deletes_its_ephemerals_on_every_server() {
         harness.receive(client.id),
         [client.reply(2, 4, Ok(Response::Empty)), ClientOutput::Close]
     );
-    assert_eq!(harness.receive(other.id), [event(EventType::Deleted, "/e", 4)]);
+    assert_eq!(
+        harness.receive(other.id),
+        [event(EventType::Deleted, "/e", 4)]
+    );
     for sid in 1..=3 {
         assert!(!harness.service(sid).tree().contains("/e"));
         assert!(!harness.service(sid).tree().contains("/void"));
@@ -271,7 +275,10 @@ fn inactive_session_expires_and_pinging_session_does_not() {
         harness.session_ticks(3);
         assert_eq!(harness.receive(silent.id), []);
         for xid in 0..20 {
-            assert_eq!(harness.call(&active, xid, Request::Ping), Ok(Response::Empty));
+            assert_eq!(
+                harness.call(&active, xid, Request::Ping),
+                Ok(Response::Empty)
+            );
             harness.session_ticks(2);
         }
         assert_eq!(harness.receive(silent.id), [ClientOutput::Close]);
@@ -393,7 +400,10 @@ fn session_survives_a_lost_touch() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
     for xid in 1..=5 {
-        assert_eq!(harness.call(&client, xid, Request::Ping), Ok(Response::Empty));
+        assert_eq!(
+            harness.call(&client, xid, Request::Ping),
+            Ok(Response::Empty)
+        );
         for is_lost in [true, false, false] {
             harness.at(2, |service, env| service.on_session_timeout(env));
             if is_lost {
@@ -501,7 +511,11 @@ fn handshake_cxids_are_unique_across_servers_and_clients() {
                     other => panic!("{other:?}"),
                 });
             let of_server: std::collections::BTreeSet<i32> = forwarded.map(|w| w.cxid).collect();
-            assert_eq!(of_server.len(), clients, "two handshakes have the same cxid");
+            assert_eq!(
+                of_server.len(),
+                clients,
+                "two handshakes have the same cxid"
+            );
             assert!(!of_server.contains(&in_use));
             let range = |number: &i32| (number - i32::MIN) / CONNECT_CXIDS;
             assert!(
@@ -529,7 +543,11 @@ fn other_session_with_the_same_cxid_does_not_complete_a_handshake() {
     let id = harness.handshake(2, 2, connect_request());
     let (zxid, opening) = harness.log[0].clone();
     harness.at(2, |service, env| service.apply(env, zxid, &opening));
-    assert_eq!(harness.receive(id), [], "the handshake's own transaction is not applied yet");
+    assert_eq!(
+        harness.receive(id),
+        [],
+        "the handshake's own transaction is not applied yet"
+    );
     harness.settle();
     assert!(
         matches!(&harness.receive(id)[..], [ClientOutput::Connected(response)]
@@ -581,7 +599,10 @@ fn timeout_restarts_at_the_handshake_response() {
     assert_eq!(harness.receive(id), []);
     harness.commits = true;
     harness.settle();
-    assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
+    assert!(matches!(
+        &harness.receive(id)[..],
+        [ClientOutput::Connected(_)]
+    ));
     harness.session_ticks(5);
     assert!(harness.service(1).tree().contains("/e"));
     harness.session_ticks(1);
@@ -671,7 +692,10 @@ fn in_flight_write_has_no_effect_after_the_session_resumes() {
         };
         let id = harness.handshake(3, 2, request);
         harness.settle();
-        assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
+        assert!(matches!(
+            &harness.receive(id)[..],
+            [ClientOutput::Connected(_)]
+        ));
         let resumed = Client { id, ..client };
         let first = harness.call(&resumed, 1, exists("/late", false));
         assert_eq!(first, Err(ErrorCode::NoNode));

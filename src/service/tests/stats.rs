@@ -48,7 +48,11 @@ fn statistics_match_the_state() {
     };
     let busy = actual(&harness, one.id);
     assert_eq!((busy.session, busy.outstanding), (Some(one.session), 3));
-    assert_eq!(actual(&harness, connecting[0]).session, None, "it is not open");
+    assert_eq!(
+        actual(&harness, connecting[0]).session,
+        None,
+        "it is not open"
+    );
     deliver_all(&mut harness);
     assert_eq!(harness.service(2).unaccepted(), 0);
     assert_eq!(stats(&harness, LEADER).waiting_proposals, 4);
@@ -99,7 +103,10 @@ fn leader_does_not_track_local_sessions() {
     assert_eq!(stats(&harness, 2).local_sessions, 2);
     let id = harness.handshake(2, 3, clients[0].resumption());
     harness.settle();
-    assert!(matches!(&harness.receive(id)[..], [ClientOutput::Connected(_)]));
+    assert!(matches!(
+        &harness.receive(id)[..],
+        [ClientOutput::Connected(_)]
+    ));
     assert_eq!(harness.service(LEADER).tracked_sessions(), 0);
 }
 

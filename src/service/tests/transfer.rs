@@ -42,7 +42,11 @@ fn leader_steps_down_at_commit_and_other_voters_decline_earlier() {
     harness.commits = false;
     harness.send(client.id, 1, to(2));
     harness.settle();
-    assert_eq!(declining_servers(&harness), [3], "the transfer is not committed yet");
+    assert_eq!(
+        declining_servers(&harness),
+        [3],
+        "the transfer is not committed yet"
+    );
     harness.commits = true;
     harness.settle();
     assert_eq!(declining_servers(&harness), [1, 3]);

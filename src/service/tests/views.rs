@@ -43,7 +43,8 @@ fn first_read_after_a_session_tick_goes_to_the_service() {
         harness.session_ticks(1);
         for _ in 0..10 {
             harness.session_ticks(1);
-            let viewed = [1, 2, 3].map(|xid| harness.send_and_compare_view(id, xid, get("/", false)));
+            let viewed =
+                [1, 2, 3].map(|xid| harness.send_and_compare_view(id, xid, get("/", false)));
             assert_eq!(viewed, [false, true, true], "{sid} {is_local}");
         }
     }

@@ -32,7 +32,10 @@ fn event_precedes_any_response_that_shows_the_change() {
     assert_eq!(received.len(), 3);
     // A watch fires once; this one was set by the second exists.
     assert_eq!(harness.call(&writer, 3, delete("/a")), Ok(Response::Empty));
-    assert_eq!(harness.receive(watcher.id), [event(EventType::Deleted, "/a", 5)]);
+    assert_eq!(
+        harness.receive(watcher.id),
+        [event(EventType::Deleted, "/a", 5)]
+    );
     assert_eq!(
         harness.call(&writer, 4, create("/a", CreateMode::Persistent)),
         path("/a")
