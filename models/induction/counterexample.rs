@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// The id that is reported if a step reaches a state that satisfies the lemmas but was not
 /// enumerated. It indicates a bug in the enumeration.
-pub const NOT_LISTED: &str = "everything_is_listed";
+pub const NOT_LISTED: &str = "enumeration_is_complete";
 
 /// A violation that occurs although all lemmas held before.
 #[derive(Clone, Debug)]

@@ -122,12 +122,12 @@ fn check_base_case(cache: &mut StepCache, context: &Context<'_>) -> Report {
     for Outcome { server, sent } in new.into_iter().flatten() {
         let facts = Facts::of(cache.universe, server_ghost);
         let violated = lemmas::violated_by_server(&facts, &server);
-        let mut taken = sent.iter();
-        let taken = taken.find_map(|sent| lemmas::violated_by_datagram(&facts, sent));
+        let mut found = sent.iter();
+        let found = found.find_map(|sent| lemmas::violated_by_datagram(&facts, sent));
         let subject = Subject::from(&server);
         let is_listed = context.covers(&server_ghost) && all.lists_server(cache.number_of(server));
         let left_out = (!is_listed).then_some(NOT_LISTED);
-        if let Some(violated) = violated.or(taken).or(left_out) {
+        if let Some(violated) = violated.or(found).or(left_out) {
             report.found(violated, || Counterexample {
                 violated,
                 before: server_ghost,

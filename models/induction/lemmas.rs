@@ -31,37 +31,37 @@ macro_rules! named {
 
 /// The lemmas about the ghost state, with their ids.
 pub const GHOST_LEMMAS: &[(&str, GhostLemma)] = named![GhostLemma:
-    epoch_begins_once,
+    epoch_starts_once,
     epoch_has_one_history,
     epoch_is_promised_by_quorum,
     epoch_is_promised_once,
-    committed_goes_on,
-    committed_is_offered,
+    later_epochs_extend_committed,
+    proposer_has_committed,
 ];
 
 /// The lemmas about a server, with their ids.
 pub const SERVER_LEMMAS: &[(&str, ServerLemma)] = named![ServerLemma:
-    nothing_else_is_there,
-    epochs_grow,
-    history_is_a_leaders,
-    possible_is_kept,
-    saves_go_on,
-    commits_what_is_committed,
-    follows_a_proposal,
+    no_extra_state,
+    epochs_match_ghost,
+    history_is_leader_prefix,
+    keeps_possibly_committed,
+    saves_are_ordered,
+    committed_zxid_is_valid,
+    follower_state_is_valid,
     serves_up_to_date,
-    leads_its_epoch,
-    counts_what_is_held,
+    leader_state_is_valid,
+    leader_counts_are_valid,
 ];
 
 /// The lemmas about a message, with their ids.
 pub const DATAGRAM_LEMMAS: &[(&str, DatagramLemma)] = named![DatagramLemma:
-    epochs_are_told,
-    report_is_true,
-    step_leads_on,
-    beginning_is_told,
-    transaction_is_told,
-    acknowledgement_is_true,
-    commit_is_true,
+    new_epoch_is_valid,
+    ack_epoch_is_valid,
+    sync_is_valid,
+    new_leader_is_valid,
+    proposal_is_valid,
+    ack_is_valid,
+    commit_is_valid,
 ];
 
 /// Returns the id of the first lemma that a ghost state violates.
@@ -81,7 +81,7 @@ pub fn violated_by_server(facts: &Facts, server: &Server) -> Option<&'static str
 /// Returns the id of the first lemma that a message violates.
 pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'static str> {
     if is_never_sent(&datagram.message) {
-        return Some("nothing_else_is_there");
+        return Some("no_extra_state");
     }
     let mut lemmas = DATAGRAM_LEMMAS.iter();
     let violated = lemmas.find(|(_, holds)| !holds(facts, datagram));
@@ -92,7 +92,9 @@ pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'stat
 /// prune early.
 pub fn of_beginnings(known: &Ghost) -> bool {
     let is_promised = |(epoch, _)| is_promised(known, epoch);
-    known.begun().all(is_promised) && epoch_has_one_history(known) && committed_goes_on(known)
+    known.begun().all(is_promised)
+        && epoch_has_one_history(known)
+        && later_epochs_extend_committed(known)
 }
 
 /// Returns whether a quorum has promised `epoch` or a later epoch.
@@ -100,7 +102,7 @@ fn is_promised(known: &Ghost, epoch: Epoch) -> bool {
     is_quorum(|id| known.server_ghost(id).accepted >= epoch)
 }
 
-fn epoch_begins_once(known: &Ghost) -> bool {
+fn epoch_starts_once(known: &Ghost) -> bool {
     !known.begun_twice
 }
 
@@ -166,7 +168,7 @@ fn epoch_is_promised_once(known: &Ghost) -> bool {
     })
 }
 
-fn committed_goes_on(known: &Ghost) -> bool {
+fn later_epochs_extend_committed(known: &Ghost) -> bool {
     known.begun().all(|(epoch, _)| {
         let Some(possible) = known.possible(epoch) else {
             return true;
@@ -176,12 +178,12 @@ fn committed_goes_on(known: &Ghost) -> bool {
     })
 }
 
-fn nothing_else_is_there(_: &Facts, server: &Server) -> bool {
+fn no_extra_state(_: &Facts, server: &Server) -> bool {
     let (committed, role) = (server.state.committed(), server.state.role());
     server.state == State::imagined(&server.disk, &server.unsaved, committed, role.clone())
 }
 
-fn epochs_grow(facts: &Facts, server: &Server) -> bool {
+fn epochs_match_ghost(facts: &Facts, server: &Server) -> bool {
     let server_ghost = facts.ghost.server_ghost(server.id);
     (server.disk.accepted_epoch, server.disk.current_epoch)
         == (server_ghost.accepted, server_ghost.current())
@@ -189,7 +191,7 @@ fn epochs_grow(facts: &Facts, server: &Server) -> bool {
 
 /// Returns whether the lemmas allow server `id` to have this disk.
 pub fn is_disk(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
-    is_a_leaders(facts, id, disk)
+    is_leader_prefix(facts, id, disk)
         && keeps_possible(
             &facts.ghost,
             id,
@@ -198,11 +200,11 @@ pub fn is_disk(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
         )
 }
 
-fn history_is_a_leaders(facts: &Facts, server: &Server) -> bool {
-    is_a_leaders(facts, server.id, &server.disk)
+fn history_is_leader_prefix(facts: &Facts, server: &Server) -> bool {
+    is_leader_prefix(facts, server.id, &server.disk)
 }
 
-fn is_a_leaders(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
+fn is_leader_prefix(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool {
     let Some(known_history) = facts.known_history(disk.history.last_zxid()) else {
         return false;
     };
@@ -245,7 +247,7 @@ fn keeps_possible(known: &Ghost, id: ServerId, current: Epoch, last: Zxid) -> bo
         && own.is_none_or(|possible| known.extends_from(last, possible, current))
 }
 
-fn committed_is_offered(known: &Ghost) -> bool {
+fn proposer_has_committed(known: &Ghost) -> bool {
     proposals(known).all(|(id, epoch, EpochProposal { end, .. })| {
         let current = known.server_ghost(id).current();
         let is_earlier = current < epoch && end.epoch() < epoch && known.is_known(end);
@@ -253,16 +255,16 @@ fn committed_is_offered(known: &Ghost) -> bool {
     })
 }
 
-fn possible_is_kept(facts: &Facts, server: &Server) -> bool {
+fn keeps_possibly_committed(facts: &Facts, server: &Server) -> bool {
     let (current, last) = (server.disk.current_epoch, server.disk.history.last_zxid());
     keeps_possible(&facts.ghost, server.id, current, last)
 }
 
-fn saves_go_on(facts: &Facts, server: &Server) -> bool {
+fn saves_are_ordered(facts: &Facts, server: &Server) -> bool {
     saves::are_ordered(facts, server)
 }
 
-fn commits_what_is_committed(facts: &Facts, server: &Server) -> bool {
+fn committed_zxid_is_valid(facts: &Facts, server: &Server) -> bool {
     let (known, committed) = (&facts.ghost, server.state.committed());
     // The server learned of the commit in its current epoch, and the transaction is in the history
     // of that epoch.
@@ -306,7 +308,7 @@ fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: StateSum
     may_have_had(facts, leader, epoch, had) && (facts.ghost.is_over(leader, epoch) || is_offer())
 }
 
-fn follows_a_proposal(facts: &Facts, server: &Server) -> bool {
+fn follower_state_is_valid(facts: &Facts, server: &Server) -> bool {
     let Role::Following(follower) = server.state.role() else {
         return true;
     };
@@ -345,7 +347,7 @@ fn serves_up_to_date(facts: &Facts, server: &Server) -> bool {
     !server.state.serving() || epochs.any(|(_, b)| b.initial <= server.state.committed())
 }
 
-fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
+fn leader_state_is_valid(facts: &Facts, server: &Server) -> bool {
     let Role::Leading(leader) = server.state.role() else {
         return true;
     };
@@ -396,7 +398,7 @@ fn leads_its_epoch(facts: &Facts, server: &Server) -> bool {
     }
 }
 
-fn counts_what_is_held(facts: &Facts, server: &Server) -> bool {
+fn leader_counts_are_valid(facts: &Facts, server: &Server) -> bool {
     let Role::Leading(leader) = server.state.role() else {
         return true;
     };
@@ -474,7 +476,7 @@ fn is_accurate(
         && is_enough
 }
 
-fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
+fn new_epoch_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let (known, src) = (&facts.ghost, datagram.src);
     match &datagram.message {
         Message::NewEpoch(zab::NewEpoch {
@@ -497,7 +499,7 @@ fn epochs_are_told(facts: &Facts, datagram: &Datagram) -> bool {
     }
 }
 
-fn report_is_true(facts: &Facts, datagram: &Datagram) -> bool {
+fn ack_epoch_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let Datagram { src, dst, message } = datagram;
     let Message::AckEpoch(zab::AckEpoch {
         epoch,
@@ -541,7 +543,7 @@ fn begun_by(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
     (beginning.leader == leader).then_some(beginning.initial)
 }
 
-fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
+fn sync_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let Message::Sync(zab::SyncStep {
         epoch,
         step,
@@ -586,7 +588,7 @@ fn step_leads_on(facts: &Facts, datagram: &Datagram) -> bool {
     is_promised && leads_on && facts.lineage_of(*epoch).as_ref() == Some(lineage)
 }
 
-fn beginning_is_told(facts: &Facts, datagram: &Datagram) -> bool {
+fn new_leader_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let Message::NewLeader(zab::NewLeader {
         epoch,
         last_zxid,
@@ -603,7 +605,7 @@ fn beginning_is_told(facts: &Facts, datagram: &Datagram) -> bool {
         && *counts
 }
 
-fn transaction_is_told(facts: &Facts, datagram: &Datagram) -> bool {
+fn proposal_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let Message::Propose(zab::Proposal {
         epoch,
         after,
@@ -620,14 +622,14 @@ fn transaction_is_told(facts: &Facts, datagram: &Datagram) -> bool {
         && known.txn(entry.zxid) == entry.txn
 }
 
-fn acknowledgement_is_true(facts: &Facts, datagram: &Datagram) -> bool {
+fn ack_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     match datagram.message {
         Message::Ack(zab::Ack { epoch, zxid }) => has_held(facts, datagram.src, epoch, zxid),
         _ => true,
     }
 }
 
-fn commit_is_true(facts: &Facts, datagram: &Datagram) -> bool {
+fn commit_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     let Message::Commit(zab::Commit {
         epoch,
         zxid,

@@ -141,12 +141,12 @@ fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
         Some((id, mutant))
     });
     let rows: Vec<_> = rows.collect();
-    let taken: Vec<_> = rows.iter().map(|(id, _)| *id).collect();
-    let of_chronicle = GHOST_LEMMAS.iter().map(|(id, _)| *id);
+    let found: Vec<_> = rows.iter().map(|(id, _)| *id).collect();
+    let of_ghost = GHOST_LEMMAS.iter().map(|(id, _)| *id);
     let of_servers = SERVER_LEMMAS.iter().map(|(id, _)| *id);
     let of_datagrams = DATAGRAM_LEMMAS.iter().map(|(id, _)| *id);
-    let known: Vec<_> = of_chronicle.chain(of_servers).chain(of_datagrams).collect();
-    assert_eq!(taken, known);
+    let known: Vec<_> = of_ghost.chain(of_servers).chain(of_datagrams).collect();
+    assert_eq!(found, known);
     let mutants: BTreeSet<_> = rows.iter().map(|(_, mutant)| *mutant).collect();
     for mutant in mutants {
         let mut violated = violated_by(variant(mutant), SMALL);

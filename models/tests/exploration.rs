@@ -24,10 +24,10 @@ fn get(port: u16, path: &str) -> String {
     });
     let mut stream = tries.find_map(Result::ok).expect("an explorer");
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("a request");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    assert!(answer.contains(" 200 "), "{path}: {answer}");
-    let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    assert!(response.contains(" 200 "), "{path}: {response}");
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
     body.to_owned()
 }
 

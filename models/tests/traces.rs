@@ -46,34 +46,35 @@ fn of_others() -> impl Iterator<Item = Named> {
     mutants::of_other_models().chain(claims)
 }
 
-type AllTold = Vec<(&'static str, TraceReport)>;
+type Counterexamples = Vec<(&'static str, TraceReport)>;
 
 /// Returns the counterexample of each case. Panics if a case violates no invariant.
-fn tell(cases: impl Iterator<Item = Named>) -> AllTold {
-    let tell = |(name, case): Named| {
-        let (_, told) = case.exploration().find_violation(name, LIMITS, true);
-        let told = told.unwrap_or_else(|| panic!("{name} survives {}", case.invariant()));
-        (name, told)
+fn counterexamples(cases: impl Iterator<Item = Named>) -> Counterexamples {
+    let counterexamples = |(name, case): Named| {
+        let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
+        let counterexample =
+            counterexample.unwrap_or_else(|| panic!("{name} survives {}", case.invariant()));
+        (name, counterexample)
     };
-    cases.map(tell).collect()
+    cases.map(counterexamples).collect()
 }
 
-fn told_of_zab() -> &'static AllTold {
-    static ALL: OnceLock<AllTold> = OnceLock::new();
-    ALL.get_or_init(|| tell(of_zab()))
+fn zab_counterexamples() -> &'static Counterexamples {
+    static ALL: OnceLock<Counterexamples> = OnceLock::new();
+    ALL.get_or_init(|| counterexamples(of_zab()))
 }
 
-fn all_told() -> impl Iterator<Item = &'static (&'static str, TraceReport)> {
-    static OTHERS: OnceLock<AllTold> = OnceLock::new();
-    let others = OTHERS.get_or_init(|| tell(of_others()));
-    told_of_zab().iter().chain(others)
+fn all_counterexamples() -> impl Iterator<Item = &'static (&'static str, TraceReport)> {
+    static OTHERS: OnceLock<Counterexamples> = OnceLock::new();
+    let others = OTHERS.get_or_init(|| counterexamples(of_others()));
+    zab_counterexamples().iter().chain(others)
 }
 
 fn trace_of(name: &str) -> Trace {
     let mut all = of_zab();
     let (_, case) = all.find(|(known, _)| *known == name).expect("it is there");
-    let (_, told) = case.exploration().find_violation(name, LIMITS, true);
-    told.expect("the case has a counterexample").trace
+    let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
+    counterexample.expect("the case has a counterexample").trace
 }
 
 /// A change in these lengths means that the protocol, its environment, an invariant or a mutant
@@ -82,9 +83,16 @@ fn trace_of(name: &str) -> Trace {
 fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
     let recorded = include_str!("lengths.txt").lines();
     let recorded: BTreeSet<String> = recorded.map(str::to_owned).collect();
-    let found = told_of_zab().iter().map(|(name, told)| {
-        let invariant = told.trace.invariant.as_deref().unwrap_or_default();
-        format!("{name} {invariant} {}", told.trace.steps.len() + 1)
+    let found = zab_counterexamples().iter().map(|(name, counterexample)| {
+        let invariant = counterexample
+            .trace
+            .invariant
+            .as_deref()
+            .unwrap_or_default();
+        format!(
+            "{name} {invariant} {}",
+            counterexample.trace.steps.len() + 1
+        )
     });
     let found: BTreeSet<String> = found.collect();
     let (new, gone): (Vec<_>, Vec<_>) = (
@@ -99,8 +107,8 @@ fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
 
 #[test]
 fn every_counterexample_names_the_violating_values() {
-    for (name, told) in all_told() {
-        let trace = &told.trace;
+    for (name, counterexample) in all_counterexamples() {
+        let trace = &counterexample.trace;
         let why = trace.explanation.as_deref().unwrap_or_default();
         assert!(!why.is_empty(), "{name}: {:?}", trace.invariant);
         let vague = "it was broken by an earlier step";
@@ -184,20 +192,20 @@ fn service_explanations_agree_with_the_predicates() {
 #[test]
 fn saved_counterexamples_replay_identically() {
     let folder = tempfile::tempdir().expect("a folder");
-    for (name, told) in all_told() {
+    for (name, counterexample) in all_counterexamples() {
         let file = folder.path().join(name);
-        trace_file::save(&file, &told.trace).expect("it can be written");
+        trace_file::save(&file, &counterexample.trace).expect("it can be written");
         let (_, again) =
             files::file(&file, model_of).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert_eq!(again.trace, told.trace, "{name}");
-        assert_eq!(again.address, told.address, "{name}");
-        assert_eq!(again.diagram, told.diagram, "{name}");
+        assert_eq!(again.trace, counterexample.trace, "{name}");
+        assert_eq!(again.address, counterexample.address, "{name}");
+        assert_eq!(again.diagram, counterexample.diagram, "{name}");
     }
 }
 
 /// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
 /// from replaying it.
-fn refusal(change: impl FnOnce(&mut Value)) -> String {
+fn replay_error(change: impl FnOnce(&mut Value)) -> String {
     static SAVED: OnceLock<Trace> = OnceLock::new();
     let trace = SAVED.get_or_init(|| trace_of("gap_accepted"));
     let folder = tempfile::tempdir().expect("a folder");
@@ -219,47 +227,53 @@ fn refusal(change: impl FnOnce(&mut Value)) -> String {
 
 #[test]
 fn rejects_a_modified_step_and_reports_its_number() {
-    let refused = refusal(|file| file["steps"][4]["action"]["deliver"]["from"] = json!(3));
-    assert!(refused.starts_with(": step 5 is not possible"), "{refused}");
-    let refused = refusal(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
+    let error_text = replay_error(|file| file["steps"][4]["action"]["deliver"]["from"] = json!(3));
     assert!(
-        refused.starts_with(": step 5 differs from the file"),
-        "{refused}"
+        error_text.starts_with(": step 5 is not possible"),
+        "{error_text}"
     );
-    assert!(refused.contains("recorded: s1 down"), "{refused}");
-    let refused = refusal(|file| file["steps"][4]["sentence"] = json!("all is well"));
+    let error_text = replay_error(|file| file["steps"][4]["lines"][0]["text"] = json!("s1 down"));
     assert!(
-        refused.starts_with(": step 5 differs from the file"),
-        "{refused}"
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
     );
-    let refused = refusal(|file| file["steps"][4]["sent"] = json!(["s1 to s2: nothing"]));
+    assert!(error_text.contains("recorded: s1 down"), "{error_text}");
+    let error_text = replay_error(|file| file["steps"][4]["sentence"] = json!("all is well"));
     assert!(
-        refused.starts_with(": step 5 differs from the file"),
-        "{refused}"
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
     );
-    let refused = refusal(|file| file["start"]["lines"][0]["text"] = json!("s1 down"));
+    let error_text = replay_error(|file| file["steps"][4]["sent"] = json!(["s1 to s2: nothing"]));
     assert!(
-        refused.starts_with(": the initial state differs from the file"),
-        "{refused}"
+        error_text.starts_with(": step 5 differs from the file"),
+        "{error_text}"
     );
-    let refused = refusal(|file| file["start"]["number"] = json!(7));
-    assert!(refused.contains("no initial state 7"), "{refused}");
-    let refused = refusal(|file| file["explanation"] = json!("bad luck"));
-    assert!(refused.starts_with(": the explanation"), "{refused}");
+    let error_text = replay_error(|file| file["start"]["lines"][0]["text"] = json!("s1 down"));
+    assert!(
+        error_text.starts_with(": the initial state differs from the file"),
+        "{error_text}"
+    );
+    let error_text = replay_error(|file| file["start"]["number"] = json!(7));
+    assert!(error_text.contains("no initial state 7"), "{error_text}");
+    let error_text = replay_error(|file| file["explanation"] = json!("bad luck"));
+    assert!(error_text.starts_with(": the explanation"), "{error_text}");
 }
 
 #[test]
 fn rejects_a_trace_without_its_last_step() {
-    let refused = refusal(|file| {
+    let error_text = replay_error(|file| {
         file["steps"].as_array_mut().expect("steps").pop();
     });
-    assert!(refused.contains("holds after the last step"), "{refused}");
+    assert!(
+        error_text.contains("holds after the last step"),
+        "{error_text}"
+    );
 }
 
 #[test]
 fn rejects_a_mutant_trace_for_the_unmodified_protocol() {
-    let refused = refusal(|file| file["variant"] = json!("Unmodified"));
-    assert!(refused.contains("step 10"), "{refused}");
+    let error_text = replay_error(|file| file["variant"] = json!("Unmodified"));
+    assert!(error_text.contains("step 10"), "{error_text}");
 }
 
 #[test]
@@ -272,48 +286,51 @@ fn rejects_unknown_names_and_fields() {
         ("bounds", "--no-such-bound 1"),
         ("format", "a shopping list"),
     ] {
-        let refused = refusal(|file| file[field] = json!(value));
+        let error_text = replay_error(|file| file[field] = json!(value));
         let unknown = value.split_whitespace().next().unwrap_or_default();
-        assert!(refused.contains(unknown), "{field} {value}: {refused}");
+        assert!(
+            error_text.contains(unknown),
+            "{field} {value}: {error_text}"
+        );
     }
-    let refused = refusal(|file| file["bounds"] = json!(""));
-    assert!(refused.contains("no bounds"), "{refused}");
-    let refused = refusal(|file| file["version"] = json!(2));
-    assert!(refused.contains("version 2"), "{refused}");
-    let refused = refusal(|file| file["steps"][0]["surprise"] = json!(1));
+    let error_text = replay_error(|file| file["bounds"] = json!(""));
+    assert!(error_text.contains("no bounds"), "{error_text}");
+    let error_text = replay_error(|file| file["version"] = json!(2));
+    assert!(error_text.contains("version 2"), "{error_text}");
+    let error_text = replay_error(|file| file["steps"][0]["surprise"] = json!(1));
     assert!(
-        refused.contains("corrupt") && refused.contains("surprise"),
-        "{refused}"
+        error_text.contains("corrupt") && error_text.contains("surprise"),
+        "{error_text}"
     );
-    let refused = refusal(|file| {
+    let error_text = replay_error(|file| {
         file.as_object_mut().expect("an object").remove("steps");
     });
     assert!(
-        refused.contains("corrupt") && refused.contains("steps"),
-        "{refused}"
+        error_text.contains("corrupt") && error_text.contains("steps"),
+        "{error_text}"
     );
 }
 
 #[test]
 fn rejects_missing_and_invalid_files_and_reports_the_path() {
     let folder = tempfile::tempdir().expect("a folder");
-    let refused = |path: PathBuf| match files::file(&path, model_of) {
+    let error_text = |path: PathBuf| match files::file(&path, model_of) {
         Ok(_) => panic!("{} was taken", path.display()),
         Err(error) => {
             assert!(error.contains(&path.display().to_string()), "{error}");
             error
         }
     };
-    refused(folder.path().join("not there"));
+    error_text(folder.path().join("not there"));
     let file = folder.path().join("half");
     std::fs::write(&file, r#"{ "format": "keepright trace", "ver"#).expect("a file");
-    assert!(refused(file).contains("line 1 column"));
+    assert!(error_text(file).contains("line 1 column"));
     let file = folder.path().join("list");
     std::fs::write(&file, "[1, 2]").expect("a file");
-    assert!(refused(file).contains("not a trace file"));
+    assert!(error_text(file).contains("not a trace file"));
     let output = explore::output::OutputFiles::default();
-    let refused = files::run(&[folder.path().to_owned()], model_of, None, &output);
-    assert!(refused.expect_err("a directory").contains("directory"));
+    let error_text = files::run(&[folder.path().to_owned()], model_of, None, &output);
+    assert!(error_text.expect_err("a directory").contains("directory"));
 }
 
 fn assert_narrow(text: &str) {
@@ -329,9 +346,9 @@ fn assert_narrow(text: &str) {
 fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
     let mut broken = 0;
     let mut lines = 0;
-    for (_, told) in all_told() {
-        assert_narrow(&told.text(Palette::PLAIN));
-        for step in &told.trace.steps {
+    for (_, counterexample) in all_counterexamples() {
+        assert_narrow(&counterexample.text(Palette::PLAIN));
+        for step in &counterexample.trace.steps {
             lines += step.lines.len();
             let wide =
                 |line: &&explore::checked::StateLine| line.text.chars().count() + 4 > columns();
@@ -433,15 +450,15 @@ fn vacuous_invariants_fail_only_with_default_bounds() {
     let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
     let vacuous = summary::invariant_results(&runs)
         .into_iter()
-        .filter(|judged| {
-            let vacuous = matches!(judged.status, summary::InvariantStatus::Vacuous);
-            assert_eq!(vacuous, judged.found_in.is_empty(), "{}", judged.id);
+        .filter(|result| {
+            let vacuous = matches!(result.status, summary::InvariantStatus::Vacuous);
+            assert_eq!(vacuous, result.found_in.is_empty(), "{}", result.id);
             vacuous
         });
     assert!(vacuous.count() > 0);
-    let told = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
-    assert!(told(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
-    assert!(told(Witnesses::Required).starts_with("FAILED: vacuous"));
+    let counterexample = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
+    assert!(counterexample(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
+    assert!(counterexample(Witnesses::Required).starts_with("FAILED: vacuous"));
     let asked = |bounds| {
         let all = AllBounds {
             shared: bounds,
@@ -487,13 +504,13 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
 #[test]
 fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let (name, case) = mutants::all().next().expect("there are mutants");
-    let (outcome, told) = case.exploration().find_violation(name, LIMITS, true);
+    let (outcome, counterexample) = case.exploration().find_violation(name, LIMITS, true);
     let (invariant, steps) = (case.invariant(), outcome.depth - 1);
-    let told: Vec<_> = told.into_iter().collect();
+    let counterexample: Vec<_> = counterexample.into_iter().collect();
     let passed = Conclusion::new(Verdict::Passed, "");
     let report = parsed(&json::mutants(
         &[(name, case, outcome)],
-        &told,
+        &counterexample,
         None,
         &passed,
     ));
@@ -508,7 +525,7 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     );
     let trace = &report["counterexamples"][0]["trace"];
     let trace: Trace = serde_json::from_value(trace.clone()).expect("a trace");
-    assert_eq!(trace, told[0].trace);
+    assert_eq!(trace, counterexample[0].trace);
 
     let results: Vec<_> = bugs::all()
         .iter()
@@ -626,8 +643,8 @@ fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
     let start = model.init_states().remove(0);
     let mut actions = Vec::new();
     model.actions(&start, &mut actions);
-    let told_to_lead = |action: &_| model.format_action(action) == "server 1 is elected leader";
-    let action = actions.into_iter().find(told_to_lead);
+    let elects_server_1 = |action: &_| model.format_action(action) == "server 1 is elected leader";
+    let action = actions.into_iter().find(elects_server_1);
     let action = action.expect("the oracle can elect server 1");
     let shown = model.format_step(&start, action).expect("it is a step");
     let lines: Vec<_> = shown.lines().collect();

@@ -218,7 +218,7 @@ mod tests {
     use crate::zab::catalogue;
     use search::engine::{self, Limits, Progress};
 
-    fn tally_of(model: &str, bounds: Bounds) -> Coverage {
+    fn coverage_of(model: &str, bounds: Bounds) -> Coverage {
         let spec = catalogue::find(model).expect("a model of the catalogue");
         let environment = spec.unmodified(bounds);
         let limits = Limits::none_in_tests(1);
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn reports_only_unexercised_inputs_as_missing() {
-        let missing = tally_of("zab", Bounds::new(3, 1, 0, 0)).missing();
+        let missing = coverage_of("zab", Bounds::new(3, 1, 0, 0)).missing();
         for left_out in ["Notification", "crash", "Trunc", "Inform"] {
             assert!(missing.contains(&left_out), "{left_out}");
         }
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn counts_steps_by_the_phase_before_the_step() {
-        let coverage = tally_of("zab", Bounds::new(3, 1, 0, 1));
+        let coverage = coverage_of("zab", Bounds::new(3, 1, 0, 1));
         let steps = |input, phase| coverage.steps(input as usize, phase as usize, true);
         assert!(steps(Input::Write, Phase::LeadsEstablished) > 0);
         assert_eq!(steps(Input::Write, Phase::FollowsServing), 0);

@@ -16,8 +16,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The ids of the properties that every fair run must satisfy.
-pub const SERVES: &str = "serves_in_the_end";
-pub const DELIVERS: &str = "delivers_in_the_end";
+pub const SERVES: &str = "eventually_serves";
+pub const DELIVERS: &str = "eventually_delivers";
 
 /// The lowest effective limit on states in the suffix. The search finds a cycle only if it has
 /// explored all of its steps, so a smaller limit is raised to this value.

@@ -231,9 +231,9 @@ impl Live<'_> {
             .filter(|id| *id != leader && Some(*id) != faulty);
         let mut others = others.chain([leader]);
         others.any(|server| {
-            let told = Action::Elect { server, leader };
+            let elect = Action::Elect { server, leader };
             let follows = || {
-                let step = self.model.environment.step_of(world, told)?;
+                let step = self.model.environment.step_of(world, elect)?;
                 let mut next = world.clone();
                 next.nodes[usize::from(server.0) - 1] = self.node(server, step.after);
                 let repeated = self.repeated(&next);
