@@ -12,8 +12,8 @@ if ! command -v valgrind > /dev/null; then
     apt-get install -y -qq --no-install-recommends valgrind > /dev/null
 fi
 export CARGO_INCREMENTAL=0
-program="$(cargo test --locked --no-run --color never 2>&1 | sed -n 's|.*Executable unittests lib.rs (\(.*/server-[0-9a-f]*\))|\1|p')"
-said="$(valgrind --tool=cachegrind --cache-sim=no --cachegrind-out-file=/dev/null "$program" a_thousand_writes_cost 2>&1)" || true
+program="$(cargo test --locked --no-run --color never 2>&1 | sed -n 's|.*Executable unittests lib.rs (\(.*/simulation-[0-9a-f]*\))|\1|p')"
+said="$(valgrind --tool=cachegrind --cache-sim=no --cachegrind-out-file=/dev/null "$program" the_io_cost_of_writes 2>&1)" || true
 if ! echo "$said" | grep -q 'ok. 1 passed'; then
     echo "$said"
     exit 1
