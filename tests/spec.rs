@@ -8,8 +8,8 @@ use std::fs;
 use std::path::Path;
 use support::root;
 use toml::Value;
+use verification::{Mutant, invariants};
 use zab::{Entry, Payload};
-use zab::{Mutant, invariants};
 
 /// What the invariants are made for here: only their names count.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

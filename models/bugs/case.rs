@@ -1,7 +1,7 @@
 //! The test case of a mutant of the Zab actor.
 
 use crate::zab::bounds::Bounds;
-use zab::Mutant;
+use verification::Mutant;
 
 /// A mutant, the invariant that it must violate, and bounds that are large enough to show that.
 #[derive(Clone, Copy)]

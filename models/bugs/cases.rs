@@ -5,7 +5,7 @@
 
 use super::case::Case;
 use crate::zab::bounds::Bounds;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The name and the case of each reproduced bug.
 pub const ALL: &[(&str, Case)] = &[

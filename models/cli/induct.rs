@@ -11,7 +11,7 @@ use display::unknown::unknown;
 use induction::{Options as Induction, Report, Universe};
 use search::engine::Limits;
 use std::time::Instant;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The options of `check induct`.
 #[derive(Args)]

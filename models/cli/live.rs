@@ -27,7 +27,7 @@ use explore::output::OutputFiles;
 use explore::trace_file;
 use search::engine::Limits;
 use std::path::PathBuf;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The options of `check live`.
 #[derive(Args)]

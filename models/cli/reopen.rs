@@ -11,7 +11,7 @@ use crate::zab::model::Environment;
 use clap::Parser;
 use explore::exploration::Exploration;
 use explore::trace::{self, Trace};
-use zab::Mutant;
+use verification::Mutant;
 
 /// Parses the bounds of a trace, which are stored as command-line flags.
 #[derive(Parser)]

@@ -6,6 +6,7 @@ use crate::service;
 use crate::zab::catalogue;
 use clap::CommandFactory;
 use explore::checked::Checked;
+use verification::prelude::*;
 
 #[test]
 fn command_definition_is_consistent() {
@@ -30,7 +31,7 @@ fn printed_command_opens_the_same_bounds_variant_and_invariant() {
         let (mutant, bounds, options) = opened(case.model, &flags);
         let bounds = bounds::not_of_service(bounds, options).expect("bounds of the protocol");
         let again = select::to_explore(case.model, mutant.as_deref(), bounds).expect(name);
-        let variant = again.zab.config.variant;
+        let variant = again.zab.mutant();
         assert_eq!(
             (again.bounds, variant),
             (case.bounds, case.variant),

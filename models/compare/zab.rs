@@ -17,7 +17,7 @@ use search::engine::fingerprint;
 use stateright::Model;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use zab::Mutant;
+use verification::Mutant;
 
 pub const NAME: &str = "zab";
 

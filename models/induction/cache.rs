@@ -9,7 +9,8 @@ use foldhash::fast::RandomState;
 use indexmap::IndexSet;
 use std::collections::HashMap;
 use std::sync::Arc;
-use zab::{Zab, invariants};
+use verification::invariants;
+use zab::Zab;
 
 /// The index of an interned server or message.
 pub type Number = u32;

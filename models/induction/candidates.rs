@@ -21,6 +21,7 @@ use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use std::sync::Arc;
 use types::ServerId;
+use verification::prelude::*;
 use zab::Timer;
 
 /// A ghost state with all servers and messages that satisfy the lemmas.
@@ -110,7 +111,7 @@ impl Candidates {
             let id = cache.server(number).id;
             let all = self.datagrams.iter().copied();
             let for_it = all.filter(|sent| cache.datagram(*sent).dst == id);
-            let crashes = crashes(cache.zab.config.variant, cache.server(number));
+            let crashes = crashes(cache.zab.mutant(), cache.server(number));
             let snapshots = if cache.universe.snapshots {
                 snapshots(cache.server(number))
             } else {

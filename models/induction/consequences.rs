@@ -12,7 +12,7 @@ use crate::state::SERVERS;
 use std::collections::BTreeMap;
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::invariants::{self, Ensemble, Invariant, Record, Scope, Server};
+use verification::invariants::{self, Ensemble, Invariant, Record, Scope, Server};
 use zab::{Role, Stage};
 
 /// The ids of the invariants that follow from the lemmas.

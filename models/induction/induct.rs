@@ -14,7 +14,8 @@ use crate::step::{Outcome, actor, started};
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
-use zab::{Mutant, Storage};
+use verification::Mutant;
+use zab::Storage;
 
 /// The number of ghost states that the threads process between two checks for early termination.
 const BATCH_SIZE: usize = 256;

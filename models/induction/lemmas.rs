@@ -11,6 +11,7 @@ use crate::ghost::{EpochProposal, EpochStart, Ghost};
 use crate::saves;
 use crate::state::{Datagram, SERVERS, Server, is_quorum};
 use types::{Epoch, ServerId, Zxid};
+use verification::prelude::*;
 use zab::{
     Broadcast, Difference, Leader, Lineage, Message, Report, Role, Stage, State, StateSummary,
     Storage,
@@ -180,7 +181,7 @@ fn later_epochs_extend_committed(known: &Ghost) -> bool {
 
 fn no_extra_state(_: &Facts, server: &Server) -> bool {
     let (committed, role) = (server.state.committed(), server.state.role());
-    server.state == State::imagined(&server.disk, &server.unsaved, committed, role.clone())
+    server.state == State::synthesized(&server.disk, &server.unsaved, committed, role.clone())
 }
 
 fn epochs_match_ghost(facts: &Facts, server: &Server) -> bool {

@@ -16,7 +16,8 @@ use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
 use types::{ServerId, Zxid};
-use zab::{Mutant, Storage};
+use verification::Mutant;
+use zab::Storage;
 
 /// Tracks the ghost state of three servers that start with empty disks.
 pub struct Observer {

@@ -13,6 +13,7 @@ use crate::step::{plain, started};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
+use verification::prelude::*;
 use zab::{Broadcast, Follower, Leader, Lineage, Role, Stage, State, StateSummary, Storage, Zab};
 
 /// Returns every state of server `id` that satisfies the lemmas.
@@ -35,7 +36,7 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
             .filter(|known_history| known_history.is_committed)
         {
             for role in &roles {
-                let state = State::imagined(&disk, &saves, committed.end, role.clone());
+                let state = State::synthesized(&disk, &saves, committed.end, role.clone());
                 all.push(Server {
                     id,
                     disk: disk.clone(),

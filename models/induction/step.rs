@@ -7,9 +7,9 @@ use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{
-    Config, Elections, Message, Msg, Mutant, Out, Role, Stage, State, Storage, Timer, Zab, torn,
-};
+use verification::prelude::*;
+use verification::{Mutant, torn};
+use zab::{Config, Elections, Message, Msg, Out, Role, Stage, State, Storage, Timer, Zab};
 
 /// An input to a server. `D` is a message or a reference to one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,17 +77,16 @@ impl Outcome {
         } = &mut self.server;
         if !state.diverged().is_empty() {
             let (committed, role) = (state.committed(), state.role().clone());
-            *state = plain(*id, State::imagined(disk, unsaved, committed, role));
+            *state = plain(*id, State::synthesized(disk, unsaved, committed, role));
         }
     }
 }
 
 /// Returns the actor that all servers run.
 pub fn actor(variant: Mutant) -> Zab<Writes> {
-    Zab::new(Config {
+    variant.actor(Config {
         elections: Elections::External,
         retain: 0,
-        variant,
         ..Config::new(membership())
     })
 }
@@ -168,7 +167,7 @@ pub fn taken(
     disks: Disks,
 ) -> Option<Outcome> {
     let id = Id::from(server.id);
-    let variant = zab.config.variant;
+    let variant = zab.mutant();
     let (mut disk, mut unsaved) = (server.disk.clone(), server.unsaved.clone());
     let (mut state, mut out) = (Cow::Borrowed(&server.state), Out::new());
     let own = |msg, state: &mut Cow<'_, State<Writes>>, out: &mut Out<Writes>| {
@@ -267,7 +266,7 @@ pub fn plain(id: ServerId, mut state: State<Writes>) -> State<Writes> {
     let others = SERVERS.into_iter().filter(|other| *other != id).collect();
     match state.role_mut() {
         Role::Looking(_) => state,
-        Role::Following(_) => state.without_hearsay(),
+        Role::Following(_) => state.without_dead_fields(),
         Role::Leading(leader) => {
             if let Stage::Broadcast(_) = leader.stage {
                 leader.active = others;

@@ -5,7 +5,7 @@ use crate::induct::{Options, check};
 use crate::lemmas::{DATAGRAM_LEMMAS, GHOST_LEMMAS, SERVER_LEMMAS};
 use crate::universe::Universe;
 use std::collections::BTreeSet;
-use zab::Mutant;
+use verification::Mutant;
 
 const SMALL: Universe = Universe {
     epochs: 2,

@@ -23,7 +23,7 @@ use explore::run;
 use explore::trace::Trace;
 use search::engine::{End, Limits, Outcome};
 use std::fmt::Write as _;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The models and bounds in which convergence is checked by default.
 pub const DEFAULT: &[(&str, Bounds)] = &[

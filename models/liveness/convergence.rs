@@ -20,8 +20,9 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::invariants::delivered;
-use zab::{History, Mutant, Role, State};
+use verification::Mutant;
+use verification::invariants::delivered;
+use zab::{History, Role, State};
 
 /// A run that has not converged after this many rounds counts as a violation.
 pub const MAX_ROUNDS: usize = 250;

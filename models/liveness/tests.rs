@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
-use zab::{EpochRecord, History, Msg, Mutant, Snapshot, Storage, torn};
+use verification::{Mutant, torn};
+use zab::{EpochRecord, History, Msg, Snapshot, Storage};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 

@@ -6,7 +6,7 @@ use crate::zab::bounds::Bounds;
 use crate::zab::catalogue;
 use crate::zab::model::{Environment, Setting};
 use explore::exploration::{Exploration, MutantCase};
-use zab::Mutant;
+use verification::Mutant;
 
 /// Returns the name and the case of every mutant and every reproduced bug of the Zab actor.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {

@@ -13,7 +13,7 @@ use crate::bugs::{self, case::Case};
 use crate::service;
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
 use explore::exploration::MutantCase;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The name of a mutant and one of its cases.
 pub struct NamedMutant {

@@ -9,7 +9,7 @@ use crate::liveness::convergence;
 use crate::unbounded::Unbounded;
 use crate::unbounded::bounds::Bounds;
 use explore::exploration::{Exploration, MutantCase};
-use zab::Mutant;
+use verification::Mutant;
 
 /// The case of a mutant or a reproduced bug in the unbounded model.
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@ use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::Environment;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
-use zab::Mutant;
+use verification::Mutant;
 
 /// An ensemble that can be played with.
 pub struct Scene {

@@ -10,7 +10,8 @@ use crate::zab::model::{Action, Disks, Environment, Setting};
 use crate::zab::state::World;
 use smallvec::smallvec;
 use types::ServerId;
-use zab::{Elections, Message, Mutant, Role};
+use verification::Mutant;
+use zab::{Elections, Message, Role};
 
 kinds! {
     step Notification: "Notification arrives",

@@ -16,7 +16,7 @@ use search::engine::Expand;
 use smallvec::smallvec;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
-use zab::Mutant;
+use verification::Mutant;
 
 #[test]
 fn every_seed_is_in_one_batch_alone() {

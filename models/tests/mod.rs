@@ -16,7 +16,8 @@ use crate::zab::state::World;
 use search::engine::{self, End, Limits, Outcome, Progress};
 use stateright::{Checker, HasDiscoveries, Model};
 use std::collections::{BTreeSet, VecDeque};
-use zab::{Mutant, State};
+use verification::Mutant;
+use zab::State;
 
 fn limits(threads: usize) -> Limits {
     Limits::none_in_tests(threads)

@@ -20,7 +20,8 @@ use search::engine::{self, End, Expand as _, Limits, Progress};
 use search::intern::fingerprint;
 use stateright::Model as _;
 use std::collections::{BTreeSet, HashSet};
-use zab::{Mutant, State};
+use verification::Mutant;
+use zab::State;
 
 /// Returns the setting with each reduction disabled in turn, and finally with all disabled.
 fn fuller(reduced: Setting) -> [(&'static str, Setting); 4] {

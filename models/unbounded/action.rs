@@ -13,6 +13,7 @@ use search::intern::Interned;
 use smallvec::SmallVec;
 use std::fmt;
 use types::{Epoch, ServerId, Zxid};
+use verification::prelude::*;
 use zab::{Message, Role, State};
 
 /// The crash or timeout that ends the role of a server, or `None` if the server is already LOOKING.
@@ -246,7 +247,7 @@ impl Unbounded {
         let loses = !process.unsaved.is_empty()
             || committed > Some(Zxid::ZERO)
             || !(looks(process) || steps_down())
-            || self.environment.zab.config.variant != zab::Mutant::Unmodified;
+            || self.environment.zab.mutant() != verification::Mutant::Unmodified;
         let role_losses = steps.iter().copied().filter(|step| match step {
             model::Action::Timeout(of) => *of == server,
             model::Action::Crash { server: of, .. } => *of == server && loses,

@@ -13,7 +13,8 @@ use explore::checked::{Checked, ModelInfo};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
-use zab::Mutant;
+use verification::Mutant;
+use verification::prelude::*;
 
 /// The name of the model.
 pub const NAME: &str = "unbounded";
@@ -28,7 +29,7 @@ impl Checked for Unbounded {
         let bounds = self.bounds;
         let about =
             ModelInfo::unmodified(NAME, bounds.to_string(), bounds.flags()).with_invariants(named);
-        match self.environment.zab.config.variant {
+        match self.environment.zab.mutant() {
             Mutant::Unmodified => about,
             variant => {
                 let variant = format!("{variant:?}");

@@ -27,7 +27,7 @@ pub use model::Unbounded;
 use crate::zab::bounds::Reconfiguration;
 use crate::zab::catalogue::THREE_EPOCH_INVARIANTS;
 use bounds::Bounds;
-use zab::Mutant;
+use verification::Mutant;
 
 /// The description of the model in `check list`.
 pub const ABOUT: &str = "Zab with any number of crashes, timeouts, elections and writes, and a limit on transactions in flight";

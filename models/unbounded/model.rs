@@ -18,7 +18,8 @@ use stateright::{Model, Property};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use types::{ServerId, Zxid};
-use zab::{Mutant, Role, Stage, State};
+use verification::Mutant;
+use zab::{Role, Stage, State};
 
 /// The unbounded model of an ensemble.
 pub struct Unbounded {

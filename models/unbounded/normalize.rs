@@ -14,6 +14,7 @@ use crate::zab::state::{Envelope, Node, Process, RemoteEffect, World};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, ServerId};
+use verification::prelude::*;
 use zab::{Message, Role, Stage, State, StateSummary};
 
 /// An epoch that a server leads or has proposed.
@@ -71,7 +72,7 @@ impl Unbounded {
     pub fn normalize(&self, memory: &SearchCache, world: World) -> World {
         let mut world = if is_between_epochs(&world) {
             // Servers that have stepped down send nothing.
-            quotient::without_hearsay(&self.environment, &memory.parts, world)
+            quotient::without_dead_fields(&self.environment, &memory.parts, world)
         } else {
             self.send_all(memory, world)
         };
@@ -98,7 +99,7 @@ impl Unbounded {
     /// a message in flight does not have to arrive.
     pub fn send_all(&self, memory: &SearchCache, world: World) -> World {
         let (environment, parts) = (&self.environment, &memory.parts);
-        let mut world = quotient::without_hearsay(environment, parts, world);
+        let mut world = quotient::without_dead_fields(environment, parts, world);
         let active_epochs = self.active_epochs(&world);
         loop {
             let mut next = world.clone();
@@ -116,7 +117,7 @@ impl Unbounded {
                     }
                 }
             }
-            let next = quotient::without_hearsay(environment, parts, next);
+            let next = quotient::without_dead_fields(environment, parts, next);
             if next.nodes == world.nodes {
                 return next;
             }

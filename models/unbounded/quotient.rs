@@ -16,8 +16,9 @@ use smallvec::SmallVec;
 use std::cell::Cell;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
-use zab::invariants::Record;
-use zab::renumber::Numbers;
+use verification::invariants::Record;
+use verification::prelude::*;
+use verification::renumber::Renumbering;
 use zab::{Entry, Message, Role, State, Storage};
 
 /// Caches of transformed nodes and records for one search.
@@ -118,10 +119,10 @@ impl Numbering {
         self.epochs.count_ones() - 1
     }
 
-    fn numbers(self) -> Numbers<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch> {
+    fn numbers(self) -> Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch> {
         let earlier = move |epoch: Epoch| self.epochs & ((1 << epoch.0) - 1);
         let until = move |epoch: Epoch| self.epochs & ((2 << epoch.0) - 1);
-        Numbers {
+        Renumbering {
             cut: self.cut,
             epoch: move |epoch| Epoch(earlier(epoch).count_ones()),
             promised: move |epoch| Epoch(until(epoch).count_ones() - 1),
@@ -130,7 +131,7 @@ impl Numbering {
 }
 
 /// Clears the fields and messages of every node that no later step depends on.
-pub fn without_hearsay(
+pub fn without_dead_fields(
     environment: &Environment,
     parts: &QuotientCache,
     mut world: World,
@@ -213,7 +214,7 @@ pub fn apart(
         true => known,
         false => Epoch(known.0 + 1),
     };
-    let to = Numbers {
+    let to = Renumbering {
         cut: Zxid::ZERO,
         epoch: later,
         promised: later,
@@ -293,22 +294,22 @@ fn numbering(parts: &QuotientCache, world: &World, retain: Retain) -> Numbering 
 
 impl Process {
     /// Clears the fields that no later step reads.
-    pub fn without_hearsay(&self) -> Self {
+    pub fn without_dead_fields(&self) -> Self {
         let unsaved = self.unsaved.iter().cloned();
         Self {
-            disk: self.disk.clone().without_hearsay(),
-            unsaved: unsaved.map(Storage::without_hearsay).collect(),
+            disk: self.disk.clone().without_dead_fields(),
+            unsaved: unsaved.map(Storage::without_dead_fields).collect(),
             state: self
                 .state
                 .clone()
-                .map(|state| state.without_hearsay().with_normalized_storage()),
+                .map(|state| state.without_dead_fields().with_normalized_storage()),
         }
     }
 }
 
 /// Maps the epochs of a server through `epoch`.
 pub fn with_epochs(process: &Process, epoch: impl Fn(Epoch) -> Epoch + Copy) -> Process {
-    let to = Numbers {
+    let to = Renumbering {
         cut: Zxid::ZERO,
         epoch,
         promised: epoch,
@@ -321,7 +322,7 @@ fn plain(environment: &Environment, node: Interned<Node>) -> Interned<Node> {
     let process = &node.process.process;
     let others = (1..=environment.size()).map(ServerId);
     let others = others.filter(|id| *id != node.id).collect();
-    let mut process = process.without_hearsay();
+    let mut process = process.without_dead_fields();
     // A leader responds to every server, whether or not that server is in its active set.
     if let Some(Role::Leading(leader)) = process.state.as_mut().map(State::role_mut) {
         leader.active = others;
@@ -354,12 +355,12 @@ pub fn with_accepted_epoch(
     node: Interned<Node>,
     epoch: Epoch,
 ) -> Interned<Node> {
-    let to = Numbers {
+    let to = Renumbering {
         cut: Zxid::ZERO,
         epoch: |known| known,
         promised: |_| epoch,
     };
-    let mut process = renumbered_process(&node.process, &to).without_hearsay();
+    let mut process = renumbered_process(&node.process, &to).without_dead_fields();
     if let Some(Role::Looking(election)) = process.state.as_mut().map(State::role_mut) {
         election.round = Round::default(); // The oracle does not use rounds.
     }
@@ -369,7 +370,7 @@ pub fn with_accepted_epoch(
 fn renumbered(
     environment: &Environment,
     node: Interned<Node>,
-    to: &Numbers<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
+    to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
 ) -> Interned<Node> {
     let process = renumbered_process(&node.process, to);
     let inbox = node.inbox.iter().filter_map(|envelope| {
@@ -385,7 +386,7 @@ fn renumbered(
 
 fn renumbered_process(
     process: &Process,
-    to: &Numbers<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
+    to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,
 ) -> Process {
     Process {
         disk: process.disk.renumbered(to),
@@ -428,7 +429,7 @@ impl NodeSummary {
             all.set(all.get() | 1 << epoch.0);
             epoch
         };
-        let note = Numbers {
+        let note = Renumbering {
             cut,
             epoch: |epoch| into(&seen, epoch),
             promised: |epoch| into(&promised, epoch),

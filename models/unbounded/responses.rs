@@ -10,6 +10,7 @@ use crate::zab::model::{Action, Environment};
 use crate::zab::state::{Budget, Envelope, LocalStep, Node, Process, Step, Writes};
 use search::intern::Interned;
 use types::{Epoch, ServerId, Zxid};
+use verification::prelude::*;
 use zab::{DiskState, Lineage, Message, State};
 
 /// Returns the steps that send messages and leave the server unchanged. They are triggered by its

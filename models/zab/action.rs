@@ -4,7 +4,8 @@ use super::graph::Links;
 use super::state::{Budget, Envelope, Process, World, Writes};
 use search::intern::Interned;
 use types::ServerId;
-use zab::{Mutant, Storage, torn};
+use verification::{Mutant, torn};
+use zab::Storage;
 
 /// One step of the model.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,8 @@ use super::features::{
 };
 use super::features::{WEIGHTS, WIPE, with_features};
 use super::model::{Disks, Environment, Setting};
-use zab::{Elections, Mutant};
+use verification::Mutant;
+use zab::Elections;
 
 /// The definition of a model.
 pub struct Spec {

@@ -11,8 +11,10 @@ use explore::checked::{Checked, InvariantIds, ModelInfo, StateLine};
 use explore::coverage::Coverage;
 use serde_json::{Value, json};
 use types::ServerId;
-use zab::invariants::{self, Inquiry, Invariant, Taken};
-use zab::{Message, Mutant, StepOutcome};
+use verification::Mutant;
+use verification::invariants::{self, Invariant, LastStep, ViolationContext};
+use verification::prelude::*;
+use zab::{Message, StepOutcome};
 
 impl Checked for Environment {
     /// Compares two states in full. With symmetry reduction, states that differ only in server ids
@@ -30,7 +32,7 @@ impl Checked for Environment {
         let bounds = self.bounds;
         let about = ModelInfo::unmodified(self.setting.name, bounds.to_string(), bounds.flags())
             .with_invariants(self.invariants.iter().map(named));
-        match self.zab.config.variant {
+        match self.zab.mutant() {
             Mutant::Unmodified => about,
             // A mutant can have cases with different bounds, so the trace records the bounds as
             // well.
@@ -128,14 +130,14 @@ impl Environment {
                 .collect();
             Some((server, process, sent))
         });
-        let taken = taken.as_ref().map(|(server, process, sent)| Taken {
+        let taken = taken.as_ref().map(|(server, process, sent)| LastStep {
             server: *server,
             before: process.state.as_ref(),
             disk: &process.disk,
             sent,
         });
         self.observe(world, |ensemble| {
-            (invariant.explain)(&Inquiry {
+            (invariant.explain)(&ViolationContext {
                 ensemble,
                 step: taken,
                 name: |txn| transaction::name(*txn),

@@ -11,8 +11,10 @@ use super::successors::SuccessorCache;
 use search::intern::Interned;
 use stateright::{Model, Property};
 use types::{Epoch, Round, ServerId, Zxid};
-use zab::invariants::Record;
-use zab::{Elections, Message, Mutant, Notification, PeerState, Role, Storage, Vote};
+use verification::Mutant;
+use verification::invariants::Record;
+use verification::prelude::*;
+use zab::{Elections, Message, Notification, PeerState, Role, Storage, Vote};
 
 impl Environment {
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
@@ -76,7 +78,7 @@ impl Environment {
     /// transaction of epoch 1. Only a mutant has this message, because an encrypted channel rejects
     /// it.
     fn forged(&self) -> Option<Envelope> {
-        let is_believed = self.zab.config.variant == Mutant::SpoofedSenderTrusted;
+        let is_believed = self.zab.mutant() == Mutant::SpoofedSenderTrusted;
         is_believed.then_some(Envelope {
             src: ServerId(2),
             dst: ServerId(1),

@@ -10,7 +10,9 @@ use super::model::{Disks, Environment};
 use super::state::{Budget, Process, Step, World, Writes};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskState, EpochRecord, Mutant, Storage, torn};
+use verification::prelude::*;
+use verification::{Mutant, torn};
+use zab::{DiskState, EpochRecord, Storage};
 
 /// Appends the faults that can affect one running server.
 pub fn of_server(
@@ -20,7 +22,7 @@ pub fn of_server(
     server: ServerId,
     actions: &mut Vec<Action>,
 ) {
-    let variant = model.zab.config.variant;
+    let variant = model.zab.mutant();
     if budget.crashes > 0 {
         let crash = |left| Action::Crash { server, left };
         actions.extend(CrashOutcome::all(variant, process).map(crash));
@@ -51,7 +53,7 @@ pub fn may_lose_disk(model: &Environment, server: ServerId) -> bool {
     let config = &model.zab.config;
     model.setting.disks != Disks::Intact
         || config.membership.observers.contains(server)
-        || config.variant == Mutant::VoterDiskWiped
+        || model.zab.mutant() == Mutant::VoterDiskWiped
 }
 
 /// Appends the possible replacements of a voter's disk. A disk is replaced only while all other
@@ -112,7 +114,7 @@ pub fn replaced(model: &Environment, disk: &Storage<Writes>) -> Storage<Writes> 
 /// Appends every possible outage.
 pub fn outage_actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
     if world.budget.outages > 0 && world.ids().any(|id| world.server(id).state.is_some()) {
-        let all = OutageOutcome::all(model.zab.config.variant, world);
+        let all = OutageOutcome::all(model.zab.mutant(), world);
         actions.extend(all.into_iter().map(Action::Outage));
     }
 }
@@ -131,7 +133,7 @@ pub fn random_outage(
     for server in world.ids() {
         let process = world.server(server);
         if process.state.is_some() {
-            let all = CrashOutcome::all(model.zab.config.variant, process.get());
+            let all = CrashOutcome::all(model.zab.mutant(), process.get());
             let all: Vec<_> = all.filter(CrashOutcome::has_digits).collect();
             outage = outage.with(server, all[pick(all.len())]);
         }
@@ -147,8 +149,7 @@ pub fn is_possible_outage(model: &Environment, world: &World, outage: OutageOutc
         let process = world.server(id);
         match (of_server(id), &process.state) {
             (Some((_, left)), Some(_)) => {
-                CrashOutcome::all(model.zab.config.variant, process.get())
-                    .any(|other| other == *left)
+                CrashOutcome::all(model.zab.mutant(), process.get()).any(|other| other == *left)
             }
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,

@@ -18,8 +18,9 @@ use stateright::Property;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use types::ServerId;
-use zab::invariants::{self, Invariant, Record};
-use zab::{Config, Elections, Mutant, Storage, Zab};
+use verification::Mutant;
+use verification::invariants::{self, Invariant, Record};
+use zab::{Config, Elections, Storage, Zab};
 
 pub use super::action::Action;
 
@@ -143,11 +144,10 @@ impl Environment {
         } else {
             setting
         };
-        let zab = Zab::new(Config {
+        let zab = variant.actor(Config {
             max_counter: bounds.max_counter,
             retain: 0,
             elections: setting.elections,
-            variant,
             heartbeat: timers::HEARTBEAT,
             finalize_wait: timers::FINALIZE,
             peer_timeout: timers::PEER,

@@ -14,14 +14,15 @@ use search::lossy_cache::Cache;
 use std::hash::Hash;
 use std::sync::OnceLock;
 use types::ServerId;
+use verification::obsolete::{FaultModel, Peer, Sender};
+use verification::prelude::*;
 use zab::Message;
-use zab::obsolete::{Hazards, Peer, Sender};
 
 /// The kinds of faults that still have budget. While a fault is possible, fewer messages are
 /// obsolete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RemainingFaults {
-    fails: bool,
+    crashes: bool,
     steps_down: bool,
     wipes: bool,
 }
@@ -35,7 +36,7 @@ impl RemainingFaults {
             budget.wipes,
         ];
         Self {
-            fails: failures.iter().any(|left| *left > 0),
+            crashes: failures.iter().any(|left| *left > 0),
             steps_down: budget.timeouts > 0 || budget.link_failures > 0,
             wipes: budget.wipes > 0,
         }
@@ -91,11 +92,11 @@ enum Key {
 impl Key {
     fn of(self, node: Interned<Node>, rules: RemainingFaults) -> u64 {
         let RemainingFaults {
-            fails,
+            crashes,
             steps_down,
             wipes,
         } = rules;
-        let flags = [fails, steps_down, wipes];
+        let flags = [crashes, steps_down, wipes];
         let rules = flags
             .iter()
             .fold(0, |bits, flag| bits << 1 | u64::from(*flag));
@@ -306,18 +307,18 @@ impl Environment {
             return false; // The rule assumes that durable data survives, and a wipe breaks that assumption.
         }
         self.zab
-            .is_obsolete(from, &peer(id, to), &envelope.message, self.hazards(rules))
+            .is_obsolete(from, &peer(id, to), &envelope.message, self.faults(rules))
     }
 
     /// Returns the faults that can still occur, or whose earlier effects can still matter.
-    fn hazards(&self, rules: RemainingFaults) -> Hazards {
-        Hazards {
+    fn faults(&self, rules: RemainingFaults) -> FaultModel {
+        FaultModel {
             compacts: self.bounds.snapshots > 0,
-            parts: self.bounds.link_failures > 0,
+            drops_learners: self.bounds.link_failures > 0,
             reconfigures: self.bounds.reconfigure.is_some(),
-            forgets: self.setting.disks != Disks::Intact,
-            fails: rules.fails,
-            gives_up: rules.steps_down,
+            wipes_disks: self.setting.disks != Disks::Intact,
+            crashes: rules.crashes,
+            steps_down: rules.steps_down,
         }
     }
 
@@ -343,7 +344,7 @@ impl Environment {
                 other.src == envelope.src
                     && self
                         .zab
-                        .is_superseded(&to, message, other_message, self.hazards(rules))
+                        .is_superseded(&to, message, other_message, self.faults(rules))
             };
             !(is_notification(envelope) && others.iter().any(is_superseded))
         });

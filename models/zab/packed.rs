@@ -11,7 +11,7 @@ use search::intern::Interned;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use types::ServerId;
-use zab::invariants::Record;
+use verification::invariants::Record;
 
 /// A serialized batch of states.
 #[derive(Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use stateright::Property;
 use std::cell::Cell;
 use std::num::NonZeroU32;
 use types::ServerId;
-use zab::invariants::{self, Ensemble, Invariant, Record, Scope};
+use verification::invariants::{self, Ensemble, Invariant, Record, Scope};
 
 /// Cached evaluations for one search.
 #[derive(Default)]

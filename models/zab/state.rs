@@ -16,8 +16,8 @@ use std::time::Duration;
 use types::ServerId;
 use types::persistent::Vector;
 use types::quorum::Membership;
-use zab::invariants::Record;
-use zab::obsolete::Sender;
+use verification::invariants::Record;
+use verification::obsolete::Sender;
 use zab::{Change, DurableMark, Entry, Message, Payload, State, Storage, Timer};
 
 /// The payload that the models replicate: client writes, numbered from 1, and membership changes.

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use stateright::Property;
 use std::sync::atomic::AtomicU64;
 use types::ServerId;
-use zab::invariants::Record;
+use verification::invariants::Record;
 
 /// The caches that one search uses to compute successors.
 #[derive(Default)]

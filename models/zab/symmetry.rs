@@ -9,7 +9,8 @@
 use super::state::{Envelope, Process, World};
 use search::intern::{Images, fingerprint};
 use types::ServerId;
-use zab::invariants::Record;
+use verification::invariants::Record;
+use verification::prelude::*;
 
 /// The permutations of server ids under which a model is symmetric. The first is the identity.
 #[derive(Clone, Debug)]

@@ -19,11 +19,10 @@ use stateright::actor::{Command, Id};
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 use types::ServerId;
-use zab::obsolete::Peer;
-use zab::{
-    Message, Msg, Mutant, Out, Role, Snapshot, Stage, State, StepOutcome, Storage, Timer,
-    invariants, torn,
-};
+use verification::obsolete::Peer;
+use verification::prelude::*;
+use verification::{Mutant, invariants, torn};
+use zab::{Message, Msg, Out, Role, Snapshot, Stage, State, StepOutcome, Storage, Timer};
 
 impl Environment {
     /// Returns the effect of an action on its server, from the cache if possible. Returns `None` if
@@ -180,7 +179,7 @@ impl Environment {
     /// Updates the disk for a save that is reported as durable. A storage mutant may persist less
     /// than it reports.
     pub fn report(&self, process: &mut Process, save: Storage<Writes>) {
-        process.disk = torn::reported(self.zab.config.variant, &process.disk, save);
+        process.disk = torn::reported(self.zab.mutant(), &process.disk, save);
     }
 
     /// Starts a server. Returns `None` if it cannot start because transactions are missing from its
@@ -204,7 +203,7 @@ impl Environment {
     /// Computes the effect of an action on its server. `budget` is the remaining budget before the
     /// step.
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
-        let variant = self.zab.config.variant;
+        let variant = self.zab.mutant();
         let fails = |input, disk| {
             coverage::record(&self.coverage, input, process.state.as_ref(), true);
             Some(faults::down(disk))

@@ -22,7 +22,7 @@
 //!    removed. Recovery first completes any replacement whose marker it finds, so no old log tail
 //!    survives.
 //!
-//! [`zab::torn`] lists the intermediate states, for the tests of this module and for the model
+//! `verification::torn` lists the intermediate states, for the tests of this module and for the model
 //! checker.
 //!
 //! Consecutive saves that only append share one flush. A newer snapshot of the same history delays

@@ -1,515 +1,389 @@
-//! Phase 3, broadcast: proposals, acknowledgements by a majority, commits in order.
+//! Phase 3, broadcast: the leader proposes transactions and commits them in order.
 //!
-//! Spec: `spec/4-broadcast.md`. What it must never do: acknowledge what is not durable, commit what a
-//! quorum has not acknowledged, or leave a gap.
+//! | paper | action | handler |
+//! | --- | --- | --- |
+//! | l.3.1 | The leader assigns a zxid and proposes the transaction. | `on_propose` |
+//! | f.3.2 | The follower logs the proposal and acknowledges it. | `on_proposal` |
+//! | l.3.2 | The leader commits when a quorum has acknowledged. | `on_ack` |
+//! | f.3.3 | The follower delivers the transaction. | `on_commit` |
+//! | l.3.3, l.3.4 | The leader admits a late learner. | `on_follower_info`, `on_ack` |
+//!
+//! A follower appends only the transaction that directly follows its last one, so its history is
+//! always a prefix of the leader's. This lets Ack and Commit be cumulative: each names one zxid and
+//! covers everything before it. A later message replaces one that was lost.
+//!
+//! Observers are ZooKeeper's addition to the paper. They receive only committed transactions
+//! (`on_inform`) and never count toward a quorum.
+//!
+//! Spec: `spec/4-broadcast.md`.
 
-use super::{Broadcast, Change, Entry, Ignored, Leader, Message, Out, StepOutcome};
-use super::{ElectionReason, Payload, Role, Snapshot, Stage, State, Timer, Zab, at, send};
-use std::borrow::Cow;
-use types::quorum::ServerSet;
+use crate::actor::Timer;
+use crate::history::{Entry, Payload, Snapshot};
+use crate::message::{Ack, Commit, Inform, Message, Proposal};
+use crate::mutant;
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::Broadcast;
+use crate::step::Step;
 use types::{Epoch, ServerId, Zxid};
 
-/// How many transactions a leader repeats to a learner in one tick.
-const REPEAT: usize = 64;
+/// The leader's side of broadcast.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Step l.3.1: handles a transaction that the service submits.
+    pub(crate) fn on_propose(&mut self, txn: P::Txn) -> StepOutcome {
+        if self.state.next_zxid().is_none() {
+            // The service keeps the transaction and submits it again later.
+            return StepOutcome::Ignored(Ignored::CannotPropose);
+        }
+        if self.conflicts_with_reconfiguration(&txn) {
+            return StepOutcome::Ignored(Ignored::MembershipChanging);
+        }
+        self.propose(txn);
+        mutant!(self.hooks, transaction_proposed(self));
+        StepOutcome::Handled
+    }
 
-impl<P: Payload> State<P> {
-    /// The zxid that the next [`Msg::Propose`](super::Msg::Propose) will get, or `None` while this
-    /// server cannot propose: it does not lead, is not established, or is on its way to a new epoch
-    /// because the counter of the last one is full.
-    pub fn next_zxid(&self) -> Option<Zxid> {
-        let Broadcast { epoch, .. } = *self.broadcast().filter(|epoch| epoch.established)?;
-        let last = self.storage.history.last_zxid();
-        let counter = if last.epoch() == epoch {
-            last.counter()
-        } else {
-            0
+    /// Appends a transaction to the history and proposes it to all synchronized followers. Does
+    /// nothing unless this server is an established leader with a zxid left in its epoch.
+    ///
+    /// Departs from ZooKeeper: D14 in `spec/deviations.toml`.
+    pub fn propose(&mut self, txn: P::Txn) {
+        let Some(zxid) = self.state.next_zxid() else {
+            return;
         };
-        Some(Zxid::new(epoch, counter.checked_add(1)?))
+        let (epoch, after) = (zxid.epoch(), self.state.storage.history.last_zxid());
+        self.storage_mut().history.append(zxid, txn.clone());
+        // The leader does not wait for this save. It counts itself once the save is durable.
+        self.save();
+
+        // If this transaction turns an observer into a follower, that server lacks the earlier
+        // uncommitted proposals. The next heartbeat resends them.
+        let observers = self.voter_config().observers();
+        let followers = self.broadcast().synchronized().difference(&observers);
+        for peer in followers.iter() {
+            let entry = Entry {
+                zxid,
+                txn: txn.clone(),
+            };
+            self.send(
+                peer,
+                Message::Propose(Proposal {
+                    epoch,
+                    after,
+                    entry,
+                }),
+            );
+        }
+
+        if zxid.counter() >= self.zab.config.max_counter {
+            // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
+            // election.
+            self.set_timer(Timer::Establish);
+            self.propose_epoch(self.state.storage.accepted_epoch);
+        }
+    }
+
+    /// Steps l.2.2 and l.3.2: records how far a learner's history is durable, and commits what a
+    /// quorum now has. A learner's first Ack completes its synchronization.
+    ///
+    /// Departs from ZooKeeper: D01, D16 in `spec/deviations.toml`.
+    pub(crate) fn on_ack(&mut self, peer: ServerId, Ack { epoch, zxid }: Ack) -> StepOutcome {
+        let Some(broadcast) = self.state.broadcast() else {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        };
+        let is_stale = epoch != broadcast.epoch;
+        mutant!(self.hooks, is_stale = ack_is_stale(epoch, broadcast.epoch));
+        if is_stale {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        let history = &self.state.storage.history;
+        let is_in_history = history.covers(zxid);
+        mutant!(self.hooks, is_in_history = ack_is_in_history(history, zxid));
+        if !is_in_history {
+            return StepOutcome::Ignored(Ignored::Malformed);
+        }
+        let previous = broadcast.acked.get(&peer).copied();
+        self.set_timer(Timer::Peer(peer));
+
+        if previous >= Some(zxid) && self.leader().active.contains(peer) {
+            // The Ack is a heartbeat, a delayed message, or comes from a server whose disk was
+            // replaced. The learner may be stuck at a gap, so resend the next transaction.
+            self.send_entries(peer, zxid, 1);
+            return StepOutcome::Handled;
+        }
+        self.leader_mut().active.insert(peer);
+        let acked = previous.map_or(zxid, |previous| previous.max(zxid));
+        self.broadcast_mut().acked.insert(peer, acked);
+        if previous.is_none() {
+            self.bring_up_to_date(peer, zxid);
+        }
+        if zxid >= self.state.committed {
+            self.on_caught_up(peer);
+        }
+        self.advance_commit()
+    }
+
+    /// Step l.3.4: sends a newly synchronized learner the proposals and the commit that it missed.
+    /// From now on it receives every new proposal, so its history has no gap.
+    fn bring_up_to_date(&mut self, peer: ServerId, acked: Zxid) {
+        self.send_missed_proposals(peer, acked);
+        if self.broadcast().established {
+            let committed = self.state.committed;
+            mutant!(self.hooks, committed = first_commit(self.broadcast()));
+            self.send_commit(peer, committed);
+        }
+    }
+
+    fn send_missed_proposals(&mut self, peer: ServerId, acked: Zxid) {
+        mutant!(self.hooks, return skip_missed_proposals());
+        self.send_entries(peer, acked, usize::MAX);
+    }
+
+    /// Commits everything that is durable on a quorum, and notifies the learners. The first commit
+    /// covers the initial history and *establishes* the leader.
+    pub(crate) fn advance_commit(&mut self) -> StepOutcome {
+        let Some(broadcast) = self.state.broadcast() else {
+            // A no-op for a recovering voter has just used the last zxid of the epoch.
+            return StepOutcome::Handled;
+        };
+        let (was_established, previous) = (broadcast.established, self.state.committed);
+        let durable_on_quorum = self.durable_on_quorum(broadcast);
+        mutant!(
+            self.hooks,
+            durable_on_quorum = commit_point(self.state, broadcast)
+        );
+        let Some(zxid) = durable_on_quorum else {
+            return StepOutcome::Handled;
+        };
+        if was_established && zxid <= previous {
+            return StepOutcome::Handled;
+        }
+        self.commit(zxid);
+        if !was_established {
+            self.broadcast_mut().established = true;
+            self.leader_mut().serving = true;
+            self.out.cancel_timer(Timer::Establish);
+        }
+        self.readmit_recovered();
+
+        let observers = self.voter_config().observers();
+        for peer in self.broadcast().synchronized().iter() {
+            if was_established && observers.contains(peer) {
+                self.send_entries(peer, previous, usize::MAX);
+            } else {
+                self.send_commit(peer, self.state.committed);
+            }
+        }
+        let outcome = self.advance_reconfiguration();
+        self.propose_noop_if_needed();
+        outcome
+    }
+
+    /// Returns the highest zxid that is durable on a quorum in this epoch, or `None` if no quorum
+    /// has adopted the epoch yet.
+    fn durable_on_quorum(&self, broadcast: &Broadcast) -> Option<Zxid> {
+        // The leader counts itself like any follower: only for what is durable on its own disk.
+        let durable = self.state.durable;
+        let own =
+            (durable.current_epoch == broadcast.epoch).then_some((self.me, durable.last_zxid));
+        let acks = || {
+            let learners = broadcast.acked.iter().map(|(peer, zxid)| (*peer, *zxid));
+            learners
+                .chain(own)
+                .filter(|(id, _)| self.state.counts_toward_quorum(*id))
+        };
+        let configured = &self.zab.config.membership;
+        let voters = self.state.storage.history.voter_config(configured);
+        mutant!(self.hooks, voters = commit_voters(configured));
+        let has_quorum = |zxid: &Zxid| {
+            let holders = acks().filter(|(_, acked)| acked >= zxid);
+            self.zab
+                .is_quorum(voters, &holders.map(|(id, _)| id).collect())
+        };
+        acks().map(|(_, zxid)| zxid).filter(has_quorum).max()
+    }
+
+    /// Advances the leader's commit point to `zxid`.
+    ///
+    /// # Panics
+    /// Panics if the leader does not have `zxid`. `on_ack` accepts no such acknowledgement.
+    fn commit(&mut self, zxid: Zxid) {
+        let last = self.state.storage.history.last_zxid();
+        let is_in_history = zxid <= last;
+        mutant!(self.hooks, is_in_history = assertion());
+        assert!(
+            is_in_history,
+            "cannot commit {zxid}: the leader's history ends at {last}"
+        );
+        self.state.to_mut().committed = self.state.committed.max(zxid);
+    }
+
+    pub(crate) fn send_commit(&mut self, peer: ServerId, zxid: Zxid) {
+        let (epoch, counts) = (
+            self.broadcast().epoch,
+            self.state.counts_toward_quorum(peer),
+        );
+        self.send(
+            peer,
+            Message::Commit(Commit {
+                epoch,
+                zxid,
+                counts,
+            }),
+        );
     }
 }
 
-impl<P: Payload> Zab<P> {
-    /// Leader: a transaction of a client. With the last counter of the epoch used, the leader goes
-    /// on to the next epoch with those who follow it; nobody has to be elected.
-    ///
-    /// Departs from ZooKeeper: D14 in `spec/deviations.toml`.
-    pub(super) fn on_propose(
-        &self,
-        s: &mut Cow<State<P>>,
-        txn: P::Txn,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if s.next_zxid().is_none() {
-            return StepOutcome::Ignored(Ignored::CannotPropose); // The service keeps it until it can be.
+/// The learner's side of broadcast.
+///
+/// A learner ignores all broadcast messages until it has adopted the epoch. The leader resends
+/// those that arrived too early.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Step f.3.2: logs a proposal. The follower sends Ack when the save is durable.
+    pub(crate) fn on_proposal(&mut self, peer: ServerId, proposal: Proposal<P>) -> StepOutcome {
+        mutant!(self.hooks, return intercept_proposal(self, peer, &proposal));
+        let Proposal {
+            epoch,
+            after,
+            entry: Entry { zxid, txn },
+        } = proposal;
+        if !self.is_synchronized(peer, epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        let is_changing = self.voter_config(s).next.is_some();
-        match P::change(&txn) {
-            None => {}
-            Some(Change::Propose(_)) if !is_changing => {}
-            // One change after the other, and when it is complete, the leader itself finds out.
-            Some(Change::Propose(_) | Change::Activate) => {
-                return StepOutcome::Ignored(Ignored::MembershipChanging);
-            }
-        }
-        self.propose(s.to_mut(), txn, o);
-        self.variant_proposed(s, o);
-        StepOutcome::Handled
-    }
-
-    /// Leader: the next transaction of the epoch.
-    pub(super) fn propose(&self, s: &mut State<P>, txn: P::Txn, o: &mut Out<P>) {
-        let Some(zxid) = s.next_zxid() else { return };
-        let after = s.storage.history.last_zxid();
-        let entry = Entry { zxid, txn };
-        s.storage.history.append(zxid, entry.txn.clone());
-        self.save(s, o);
-        // An observer until now lacks what is not committed: it is repeated to it.
-        let observers = self.voter_config(s).observers();
-        for peer in self.synchronized(s).difference(&observers).iter() {
-            send(
-                peer,
-                Message::Propose(crate::Proposal {
-                    epoch: zxid.epoch(),
-                    after,
-                    entry: entry.clone(),
-                }),
-                o,
-            );
-        }
-        if zxid.counter() >= self.config.max_counter {
-            o.set_timer(Timer::Establish, at(self.config.establish_timeout));
-            self.propose_epoch(s, s.storage.accepted_epoch, o);
-        }
-    }
-
-    /// Follower: the next transaction of the epoch.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_proposal(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        after: Zxid,
-        entry: Entry<P::Txn>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if self.variant_takes_proposal(s, peer, epoch, &entry, o) {
-            return StepOutcome::Handled;
-        }
-        if !self.is_synchronized(s, peer, epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
-        }
-        if entry.zxid.epoch() != epoch {
+        if zxid.epoch() != epoch {
             return StepOutcome::Ignored(Ignored::Malformed);
         }
-        self.restart_peer_timer(peer, o);
-        let last = s.storage.history.last_zxid();
-        if entry.zxid <= last {
+        self.set_timer(Timer::Peer(peer));
+        let last = self.state.storage.history.last_zxid();
+        if zxid <= last {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        if !self.variant_follows(after == last) {
+        // After a gap, a cumulative Ack would cover transactions that this follower lacks.
+        let is_next = after == last;
+        mutant!(self.hooks, is_next = proposal_is_next());
+        if !is_next {
             return StepOutcome::Ignored(Ignored::Gap);
         }
-        let s = s.to_mut();
-        let zxid = self.variant_zxid(entry.zxid, last);
-        s.storage.history.append(zxid, entry.txn);
-        self.save(s, o);
-        self.variant_took_proposal(me, s, o);
+        mutant!(self.hooks, zxid = logged_zxid(last));
+        self.storage_mut().history.append(zxid, txn);
+        self.save();
+        mutant!(self.hooks, proposal_logged(self));
         StepOutcome::Handled
     }
 
-    /// Learner: says that everything up to here is durable, if it is, in this epoch.
-    pub(super) fn acknowledge(&self, s: &State<P>, leader: ServerId, epoch: Epoch, o: &mut Out<P>) {
-        let durable = s.durable;
+    /// Sends Ack for the durable part of the history. Sends nothing until the adoption of `epoch`
+    /// is durable; `on_saved` calls this again.
+    pub(crate) fn acknowledge(&mut self, epoch: Epoch) {
+        let durable = self.state.durable;
         let zxid = (durable.current_epoch == epoch).then_some(durable.last_zxid);
-        // Otherwise it is said as soon as it is durable.
-        if let Some(zxid) = self.variant_acknowledged(zxid, s) {
-            send(leader, Message::Ack(crate::Ack { epoch, zxid }), o);
+        mutant!(self.hooks, zxid = acknowledged_zxid(self.state));
+        if let Some(zxid) = zxid {
+            self.send(self.follower().leader, Message::Ack(Ack { epoch, zxid }));
         }
     }
 
-    /// Leader: a learner has made everything up to `zxid` durable in this epoch.
-    ///
-    /// Departs from ZooKeeper: D01, D16 in `spec/deviations.toml`.
-    pub(super) fn on_ack(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        zxid: Zxid,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let (Some(leader), Some(ours)) = (s.leading(), s.broadcast()) else {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        };
-        if self.variant_other_term(ours.epoch != epoch, epoch, ours.epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        }
-        // What lies before the start of this history is in its snapshot, so it is known as well.
-        let history = &s.storage.history;
-        if !self.variant_known(history.covers(zxid), history, zxid) {
-            return StepOutcome::Ignored(Ignored::Malformed);
-        }
-        self.restart_peer_timer(peer, o);
-        let known = ours.acked.get(&peer).copied();
-        if known.is_some_and(|known| known >= zxid) && leader.active.contains(peer) {
-            // A heartbeat, an old one, or that of a server whose disk was replaced: it lacks what comes next.
-            self.send_entries(s, peer, epoch, zxid, 1, o);
-            return StepOutcome::Handled;
-        }
-        let s = s.to_mut();
-        if let Some(leader) = s.leading_mut() {
-            leader.active.insert(peer);
-        }
-        if let Some(ours) = s.broadcast_mut() {
-            ours.acked
-                .insert(peer, known.map_or(zxid, |known| known.max(zxid)));
-        }
-        if known.is_none() {
-            self.bring_up_to_date(s, peer, zxid, o);
-        }
-        if zxid >= s.committed {
-            self.on_newcomer_synchronized(s, peer, o);
-        }
-        self.advance_commit(me, s, o)
-    }
-
-    /// Leader: a learner has taken over the epoch, with everything up to `zxid`. From now on it gets every new proposal;
-    /// these are the ones before, and what is committed.
-    fn bring_up_to_date(&self, s: &State<P>, peer: ServerId, zxid: Zxid, o: &mut Out<P>) {
-        let Some(&Broadcast {
-            epoch,
-            initial,
-            established,
-            ..
-        }) = s.broadcast()
-        else {
-            return;
-        };
-        if self.variant_repeats(true) {
-            self.send_entries(s, peer, epoch, zxid, usize::MAX, o);
-        }
-        if established {
-            let zxid = self.variant_told(s.committed, initial);
-            self.send_commit(s, peer, epoch, zxid, o);
-        }
-    }
-
-    fn send_commit(&self, s: &State<P>, peer: ServerId, epoch: Epoch, zxid: Zxid, o: &mut Out<P>) {
-        let commit = Message::Commit(crate::Commit {
-            epoch,
-            zxid,
-            counts: self.counts(s, peer),
-        });
-        send(peer, commit, o);
-    }
-
-    /// Leader: what a quorum of the voters has made durable is committed. The first time, that is
-    /// the initial history, and the leader is established.
-    pub(super) fn advance_commit(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let Some(ours) = s.broadcast() else {
-            return StepOutcome::Handled;
-        };
-        let (epoch, established) = (ours.epoch, ours.established);
-        let own = (s.durable.current_epoch == epoch).then_some((me, s.durable.last_zxid));
-        let votes = || {
-            let acked = ours.acked.iter().map(|(peer, zxid)| (*peer, *zxid));
-            acked.chain(own).filter(|(sid, _)| self.counts(s, *sid))
-        };
-        let voter_config = self.commit_electorate(s);
-        let has_quorum = |zxid: &Zxid| {
-            let holders = votes().filter(|(_, acked)| acked >= zxid);
-            self.is_quorum(voter_config, &holders.map(|(peer, _)| peer).collect())
-        };
-        let committed = votes().map(|(_, zxid)| zxid).filter(has_quorum).max();
-        let Some(committed) = self.variant_committed(committed, s, ours) else {
-            return StepOutcome::Handled;
-        };
-        if established && committed <= s.committed {
-            return StepOutcome::Handled;
-        }
-        self.assert_held(s, committed);
-        let before = s.committed;
-        s.committed = before.max(committed);
-        if let Some(ours) = s.broadcast_mut() {
-            ours.established = true;
-        }
-        if let Some(leader) = s.leading_mut() {
-            leader.serving = true;
-        }
-        if !established {
-            o.cancel_timer(Timer::Establish);
-        }
-        self.admit(me, s, o);
-        let observers = self.voter_config(s).observers();
-        for peer in self.synchronized(s).iter() {
-            if established && observers.contains(peer) {
-                self.send_entries(s, peer, epoch, before, usize::MAX, o);
-            } else {
-                self.send_commit(s, peer, epoch, s.committed, o);
-            }
-        }
-        let reaction = self.complete_change(me, s, o);
-        self.prove_leadership(s, o);
-        reaction
-    }
-
-    /// Leader: a membership that is proposed and committed is activated; and a leader that has no vote by the
-    /// one that decides, and is known to a quorum of it, gives up.
-    fn complete_change(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) -> StepOutcome {
-        let voter_config = s.storage.history.voter_config(&self.config.membership);
-        let committed = s.committed;
-        if let Some((zxid, _)) = voter_config.next {
-            if zxid <= committed
-                && let Some(txn) = P::activation()
-            {
-                self.propose(s, txn, o);
-            }
-            return StepOutcome::Handled;
-        }
-        let mut changes = s.storage.history.changes().iter();
-        let is_known = changes.all(|(zxid, _)| *zxid <= committed);
-        match is_known && !voter_config.now.voters.contains(me) {
-            true => self.go_looking(me, s, ElectionReason::Removed, o),
-            false => StepOutcome::Handled,
-        }
-    }
-
-    /// Learner: everything up to here is committed, and the leader is established.
+    /// Steps f.2.2 and f.3.3: advances the commit point, which lets the service deliver the
+    /// transactions. The first Commit also allows the learner to serve clients.
     ///
     /// Departs from ZooKeeper: D02, D16 in `spec/deviations.toml`.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_commit(
-        &self,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        zxid: Zxid,
-        counts: bool,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if !self.is_synchronized(s, peer, epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
+    pub(crate) fn on_commit(&mut self, peer: ServerId, commit: Commit) -> StepOutcome {
+        if !self.is_synchronized(peer, commit.epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        self.restart_peer_timer(peer, o);
-        if counts {
-            self.on_told_to_count(s, peer, epoch, o);
+        self.set_timer(Timer::Peer(peer));
+        if commit.counts {
+            self.on_commit_while_recovering(commit.epoch);
         }
-        // What is not here yet will be committed by a repetition.
-        let committed = zxid.min(s.storage.history.last_zxid());
-        let committed = self.variant_delivered(committed, zxid, s);
-        if committed <= s.committed && s.serving() {
-            return StepOutcome::Handled; // A heartbeat.
+        // A Commit may overtake the proposals that it covers. A later Commit covers them again.
+        let committed = commit.zxid.min(self.state.storage.history.last_zxid());
+        mutant!(
+            self.hooks,
+            committed = delivered_zxid(self.state, commit.zxid)
+        );
+        let was_serving = self.state.serving();
+        if was_serving && committed <= self.state.committed {
+            return StepOutcome::Handled; // This Commit is only a heartbeat.
         }
-        let s = s.to_mut();
-        s.committed = s.committed.max(committed);
-        let was_serving = s.serving();
-        self.begin_serving(s, o);
-        self.variant_up_to_date(s, was_serving, o);
+        self.state.to_mut().committed = self.state.committed.max(committed);
+        self.begin_serving();
+        mutant!(self.hooks, commit_received(self, was_serving));
         StepOutcome::Handled
     }
 
-    /// Observer: the next committed transaction.
+    /// Observer: logs and delivers the next committed transaction.
     ///
     /// Departs from ZooKeeper: D10 in `spec/deviations.toml`.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_inform(
-        &self,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        after: Zxid,
-        entry: Entry<P::Txn>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if !self.is_synchronized(s, peer, epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch); // Or too early: the leader will repeat it.
+    pub(crate) fn on_inform(&mut self, peer: ServerId, inform: Inform<P>) -> StepOutcome {
+        let Inform {
+            epoch,
+            after,
+            entry,
+        } = inform;
+        if !self.is_synchronized(peer, epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         if entry.zxid.epoch() != epoch {
             return StepOutcome::Ignored(Ignored::Malformed);
         }
-        self.restart_peer_timer(peer, o);
-        let last = s.storage.history.last_zxid();
+        self.set_timer(Timer::Peer(peer));
+        let last = self.state.storage.history.last_zxid();
         if entry.zxid <= last {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
         if after != last {
             return StepOutcome::Ignored(Ignored::Gap);
         }
-        let s = s.to_mut();
-        s.committed = entry.zxid;
-        s.storage.history.append(entry.zxid, entry.txn);
-        self.begin_serving(s, o);
-        self.save(s, o);
+        self.state.to_mut().committed = entry.zxid;
+        self.storage_mut().history.append(entry.zxid, entry.txn);
+        self.begin_serving();
+        self.save();
         StepOutcome::Handled
     }
 
-    /// Whether this server follows `peer` in `epoch`, and holds the initial history of that epoch.
-    pub(super) fn is_synchronized(&self, s: &State<P>, peer: ServerId, epoch: Epoch) -> bool {
-        self.follows_in(s, peer, epoch) && s.storage.current_epoch == epoch
-    }
-
-    fn begin_serving(&self, s: &mut State<P>, o: &mut Out<P>) {
-        if let Some(follower) = s.follower_mut() {
-            if !follower.serving {
-                o.cancel_timer(Timer::Establish);
-            }
-            follower.serving = true;
+    fn begin_serving(&mut self) {
+        if !self.follower().serving {
+            self.follower_mut().serving = true;
+            self.out.cancel_timer(Timer::Establish);
         }
     }
+}
 
-    /// Leader: something of its own has become durable.
-    pub(super) fn on_leader_saved(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if s.broadcast().is_some() {
-            return self.advance_commit(me, s, o);
-        }
-        self.repeat_epoch(me, s, o);
-        self.conclude_discovery(me, s, o)
-    }
-
-    /// Leader: proposes its epoch to those who have not promised it yet.
-    fn repeat_epoch(&self, me: ServerId, s: &State<P>, o: &mut Out<P>) {
-        if let Some(leader) = s.leading()
-            && let Stage::NewEpoch { reports, .. } = &leader.stage
-        {
-            let active = leader.active.iter();
-            let waiting = active.filter(|peer| !reports.contains_key(peer));
-            self.announce_epoch(me, s, waiting.collect(), o);
-        }
-    }
-
-    /// Leader: on a tick, sends to each learner what by its last status it may lack.
-    pub(super) fn repeat_to_learners(&self, me: ServerId, s: &State<P>, o: &mut Out<P>) {
-        let (Some(leader), Some(ours)) = (s.leading(), s.broadcast()) else {
-            return self.repeat_epoch(me, s, o);
-        };
-        for peer in leader.active.iter() {
-            match ours.acked.get(&peer) {
-                None => self.announce_epoch(me, s, ServerSet::of(peer), o),
-                Some(zxid) => {
-                    self.send_entries(s, peer, ours.epoch, *zxid, REPEAT, o);
-                    if ours.established {
-                        self.send_commit(s, peer, ours.epoch, s.committed, o);
-                    }
-                }
-            }
-        }
-    }
-
-    /// The learners that are synchronized in the epoch of this leader.
-    fn synchronized(&self, s: &State<P>) -> ServerSet {
-        s.broadcast()
-            .map_or(ServerSet::EMPTY, Broadcast::synchronized)
-    }
-
-    /// Leader: sends up to `limit` transactions after `from`: proposals to a follower, what is
-    /// committed to an observer.
-    fn send_entries(
-        &self,
-        s: &State<P>,
-        peer: ServerId,
-        epoch: Epoch,
-        from: Zxid,
-        limit: usize,
-        o: &mut Out<P>,
-    ) {
-        if from < s.storage.history.start() {
-            // The next ones are not kept any more: the learner would not see that some are missing.
-            return self.send_snapshot(s, peer, epoch, o);
-        }
-        for message in self.entries(s, peer, epoch, from).take(limit) {
-            send(peer, message, o);
-        }
-    }
-
-    /// Leader: the transactions after `from` as they are sent: proposals to a follower, what is committed to an
-    /// observer. Whoever runs the actor may send again what it has sent, as a network would.
-    pub fn entries<'a>(
-        &self,
-        s: &'a State<P>,
-        peer: ServerId,
-        epoch: Epoch,
-        from: Zxid,
-    ) -> impl Iterator<Item = Message<P>> + use<'a, P> {
-        let observer = self.voter_config(s).observers().contains(peer);
-        let mut after = from;
-        let entries = s.storage.history.after(from);
-        let sent = entries.take_while(move |entry| !observer || entry.zxid <= s.committed);
-        sent.map(move |entry| {
-            let before = std::mem::replace(&mut after, entry.zxid);
-            let (after, entry) = (before, entry.clone());
-            match observer {
-                true => Message::Inform(crate::Inform {
-                    epoch,
-                    after,
-                    entry,
-                }),
-                false => Message::Propose(crate::Proposal {
-                    epoch,
-                    after,
-                    entry,
-                }),
-            }
-        })
-    }
-
-    /// Leader: brings a learner of this epoch to the snapshot. What comes after it follows when the
-    /// learner has acknowledged that.
-    fn send_snapshot(&self, s: &State<P>, peer: ServerId, epoch: Epoch, o: &mut Out<P>) {
-        let step = s.storage.history.up_to_snapshot();
-        let lineage = s.storage.lineage.clone();
-        let sync = Message::Sync(crate::SyncStep {
-            epoch,
-            step,
-            lineage,
+/// Log compaction, in any role.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Stores the service's snapshot and drops older transactions. A leader keeps those that an
+    /// active learner has not acknowledged.
+    pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
+        let (config, state) = (&self.zab.config, self.state.to_mut());
+        let slowest = state.broadcast().and_then(|broadcast| {
+            let learners = state.learners();
+            learners.iter().map(|peer| broadcast.acked[&peer]).min()
         });
-        send(peer, sync, o);
-    }
-
-    /// The service has a snapshot at a committed transaction: older ones need not be kept, except
-    /// those that an active learner has not acknowledged yet.
-    pub(super) fn on_snapshot(
-        &self,
-        s: &mut State<P>,
-        snapshot: Snapshot<P::Snapshot>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let keep_after = match &s.role {
-            Role::Leading(Leader {
-                active,
-                stage: Stage::Broadcast(ours),
-                ..
-            }) => active
-                .iter()
-                .filter_map(|peer| ours.acked.get(&peer))
-                .min()
-                .copied(),
-            Role::Leading(_) | Role::Following(_) | Role::Looking(_) => None,
-        };
-        let keep_after = keep_after.unwrap_or(snapshot.zxid);
-        let history = &mut s.storage.history;
-        // A snapshot tells of one membership: while one is being replaced there is none.
-        let at_snapshot = history.voter_config_at(&self.config.membership, snapshot.zxid);
-        let newer = snapshot.zxid > history.snapshot().zxid
-            && snapshot.zxid <= s.committed
-            && at_snapshot.next.is_none();
-        if !newer || !history.contains(snapshot.zxid) {
+        let keep_after = slowest.unwrap_or(snapshot.zxid);
+        let history = &mut state.storage.history;
+        // A snapshot records one membership, so it cannot be taken during a reconfiguration.
+        let voters = history.voter_config_at(&config.membership, snapshot.zxid);
+        let is_usable = snapshot.zxid > history.snapshot().zxid
+            && snapshot.zxid <= state.committed
+            && voters.next.is_none()
+            && history.contains(snapshot.zxid);
+        if !is_usable {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
-        history.compact(snapshot, self.config.retain, keep_after);
-        self.save(s, o);
+        history.compact(snapshot, config.retain, keep_after);
+        self.save();
         StepOutcome::Handled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestServer, at};
+
+    #[test]
+    #[should_panic(expected = "cannot commit")]
+    fn committing_a_missing_transaction_panics() {
+        let mut server = TestServer::new();
+        server.step().commit(Zxid::ZERO);
+        server.step().commit(at(1));
     }
 }

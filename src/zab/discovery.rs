@@ -1,33 +1,40 @@
-//! Phase 1, discovery: a new epoch, promised by a quorum, and the most recent history of the quorum.
+//! Phase 1, discovery: a quorum promises a new epoch, and the prospective leader adopts the most
+//! recent history of that quorum.
 //!
-//! Spec: `spec/2-discovery.md`. What it must never do: let two leaders have the promise of a quorum
-//! for one epoch, or begin an epoch without everything that an earlier one may have committed.
+//! | paper | action | handler |
+//! | --- | --- | --- |
+//! | f.1.1 | The learner sends its accepted epoch. | `follow` |
+//! | l.1.1 | The leader proposes an epoch above those of a quorum. | `on_follower_info` |
+//! | f.1.2 | The learner promises the epoch and describes its history. | `on_new_epoch` |
+//! | l.1.2 | The leader selects the most recent history of a quorum. | `on_ack_epoch` |
+//!
+//! This phase gives two guarantees:
+//!
+//! 1. **An epoch has at most one leader.** A server promises only an epoch above its accepted
+//!    epoch, so it promises each epoch once. Two leaders cannot both collect a quorum.
+//! 2. **The new epoch contains every committed transaction.** Such a transaction is durable on a
+//!    quorum, which shares a server with the quorum that promised.
+//!
+//! Spec: `spec/2-discovery.md`.
 
-#[cfg(test)]
-mod tests;
-
-use super::lineage::HistoryId;
-use super::recovering::remembers;
-use super::{Difference, DurableMark, Follower, History, Ignored, Leader, Lineage, Message, Out};
-use super::{
-    ElectionReason, Payload, Report, Role, Stage, State, StateSummary, StepOutcome, Zab, send,
-};
-use std::borrow::Cow;
+use crate::actor::Timer;
+use crate::extensions::lineage::Lineage;
+use crate::history::{Difference, History, Payload};
+use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::{Follower, Leader, Report, Role, Stage};
+use crate::step::Step;
+use crate::storage::StateSummary;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
-use types::{Epoch, EpochId, Round, ServerId, Zxid};
+use types::{Epoch, Round, ServerId, Zxid};
 
-impl<P: Payload> Zab<P> {
-    /// Becomes a follower of `leader`, or an observer of it.
-    pub(super) fn follow(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        leader: ServerId,
-        round: Round,
-        o: &mut Out<P>,
-    ) {
-        s.role = Role::Following(Follower {
+/// The learner's side of discovery.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Step f.1.1: becomes a learner of `leader` and sends it FollowerInfo.
+    pub(crate) fn follow(&mut self, leader: ServerId, round: Round) {
+        self.state.to_mut().role = Role::Following(Follower {
             leader,
             round,
             epoch: None,
@@ -35,500 +42,475 @@ impl<P: Payload> Zab<P> {
             leader_summary: StateSummary::default(),
             serving: false,
         });
-        self.restart_peer_timer(leader, o);
-        self.send_status(me, s, o);
+        self.set_timer(Timer::Peer(leader));
+        self.send_status();
     }
 
-    /// Becomes a prospective leader.
-    pub(super) fn lead(&self, me: ServerId, s: &mut State<P>, round: Round, o: &mut Out<P>) {
-        s.role = Role::Leading(Leader {
+    /// Step f.1.2: promises the proposed epoch, unless this server has promised a later one.
+    ///
+    /// Departs from ZooKeeper: D05, D50 in `spec/deviations.toml`.
+    pub(crate) fn on_new_epoch(&mut self, peer: ServerId, proposal: NewEpoch) -> StepOutcome {
+        let epoch = proposal.epoch;
+        if self.state.following() != Some(peer) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        let breaks_promise = self.has_promised_later_epoch(epoch);
+        mutant!(self.hooks, breaks_promise = epoch_is_stale());
+        if breaks_promise {
+            // The leader learns of the later epoch from our next FollowerInfo.
+            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
+        }
+        self.set_timer(Timer::Peer(peer));
+        if self.follower().epoch == Some(epoch) {
+            // The leader repeats its proposal because it has not received our response.
+            self.send_status();
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        // A leader may propose several epochs in turn, and the proposals may be reordered.
+        let is_superseded = self.follower().epoch > Some(epoch);
+        mutant!(self.hooks, is_superseded = epoch_is_stale());
+        if is_superseded {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        if let Err(divergence) = self.check_proposed_epoch(&proposal) {
+            return self.reject(peer, epoch, proposal.summary(), divergence);
+        }
+
+        // If the epoch equals the accepted epoch, this server has promised it before, possibly to
+        // another leader. It joins without a promise, so that it is not counted twice.
+        let promised = epoch > self.state.storage.accepted_epoch;
+        mutant!(self.hooks, promised = learner_promises());
+        if !promised && epoch < self.state.storage.current_epoch {
+            // Only a non-voter gets here. Even its current epoch must never decrease.
+            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
+        }
+        let follower = self.follower_mut();
+        follower.epoch = Some(epoch);
+        follower.promised = promised;
+        follower.leader_summary = proposal.summary();
+        if promised {
+            mutant!(self.hooks, epoch = learner_accepted_epoch(self.state));
+            self.storage_mut().accepted_epoch = epoch;
+            self.save();
+        }
+        self.send_status();
+        StepOutcome::Handled
+    }
+
+    /// Returns whether this server has promised not to take part in `epoch`. A non-voter may still
+    /// follow in an earlier epoch, because no quorum counts its messages.
+    pub(crate) fn has_promised_later_epoch(&self, epoch: Epoch) -> bool {
+        epoch < self.state.storage.accepted_epoch && self.is_voter(self.me)
+    }
+
+    /// Sends AckEpoch with the promise and the end of the history, once both are durable.
+    ///
+    /// Departs from ZooKeeper: D04 in `spec/deviations.toml`.
+    pub(crate) fn ack_epoch(&mut self, epoch: Epoch) {
+        // A promise that a crash could erase would let this server promise the epoch twice.
+        let must_wait = !self.state.pending.is_empty();
+        mutant!(self.hooks, must_wait = promise_waits_for_save());
+        if must_wait {
+            return; // `on_saved` sends it.
+        }
+        let (follower, storage) = (self.follower(), &self.state.storage);
+        let summary = self.reported_summary();
+        // In the paper, every learner sends its whole history. Here, only a learner that is ahead
+        // of the leader sends data, and only as much as the leader lacks.
+        let newer = (summary > follower.leader_summary).then(|| {
+            let history = &storage.history;
+            match history.difference(follower.leader_summary.last_zxid, summary.last_zxid) {
+                // The leader has transactions that this history lacks, so it needs all of it.
+                Some(Difference::Trunc { .. }) | None => history.whole(),
+                Some(step @ (Difference::Diff { .. } | Difference::Snap { .. })) => step,
+            }
+        });
+        let ack = AckEpoch {
+            epoch,
+            current_epoch: summary.current_epoch,
+            last_zxid: summary.last_zxid,
+            promise: follower.promised,
+            lineage: storage.known_lineage(),
+            disk_state: storage.disk_state,
+            incarnation: storage.incarnation,
+            newer: newer.map(Box::new),
+        };
+        self.send(follower.leader, Message::AckEpoch(ack));
+    }
+
+    /// Returns the current epoch and last zxid that this learner reports to its leader.
+    pub(crate) fn reported_summary(&self) -> StateSummary {
+        let summary = self.state.summary();
+        mutant!(self.hooks, summary = reported_summary(self.state));
+        summary
+    }
+}
+
+/// The leader's side of discovery.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
+    pub(crate) fn lead(&mut self, round: Round) {
+        let highest = self.state.storage.accepted_epoch;
+        self.state.to_mut().role = Role::Leading(Leader {
             round,
             active: ServerSet::EMPTY,
             serving: false,
             own_summary: StateSummary::default(),
             own_lineage: Lineage::default(),
-            stage: Stage::Discovery {
-                highest: s.storage.accepted_epoch,
-            },
+            stage: Stage::Discovery { highest },
         });
-        self.variant_leads(s);
-        self.choose_epoch(me, s, o);
+        mutant!(self.hooks, started_leading(self));
+        self.choose_epoch(highest);
     }
 
-    /// Leader: a server follows us.
+    /// Step l.1.1: registers a learner and its accepted epoch.
     ///
     /// Departs from ZooKeeper: D06, D51 in `spec/deviations.toml`.
-    pub(super) fn on_follower_info(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        accepted_epoch: Epoch,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let Some(leader) = s.leading() else {
+    pub(crate) fn on_follower_info(&mut self, peer: ServerId, info: FollowerInfo) -> StepOutcome {
+        let Some(leader) = self.state.leading() else {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         };
-        if s.diverged.contains_key(&peer) {
-            // Neither its epoch nor its vote counts here. But it may have another history by now, and its answer will tell.
-            self.announce_epoch(me, s, ServerSet::of(peer), o);
+        if self.state.diverged.contains_key(&peer) {
+            // A rejected peer does not count. Its history may have been replaced since, and its
+            // response to NewEpoch will show that.
+            self.announce_epoch(ServerSet::of(peer));
             return StepOutcome::Ignored(Ignored::Diverged);
         }
-        let votes = self.voter_config(s).votes(peer);
-        let is_passed = votes && leader.epoch().is_some_and(|epoch| accepted_epoch > epoch);
-        let is_passed = self.variant_gives_way(is_passed);
-        if is_passed && s.broadcast().is_some() {
-            // It can never accept our epoch. A new election will find one that it can.
-            return self.go_looking(me, s.to_mut(), ElectionReason::HigherEpoch(peer), o);
+        // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
+        let is_voter = self.is_voter(peer);
+        let is_ahead = is_voter
+            && leader
+                .epoch()
+                .is_some_and(|epoch| info.accepted_epoch > epoch);
+        mutant!(self.hooks, is_ahead = voter_is_ahead());
+        if is_ahead && self.state.broadcast().is_some() {
+            // This voter can never join the epoch. A new election leads to a later epoch.
+            return self.step_down(ElectionReason::HigherEpoch(peer));
         }
-        self.restart_peer_timer(peer, o);
-        let discovering = matches!(leader.stage, Stage::Discovery { .. });
-        if (discovering || is_passed || !leader.active.contains(peer))
-            && let Some(leader) = s.to_mut().leading_mut()
-        {
+        self.set_timer(Timer::Peer(peer));
+
+        if let Stage::Discovery { mut highest } = self.leader().stage {
+            if is_voter {
+                highest = highest.max(info.accepted_epoch);
+            }
+            let leader = self.leader_mut();
             leader.active.insert(peer);
-            if let Stage::Discovery { highest } = &mut leader.stage {
-                // Whoever has no vote promises nothing that counts, and may have seen any epoch.
-                if votes {
-                    *highest = accepted_epoch.max(*highest);
-                }
-                self.choose_epoch(me, s.to_mut(), o);
-                return StepOutcome::Handled;
-            }
-            if is_passed {
-                // It can promise a later one only.
-                self.propose_epoch(s.to_mut(), accepted_epoch, o);
-                return StepOutcome::Handled;
-            }
+            leader.stage = Stage::Discovery { highest };
+            self.choose_epoch(highest);
+            return StepOutcome::Handled;
         }
-        self.announce_epoch(me, s, ServerSet::of(peer), o);
+        // The learner is late: an epoch has already been proposed.
+        if !self.leader().active.contains(peer) {
+            self.leader_mut().active.insert(peer);
+        }
+        if is_ahead {
+            self.propose_epoch(info.accepted_epoch);
+        } else {
+            self.announce_epoch(ServerSet::of(peer));
+        }
         StepOutcome::Handled
     }
 
-    /// Leader: with the accepted epochs of a quorum known, propose one above them all.
-    fn choose_epoch(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) {
-        if let Some(leader) = s.leading()
-            && let Stage::Discovery { highest } = leader.stage
-            && self.is_quorum_with(self.voter_config(s), me, &leader.active)
-        {
-            self.propose_epoch(s, highest, o);
+    /// Proposes an epoch if a quorum has reported accepted epochs, of which `highest` is the
+    /// maximum.
+    fn choose_epoch(&mut self, highest: Epoch) {
+        if self.is_quorum_with_me(&self.leader().active) {
+            self.propose_epoch(highest);
         }
     }
 
-    /// Leader: proposes the epoch after `highest`, once it is durable here.
+    /// Makes the leader's own promise for the epoch after `highest`. NewEpoch is sent when the
+    /// promise is durable, so that the leader cannot propose the same epoch again after a crash.
     ///
     /// Departs from ZooKeeper: D03 in `spec/deviations.toml`.
-    pub(super) fn propose_epoch(&self, s: &mut State<P>, highest: Epoch, o: &mut Out<P>) {
-        let (had, own_lineage) = (StateSummary::of(&s.storage), s.storage.known_lineage());
-        // After the last epoch that fits in 32 bits there is no other: such a server leads no more.
-        if let Some(epoch) = self.variant_next_epoch(highest.next(), highest)
-            && let Some(leader) = s.leading_mut()
-        {
-            let reports = BTreeMap::new();
-            leader.stage = Stage::NewEpoch { epoch, reports };
-            leader.own_summary = had;
-            leader.own_lineage = own_lineage;
-            s.storage.accepted_epoch = self.variant_own_promise(epoch, s);
-            self.save(s, o);
-        }
-    }
-
-    /// Leader: the promise of the leader itself is durable, so the epoch may be proposed.
-    pub(super) fn announce_epoch(&self, me: ServerId, s: &State<P>, to: ServerSet, o: &mut Out<P>) {
-        let Some(leader) = s.leading() else { return };
-        let epoch = leader.epoch();
-        let Some(epoch) = epoch.filter(|epoch| self.has_promised(s.durable, *epoch)) else {
-            return; // Said as soon as it is durable.
+    pub(crate) fn propose_epoch(&mut self, highest: Epoch) {
+        let next = highest.next();
+        mutant!(self.hooks, next = next_epoch(highest));
+        let Some(epoch) = next else {
+            return; // All 32-bit epochs are used up. `Timer::Establish` ends the role.
         };
-        for peer in to.iter() {
-            let new_epoch = Message::NewEpoch(crate::NewEpoch {
-                epoch,
-                id: s.storage.epoch_id(me),
-                current_epoch: leader.own_summary.current_epoch,
-                last_zxid: leader.own_summary.last_zxid,
-                lineage: leader.own_lineage.clone(),
-            });
-            send(peer, new_epoch, o);
-        }
+        let (summary, lineage) = (self.state.summary(), self.state.storage.known_lineage());
+        let leader = self.leader_mut();
+        let reports = BTreeMap::new();
+        leader.stage = Stage::NewEpoch { epoch, reports };
+        leader.own_summary = summary;
+        leader.own_lineage = lineage;
+        mutant!(self.hooks, epoch = leader_accepted_epoch(self));
+        self.storage_mut().accepted_epoch = epoch;
+        self.save();
     }
 
-    /// Leader: whether its own promise of the epoch that it proposes is durable.
-    fn has_promised(&self, durable: DurableMark, epoch: Epoch) -> bool {
-        self.variant_has_promised(durable.accepted_epoch == epoch)
-    }
-
-    /// Learner: promise the epoch, unless a later one is promised already.
-    ///
-    /// Departs from ZooKeeper: D05, D50 in `spec/deviations.toml`.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_new_epoch(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        (epoch, name): (Epoch, EpochId),
-        leader_summary: StateSummary,
-        lineage: &Lineage,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let Some(follower) = s.follower().filter(|follower| follower.leader == peer) else {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
+    /// Sends NewEpoch to `learners` if the leader's own promise is durable.
+    pub(crate) fn announce_epoch(&mut self, learners: ServerSet) {
+        let leader = self.leader();
+        let Some(epoch) = leader
+            .epoch()
+            .filter(|epoch| self.own_promise_is_durable(*epoch))
+        else {
+            return; // `on_leader_saved` sends it.
         };
-        if self.variant_refuses_epoch(self.is_promised_away(me, s, epoch)) {
-            // Promised to somebody else, who is later. Our FollowerInfo will tell.
-            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
-        }
-        self.restart_peer_timer(peer, o);
-        if follower.epoch == Some(epoch) {
-            self.send_status(me, s, o); // The leader has not heard our answer.
-            return StepOutcome::Ignored(Ignored::Duplicate);
-        }
-        if self.variant_refuses_epoch(follower.epoch > Some(epoch)) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch); // Of this leader, but earlier.
-        }
-        // What the leader had before its epoch says nothing of a history that has a part of the epoch.
-        let compared = self
-            .is_epoch(s, epoch, name, leader_summary)
-            .and_then(|()| match s.storage.has_entries_of(epoch, name) {
-                true => Ok(()),
-                false => self.compare(me, s, leader_summary, lineage),
-            });
-        if let Err(divergence) = compared {
-            return self.refuse(me, s.to_mut(), peer, epoch, leader_summary, divergence, o);
-        }
-        let promised = self.variant_promises(epoch > s.storage.accepted_epoch);
-        if !promised && epoch < s.storage.current_epoch {
-            // Epochs do not go back: the leader's has to pass this one.
-            return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
-        }
-        let s = s.to_mut();
-        if let Some(follower) = s.follower_mut() {
-            follower.epoch = Some(epoch);
-            follower.promised = promised;
-            follower.leader_summary = leader_summary;
-        }
-        if promised {
-            s.storage.accepted_epoch = self.variant_accepted(epoch, s);
-            self.save(s, o);
-        }
-        self.send_status(me, s, o);
-        StepOutcome::Handled
-    }
-
-    /// Whether this server has promised to have no part in an epoch, because it has accepted a later one. Without a vote
-    /// it may follow all the same, as long as nothing that it says counts.
-    pub(super) fn is_promised_away(&self, me: ServerId, s: &State<P>, epoch: Epoch) -> bool {
-        epoch < s.storage.accepted_epoch && self.voter_config(s).votes(me)
-    }
-
-    /// Learner: the promise and where the history ends, once both are durable.
-    ///
-    /// Departs from ZooKeeper: D04 in `spec/deviations.toml`.
-    pub(super) fn ack_epoch(
-        &self,
-        s: &State<P>,
-        follower: &Follower,
-        epoch: Epoch,
-        o: &mut Out<P>,
-    ) {
-        if self.variant_waits(!s.pending.is_empty()) {
-            return; // Said as soon as it is durable.
-        }
-        let summary = self.reported_recency(s);
-        let StateSummary {
-            current_epoch,
-            last_zxid,
-        } = summary;
-        let newer = (summary > follower.leader_summary).then(|| {
-            let history = &s.storage.history;
-            match history.difference(follower.leader_summary.last_zxid, last_zxid) {
-                // The leader has parts that this history lacks: it gets everything.
-                Some(Difference::Trunc { .. }) | None => Box::new(history.whole()),
-                Some(step @ (Difference::Diff { .. } | Difference::Snap { .. })) => Box::new(step),
-            }
-        });
-        let promise = follower.promised;
-        let ack = Message::AckEpoch(crate::AckEpoch {
+        let proposal = NewEpoch {
             epoch,
-            current_epoch,
-            last_zxid,
-            promise,
-            lineage: s.storage.known_lineage(),
-            disk_state: s.storage.disk_state,
-            incarnation: s.storage.incarnation,
-            newer,
-        });
-        send(follower.leader, ack, o);
+            id: self.state.storage.epoch_id(self.me),
+            current_epoch: leader.own_summary.current_epoch,
+            last_zxid: leader.own_summary.last_zxid,
+            lineage: leader.own_lineage.clone(),
+        };
+        for peer in learners.iter() {
+            self.send(peer, Message::NewEpoch(proposal.clone()));
+        }
     }
 
-    /// Leader: a learner has said where its history ends, and mostly has promised the epoch.
-    pub(super) fn on_ack_epoch(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        report: Report<P>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if s.leading().and_then(Leader::epoch) != Some(epoch) {
+    fn own_promise_is_durable(&self, epoch: Epoch) -> bool {
+        let is_durable = self.state.durable.accepted_epoch == epoch;
+        mutant!(self.hooks, is_durable = own_promise_is_durable());
+        is_durable
+    }
+
+    /// Step l.1.2: handles a learner's report of its history. During discovery the leader collects
+    /// reports. Afterwards it responds to each report with the next synchronization step.
+    pub(crate) fn on_ack_epoch(&mut self, peer: ServerId, ack: AckEpoch<P>) -> StepOutcome {
+        let epoch = ack.epoch;
+        if self.state.leading().and_then(Leader::epoch) != Some(epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        if let Err(divergence) = self.compare(me, s, report.summary(), &report.lineage) {
-            let has = report.summary();
-            return self.refuse(me, s.to_mut(), peer, epoch, has, divergence, o);
+        let report = Report::from(ack);
+        if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
+            return self.reject(peer, epoch, report.summary(), divergence);
         }
-        self.restart_peer_timer(peer, o);
-        if s.diverged.contains_key(&peer) {
-            s.to_mut().let_in_to_follow(peer);
-        }
-        let Some(leader) = s.leading() else {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        };
-        match &leader.stage {
-            Stage::Discovery { .. } => StepOutcome::Ignored(Ignored::StaleEpoch),
-            // If it says so without a promise it has restarted since: the one that it gave stands, and so does its history.
+        self.set_timer(Timer::Peer(peer));
+        self.readmit_learner(peer);
+
+        let is_member = self.is_voter(peer) || self.voter_config().observers().contains(peer);
+        match &self.leader().stage {
+            Stage::Discovery { .. } => unreachable!("the leader has proposed an epoch"),
+            // The first report stands. If a later one lacks the promise, the learner has restarted,
+            // but its promise and its history are still valid.
             Stage::NewEpoch { reports, .. } if reports.contains_key(&peer) => {
                 StepOutcome::Ignored(Ignored::Duplicate)
             }
-            // It may have a vote by a history that is yet to be taken over, and does not promise.
-            Stage::NewEpoch { .. }
-                if !report.promised
-                    && !self.voter_config(s).votes(peer)
-                    && !self.voter_config(s).observers().contains(peer) =>
-            {
+            // A non-member matters only with a promise: the history that the leader is about to
+            // adopt may make it a voter.
+            Stage::NewEpoch { .. } if !report.promised && !is_member => {
                 StepOutcome::Ignored(Ignored::NoVote)
             }
             Stage::NewEpoch { .. } => {
-                let s = s.to_mut();
-                if let Some(leader) = s.leading_mut()
-                    && let Stage::NewEpoch { reports, .. } = &mut leader.stage
-                {
-                    leader.active.insert(peer);
-                    reports.insert(peer, report);
-                }
-                self.replace_refused_epoch(me, s, o);
-                self.conclude_discovery(me, s, o)
+                let leader = self.leader_mut();
+                leader.active.insert(peer);
+                let Stage::NewEpoch { reports, .. } = &mut leader.stage else {
+                    unreachable!("the stage has not changed");
+                };
+                reports.insert(peer, report);
+                self.retry_epoch_if_needed();
+                self.conclude_discovery();
+                StepOutcome::Handled
             }
             Stage::Broadcast(_) => {
-                if !self.variant_remembers(report.remembers()) {
-                    self.note_newcomer(s, peer, report.incarnation);
-                }
-                self.variant_reported(s, peer, report.last_zxid);
-                self.synchronize(s, peer, report.last_zxid, o);
+                self.check_for_lost_disk(peer, &report);
+                mutant!(
+                    self.hooks,
+                    late_report_received(self, peer, report.last_zxid)
+                );
+                self.synchronize(peer, report.last_zxid);
                 StepOutcome::Handled
             }
         }
     }
 
-    /// Leader: who has promised this epoch before, to somebody or to an earlier self of ours, cannot promise it again. If
-    /// those who follow and still can are too few, a later one is proposed.
+    /// Proposes a later epoch if the current proposal cannot reach a quorum. This happens when too
+    /// many voters had already accepted the epoch and therefore cannot promise it again.
     ///
     /// Departs from ZooKeeper: D06 in `spec/deviations.toml`.
-    pub(super) fn replace_refused_epoch(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) {
-        if let Some(leader) = s.leading()
-            && let Stage::NewEpoch { epoch, reports } = &leader.stage
-        {
-            let voter_config = self.voter_config(s);
-            let refuses = |(peer, report): &(&ServerId, &Report<P>)| {
-                !report.promised && voter_config.votes(**peer)
-            };
-            let refused = reports.iter().filter(refuses).map(|(peer, _)| *peer);
-            let refused: ServerSet = refused.collect();
-            let known: ServerSet = reports.keys().copied().collect();
-            let possible = leader.active.union(&known).difference(&refused);
-            if !refused.is_empty() && !self.is_quorum_with(voter_config, me, &possible) {
-                self.propose_epoch(s, *epoch, o);
+    pub(crate) fn retry_epoch_if_needed(&mut self) {
+        let leader = self.leader();
+        if let Stage::NewEpoch { epoch, reports } = &leader.stage {
+            let responded: ServerSet = reports.keys().copied().collect();
+            let cannot_promise = |peer: &ServerId| !reports[peer].promised && self.is_voter(*peer);
+            let declined: ServerSet = responded.iter().filter(cannot_promise).collect();
+            let remaining = leader.active.union(&responded).difference(&declined);
+            if !declined.is_empty() && !self.is_quorum_with_me(&remaining) {
+                self.propose_epoch(*epoch);
             }
         }
     }
 
-    /// Leader: with the promises of a quorum, take over its most recent history and go on to
-    /// synchronization. What a quorum is, that history says.
+    /// Selects the initial history and starts synchronization, if a quorum has promised the epoch.
     ///
-    /// Where two histories cannot be one, it begins with the most recent one that a quorum can go on with: what is
-    /// committed, each of them has.
-    pub(super) fn conclude_discovery(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let Some(leader) = s.leading() else {
-            return StepOutcome::Handled;
-        };
+    /// In the paper, the leader simply selects the most recent history. The same happens here
+    /// unless histories have diverged. In that case the leader selects the most recent history that
+    /// is compatible with a quorum. Every committed transaction is held by a member of that quorum,
+    /// so it is in the selected history.
+    pub(crate) fn conclude_discovery(&mut self) {
+        let leader = self.leader();
         let (epoch, reports) = match &leader.stage {
-            Stage::NewEpoch { epoch, reports } if self.has_promised(s.durable, *epoch) => {
+            Stage::NewEpoch { epoch, reports } if self.own_promise_is_durable(*epoch) => {
                 (*epoch, reports)
             }
-            Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => {
-                return StepOutcome::Handled;
-            }
+            Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => return,
         };
-        // Whether observers have promised was not asked.
-        let observers = self.voter_config(s).observers();
-        let mut promised = reports.clone();
-        promised.retain(|peer, report| report.promised && !observers.contains(*peer));
-        let own = leader.own_summary; // Its history has not changed since.
-        let is_newer = |(peer, report): &(&ServerId, &Report<P>)| {
-            let newer = report.summary() > own && self.may_be_taken_over(s, **peer, report);
-            self.variant_takes_over(newer)
-        };
-        let newer = promised.iter().filter(is_newer);
-        let mut sources = vec![Source::Leader(own)];
-        sources.extend(newer.map(|(_, report)| Source::Learner(report)));
-        sources.sort_by_key(Source::summary);
-        for source in sources.iter().rev() {
-            let agreed = self.agreed(source, &promised);
-            match self.beginning(me, s, epoch, source, &agreed) {
-                Some(beginning) => {
-                    let reports = reports.clone();
-                    self.begin(me, s, epoch, &reports, beginning, o);
-                    return StepOutcome::Handled;
-                }
-                None if agreed.len() == promised.len() => break, // It needs more promises.
-                None => {}
+        let observers = self.voter_config().observers();
+        let promises: Vec<Promise<'_, P>> = reports
+            .iter()
+            .filter(|(peer, report)| report.promised && !observers.contains(**peer))
+            .collect();
+
+        // The leader's history has not changed since it proposed the epoch.
+        let mut sources = vec![Source::Leader(leader.own_summary)];
+        for (peer, report) in &promises {
+            let is_newer = report.summary() > leader.own_summary && self.may_adopt(**peer, report);
+            mutant!(self.hooks, is_newer = adopts_newer_history());
+            if is_newer {
+                sources.push(Source::Learner(report));
             }
         }
-        StepOutcome::Handled
-    }
+        sources.sort_by_key(Source::summary);
 
-    /// Leader: those of the reports whose history may go on with the chosen one.
-    fn agreed<'a>(
-        &self,
-        source: &Source<'_, P>,
-        promised: &'a BTreeMap<ServerId, Report<P>>,
-    ) -> Vec<(&'a ServerId, &'a Report<P>)> {
-        let agrees = |report: &Report<P>| match source {
-            // It was compared when it came.
-            Source::Leader(own) => self.variant_agrees(report.summary() <= *own),
-            Source::Learner(best) => {
-                let follows = report.line().may_follow(best.line(), Zxid::ZERO);
-                report.summary() <= best.summary() && self.variant_names(follows).is_ok()
+        for source in sources.iter().rev() {
+            let mut supporters = promises.clone();
+            supporters.retain(|(_, report)| self.can_follow(report, source));
+            if let Some(start) = self.plan_epoch(epoch, source, &supporters) {
+                let reports = reports.clone();
+                return self.start_epoch(epoch, start, &reports);
             }
-        };
-        promised.iter().filter(|(_, r)| agrees(r)).collect()
+            if supporters.len() == promises.len() {
+                // No history has diverged, so the leader needs more promises. It must not fall back
+                // to an older history, which may lack committed transactions.
+                return;
+            }
+        }
     }
 
-    /// Leader: how the epoch begins with the chosen history, if enough servers agree on that.
-    fn beginning(
+    /// Returns whether the leader may adopt the history of `peer`. The peer must be a voter, either
+    /// in the leader's membership or in the membership of that history.
+    fn may_adopt(&self, peer: ServerId, report: &Report<P>) -> bool {
+        self.is_voter(peer)
+            || self
+                .reported_history(report)
+                .is_some_and(|history| self.zab.voter_config_of(&history).votes(peer))
+    }
+
+    /// Rebuilds a learner's history from the leader's history and the difference in the report.
+    /// Returns `None` if the report has no difference or the difference does not apply.
+    fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
+        let history = &self.state.storage.history;
+        history.apply(report.newer.as_ref()?, self.state.committed)
+    }
+
+    /// Returns whether the learner that sent `report` can be synchronized to the history of
+    /// `source`.
+    fn can_follow(&self, report: &Report<P>, source: &Source<'_, P>) -> bool {
+        match source {
+            // `on_ack_epoch` has already compared the report with the leader's lineage.
+            Source::Leader(summary) => {
+                let is_not_newer = report.summary() <= *summary;
+                mutant!(self.hooks, is_not_newer = accepts_leader_history());
+                is_not_newer
+            }
+            Source::Learner(best) => {
+                let compatible = report
+                    .history_id()
+                    .may_follow(best.history_id(), Zxid::ZERO);
+                mutant!(self.hooks, compatible = lineage_check());
+                report.summary() <= best.summary() && compatible.is_ok()
+            }
+        }
+    }
+
+    /// Plans to start `epoch` with the history of `source`. Returns `None` if the leader and
+    /// `supporters` are not a sufficient quorum, or if the history is malformed. The leader then
+    /// waits for more reports or for `Timer::Establish`.
+    fn plan_epoch(
         &self,
-        me: ServerId,
-        s: &State<P>,
         epoch: Epoch,
         source: &Source<'_, P>,
-        agreed: &[(&ServerId, &Report<P>)],
-    ) -> Option<Beginning<P>> {
+        supporters: &[Promise<'_, P>],
+    ) -> Option<EpochStart<P>> {
         let adopted = match source {
             Source::Leader(_) => None,
             Source::Learner(best) => {
-                let history = s.storage.history.apply(best.newer.as_ref()?, s.committed)?;
-                // A history of the future is malformed. Timer::Establish ends the wait.
-                let is_possible = history.last_zxid().epoch() <= epoch;
-                Some(is_possible.then(|| (history, best.lineage.clone()))?)
+                let history = self.reported_history(best)?;
+                if history.last_zxid().epoch() > epoch {
+                    return None;
+                }
+                Some((history, best.lineage.clone()))
             }
         };
         let (history, lineage) = match &adopted {
-            None => (&s.storage.history, &s.storage.lineage),
+            None => (&self.state.storage.history, &self.state.storage.lineage),
             Some((history, lineage)) => (history, lineage),
         };
-        let promised: ServerSet = agreed.iter().map(|(peer, _)| **peer).collect();
-        if !self.is_quorum_with(self.electorate_by(history), me, &promised) {
+        // The selected history defines the membership, and therefore the quorum.
+        let servers = supporters.iter().map(|(peer, _)| **peer).chain([self.me]);
+        if !self
+            .zab
+            .is_quorum(self.zab.voter_config_of(history), &servers.collect())
+        {
             return None;
         }
-        let present = self.present(me, s, agreed.iter().copied());
-        // If too few remember to know of everything, Timer::Establish ends the wait.
-        let recovering = self.newcomers_among(history, lineage, present)?;
-        Some(Beginning {
+        let disks = self.survey_disks(supporters.iter().copied());
+        let recovering = self.zab.recovering_voters(history, lineage, disks)?;
+        Some(EpochStart {
             adopted,
             recovering,
         })
     }
 
-    /// Leader: begins the epoch. Servers with another history are told.
-    fn begin(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
+    /// Adopts the selected history and responds to all reports. Learners with a compatible history
+    /// are synchronized, and the others are rejected.
+    fn start_epoch(
+        &mut self,
         epoch: Epoch,
+        start: EpochStart<P>,
         reports: &BTreeMap<ServerId, Report<P>>,
-        Beginning {
-            adopted,
-            recovering,
-        }: Beginning<P>,
-        o: &mut Out<P>,
     ) {
-        if let Some((history, lineage)) = adopted {
-            s.storage.lineage = lineage;
-            self.replace_history(s, epoch, history, o);
+        if let Some((history, lineage)) = start.adopted {
+            self.storage_mut().lineage = lineage;
+            self.replace_history(epoch, history);
         }
-        let forgetful = reports.iter().filter(|(_, report)| !report.remembers());
-        let incarnations = forgetful.map(|(peer, report)| (*peer, report.incarnation));
-        self.begin_synchronization(me, s, epoch, recovering, incarnations.collect(), o);
-        for (peer, report) in reports {
-            let has = report.summary();
-            match self.compare(me, s, has, &report.lineage) {
-                Ok(()) => self.synchronize(s, *peer, report.last_zxid, o),
-                Err(divergence) => {
-                    // A quorum goes on with this history, so no role ends by it.
-                    let _ = self.refuse(me, s, *peer, epoch, has, divergence, o);
-                }
+        let lost_disks = reports
+            .iter()
+            .filter(|(_, report)| !report.has_all_promises());
+        let incarnations = lost_disks.map(|(peer, report)| (*peer, report.incarnation));
+        self.begin_synchronization(epoch, start.recovering, incarnations.collect());
+        for (&peer, report) in reports {
+            if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
+                // A quorum supports the selected history, so a rejection should not end the role.
+                // Reports come from the network, so the code below does not rely on that.
+                let _ = self.reject(peer, epoch, report.summary(), divergence);
+            } else if self.state.broadcast().is_some() {
+                self.synchronize(peer, report.last_zxid);
             }
-        }
-    }
-
-    /// Leader: whether a history may be taken over: that of a server with a vote, be it by this very history.
-    fn may_be_taken_over(&self, s: &State<P>, peer: ServerId, report: &Report<P>) -> bool {
-        self.voter_config(s).votes(peer) || {
-            let newer = report.newer.as_ref();
-            let history = newer.and_then(|step| s.storage.history.apply(step, s.committed));
-            history.is_some_and(|history| self.electorate_by(&history).votes(peer))
         }
     }
 }
 
-/// Whose history an epoch may begin with.
+/// A learner that has promised the epoch, with its report.
+type Promise<'a, P> = (&'a ServerId, &'a Report<P>);
+
+/// A server whose history could become the initial history of the epoch.
 enum Source<'a, P: Payload> {
-    /// That of the leader, which is this recent.
+    /// The leader itself, with the summary of its history.
     Leader(StateSummary),
-    /// That of the learner who has reported this.
+    /// The learner that sent this report.
     Learner(&'a Report<P>),
 }
 
 impl<P: Payload> Source<'_, P> {
     fn summary(&self) -> StateSummary {
         match self {
-            Self::Leader(own) => *own,
+            Self::Leader(summary) => *summary,
             Self::Learner(report) => report.summary(),
         }
     }
 }
 
-/// How an epoch begins.
-struct Beginning<P: Payload> {
-    /// The history that it goes on from, if it is not the leader's own.
+/// The result of discovery.
+struct EpochStart<P: Payload> {
+    /// The initial history and its lineage, unless the leader keeps its own.
     adopted: Option<(History<P>, Lineage)>,
-    /// Whose acknowledgements are not to count at first.
+    /// The servers that do not count toward a quorum yet, because they have lost their disks.
     recovering: ServerSet,
 }
 
-impl<P: Payload> Report<P> {
-    /// Whether its sender remembers what it has promised: see [`DiskState`](super::DiskState).
-    pub(super) fn remembers(&self) -> bool {
-        remembers(self.disk_state, self.current_epoch)
-    }
-
-    fn line(&self) -> HistoryId<'_> {
-        HistoryId {
-            lineage: &self.lineage,
-            last: self.last_zxid,
-        }
-    }
-
-    pub(super) fn summary(&self) -> StateSummary {
-        StateSummary {
-            current_epoch: self.current_epoch,
-            last_zxid: self.last_zxid,
-        }
-    }
-}
+#[cfg(test)]
+mod tests;

@@ -1,26 +1,30 @@
-//! Messages, histories and roles in words, as logs, traces and transcripts show them.
+//! Text forms of messages, histories and roles, for logs, traces and transcripts.
 //!
-//! Spec: `spec/8-reports.md`. What it must never do: leave out what tells two messages apart that mean different things.
+//! Spec: `spec/8-reports.md`.
 
-use super::{
-    Broadcast, Difference, Election, Entry, Follower, Leader, Message, Notification, Payload,
-    PeerState, Role, Stage,
+use crate::history::{Difference, Entry, Payload};
+use crate::message::{
+    Ack, AckEpoch, Commit, FollowerInfo, Inform, Message, NewEpoch, NewLeader, Proposal, Rejection,
+    SyncStep,
 };
+use crate::state::{Broadcast, Follower, Leader, Role, Stage};
+use crate::vote::{Election, Notification, PeerState};
 use std::fmt::{self, Display, Formatter};
 use types::Round;
 
-/// So many transactions are listed one by one; of more, the first and the last.
-const LISTED: usize = 8;
+/// The maximum number of transactions that are listed. A longer list shows only its first and last
+/// transaction.
+const MAX_LISTED: usize = 8;
 
-/// The same words as in ZooKeeper's logs, where it has the message.
+/// Uses the names from ZooKeeper's logs where ZooKeeper has the same message.
 impl<P: Payload> Display for Message<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Notification(notification) => write!(f, "Notification({notification})"),
-            Self::FollowerInfo(crate::FollowerInfo { accepted_epoch }) => {
+            Self::FollowerInfo(FollowerInfo { accepted_epoch }) => {
                 write!(f, "FollowerInfo(accepted {accepted_epoch})")
             }
-            Self::NewEpoch(crate::NewEpoch {
+            Self::NewEpoch(NewEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
@@ -31,7 +35,7 @@ impl<P: Payload> Display for Message<P> {
                     "NewEpoch({epoch}, leader has {current_epoch}/{last_zxid})"
                 )
             }
-            Self::AckEpoch(crate::AckEpoch {
+            Self::AckEpoch(AckEpoch {
                 epoch,
                 current_epoch,
                 last_zxid,
@@ -48,11 +52,11 @@ impl<P: Payload> Display for Message<P> {
                 }
                 f.write_str(")")
             }
-            Self::Reject(crate::Rejection {
+            Self::Reject(Rejection {
                 epoch, divergence, ..
             }) => write!(f, "Reject(epoch {epoch}: {divergence})"),
-            Self::Sync(crate::SyncStep { epoch, step, .. }) => write!(f, "{step} of epoch {epoch}"),
-            Self::NewLeader(crate::NewLeader {
+            Self::Sync(SyncStep { epoch, step, .. }) => write!(f, "{step} of epoch {epoch}"),
+            Self::NewLeader(NewLeader {
                 epoch,
                 last_zxid,
                 counts,
@@ -61,7 +65,7 @@ impl<P: Payload> Display for Message<P> {
                 let counts = Counts(*counts);
                 write!(f, "NewLeader({epoch}, begins with {last_zxid}{counts})")
             }
-            Self::Propose(crate::Proposal {
+            Self::Propose(Proposal {
                 epoch,
                 after,
                 entry,
@@ -69,8 +73,8 @@ impl<P: Payload> Display for Message<P> {
                 let entry = entries::<P>([entry]);
                 write!(f, "Propose(epoch {epoch}, {entry} after {after})")
             }
-            Self::Ack(crate::Ack { epoch, zxid }) => write!(f, "Ack(epoch {epoch}, up to {zxid})"),
-            Self::Commit(crate::Commit {
+            Self::Ack(Ack { epoch, zxid }) => write!(f, "Ack(epoch {epoch}, up to {zxid})"),
+            Self::Commit(Commit {
                 epoch,
                 zxid,
                 counts,
@@ -78,7 +82,7 @@ impl<P: Payload> Display for Message<P> {
                 let counts = Counts(*counts);
                 write!(f, "Commit(epoch {epoch}, up to {zxid}{counts})")
             }
-            Self::Inform(crate::Inform {
+            Self::Inform(Inform {
                 epoch,
                 after,
                 entry,
@@ -90,12 +94,12 @@ impl<P: Payload> Display for Message<P> {
     }
 }
 
-/// Whether the acknowledgements of the receiver count in a quorum; nothing if they do.
+/// Displays a note if the receiver does not count toward a quorum, and nothing otherwise.
 struct Counts(bool);
 
 impl Display for Counts {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0 { "" } else { ", you do not count yet" })
+        f.write_str(if self.0 { "" } else { ", not counted yet" })
     }
 }
 
@@ -133,13 +137,13 @@ impl<P: Payload> Display for Difference<P> {
     }
 }
 
-/// Transactions with their zxids, in a line.
+/// Formats transactions with their zxids on one line.
 pub fn entries<'a, P: Payload>(of: impl IntoIterator<Item = &'a Entry<P::Txn>>) -> String {
     let of: Vec<_> = of.into_iter().collect();
     let one = |entry: &Entry<P::Txn>| format!("{}={}", entry.zxid, P::describe(&entry.txn));
     match of[..] {
         [] => "-".to_owned(),
-        [first, .., last] if of.len() > LISTED => {
+        [first, .., last] if of.len() > MAX_LISTED => {
             format!("{} ... {}, {} in all", one(first), one(last), of.len())
         }
         _ => of.into_iter().map(one).collect::<Vec<_>>().join(" "),
@@ -149,7 +153,7 @@ pub fn entries<'a, P: Payload>(of: impl IntoIterator<Item = &'a Entry<P::Txn>>) 
 impl<P: Payload> Display for Role<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            // Without rounds the election is held elsewhere.
+            // The round stays zero if elections are external.
             Self::Looking(Election {
                 round: Round { count: 0, .. },
                 ..
@@ -188,9 +192,12 @@ impl<P: Payload> Display for Stage<P> {
                 format!(", proposes epoch {epoch}"),
                 reports
                     .iter()
-                    .map(|(id, report)| match report.promised {
-                        true => format!("{id} promised"),
-                        false => format!("{id} cannot promise it"),
+                    .map(|(id, report)| {
+                        if report.promised {
+                            format!("{id} promised")
+                        } else {
+                            format!("{id} cannot promise it")
+                        }
                     })
                     .collect(),
             ),
@@ -215,9 +222,10 @@ impl<P: Payload> Display for Stage<P> {
             ),
         };
         f.write_str(&stage)?;
-        match each.is_empty() {
-            true => Ok(()),
-            false => write!(f, " ({})", each.join(", ")),
+        if each.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " ({})", each.join(", "))
         }
     }
 }

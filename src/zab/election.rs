@@ -1,443 +1,323 @@
-//! Phase 0, leader election: ZooKeeper's fast leader election, with stances for facts.
+//! Phase 0, election: the servers agree on a prospective leader.
 //!
-//! Spec: `spec/1-election.md`. A component with a small interface (in: notifications and a timer; out:
-//! whom to follow), which a model may replace by [`Elections::External`]. What it must never do:
-//! carry safety. The phases after it are safe whatever an election says.
+//! The paper leaves this phase to a leader oracle. We use ZooKeeper's fast leader election:
+//!
+//! 1. A LOOKING server enters a new round and votes for itself.
+//! 2. When it receives a better [`Vote`], it adopts that vote and sends it to all voters.
+//! 3. When a quorum supports its vote, it waits briefly for a better one. Then it leads if the vote
+//!    names it, and follows the candidate otherwise.
+//!
+//! A server that starts while a leader exists follows that leader without an election.
+//!
+//! The election prefers the most recent history, so that discovery rarely has to transfer data to
+//! the leader. Safety does not depend on it: the later phases are safe even if several servers
+//! believe that they have won.
+//!
+//! Spec: `spec/1-election.md`.
 
-#[cfg(test)]
-mod tests;
-
-use super::{
-    Elections, Ignored, Message, Out, Payload, Role, State, StateSummary, StepOutcome, Storage,
-};
-use super::{Timer, Zab, at, send};
-use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
+use crate::actor::{Elections, Timer, Zab};
+use crate::history::Payload;
+use crate::message::Message;
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::{Role, State};
+use crate::step::Step;
+use crate::storage::StateSummary;
+use crate::vote::{Election, Notification, PeerState, Vote};
 use std::cmp::Ordering;
-use types::quorum::ServerSet;
-use types::{Epoch, Round, ServerId, Zxid};
+use types::{Round, ServerId};
 
-/// A proposal for a leader. Votes are ordered by current epoch, then last zxid, then server id.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Vote {
-    pub leader: ServerId,
-    pub current_epoch: Epoch,
-    pub last_zxid: Zxid,
-    /// The last change of the membership in the history of that leader, as far as it is not in a snapshot. It has
-    /// no part in the order of votes.
-    pub change: Zxid,
-    /// Whether the history of that leader says who votes.
-    pub has_membership: bool,
-}
-
-impl Vote {
-    pub(super) fn for_self(
-        me: ServerId,
-        summary: StateSummary,
-        change: Zxid,
-        has_membership: bool,
-    ) -> Self {
-        let StateSummary {
-            current_epoch,
-            last_zxid,
-        } = summary;
-        Self {
-            leader: me,
-            current_epoch,
-            last_zxid,
-            change,
-            has_membership,
-        }
-    }
-
-    /// The order of votes: the most recent history wins, then the highest server id.
-    pub fn order(&self, other: &Self) -> Ordering {
-        let key = |vote: &Self| (vote.current_epoch, vote.last_zxid, vote.leader);
-        key(self).cmp(&key(other))
-    }
-}
-
-impl std::fmt::Debug for Vote {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{:?}({:?} {})",
-            self.leader, self.current_epoch, self.last_zxid
-        )
-    }
-}
-
-/// The election as a LOOKING server sees it.
-///
-/// Departs from ZooKeeper: D12 in `spec/deviations.toml`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Election {
-    pub round: Round,
-    /// Whom this server proposes.
-    pub vote: Vote,
-    /// Who is known to propose the same in the same round, this server included.
-    pub supporters: ServerSet,
-}
-
-impl Election {
-    /// The election in which `me` has just entered `round` and proposes itself.
-    pub(super) fn candidate(me: ServerId, round: Round, vote: Vote) -> Self {
-        Self {
-            round,
-            vote,
-            supporters: ServerSet::of(me),
-        }
-    }
-}
-
-/// A server's word on who leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Notification {
-    pub round: Round,
-    pub peer_state: PeerState,
-}
-
-/// What a server says of itself in a [`Notification`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum PeerState {
-    /// LOOKING, with a vote.
-    Looking(Vote),
-    /// LOOKING without a vote: a server that asks who leads. The round of one that could have a vote counts; otherwise it is 0, but in
-    /// answer to a vote that asks for the support of this server.
-    Asking,
-    /// FOLLOWING this server since that round.
-    Following(ServerId),
-    /// LEADING since that round; established if a quorum is synchronized.
-    Leading { established: bool },
-}
-
-impl From<Vote> for StateSummary {
-    fn from(vote: Vote) -> Self {
-        Self {
-            current_epoch: vote.current_epoch,
-            last_zxid: vote.last_zxid,
-        }
-    }
-}
-
-impl StateSummary {
-    pub(super) fn of<P: Payload>(storage: &Storage<P>) -> Self {
-        Self {
-            current_epoch: storage.current_epoch,
-            last_zxid: storage.history.last_zxid(),
-        }
-    }
-}
-
-impl<P: Payload> Zab<P> {
-    /// Enters the round after `round`, proposing itself.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Enters the round after `round` and votes for this server.
     ///
     /// Departs from ZooKeeper: D25 in `spec/deviations.toml`.
-    pub(super) fn look_for_leader(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        round: Round,
-        o: &mut Out<P>,
-    ) {
-        let round = match self.config.elections {
-            Elections::Held => round.next(s.storage.accepted_epoch),
+    pub(crate) fn look_for_leader(&mut self, round: Round) {
+        let round = match self.zab.config.elections {
+            // Rounds are not durable. Starting from the accepted epoch ensures that votes from
+            // before that epoch stay outdated after a restart.
+            Elections::Held => round.next(self.state.storage.accepted_epoch),
             Elections::External => Round::default(),
         };
-        s.role = Role::Looking(Election::candidate(me, round, self.candidacy(me, s)));
-        self.notify_voters(me, s, o);
-        self.check_support(me, s, o);
+        self.state.to_mut().role = Role::Looking(Election::new(self.me, round, self.own_vote()));
+        self.notify_voters();
+        // A sole voter wins immediately.
+        self.check_support();
     }
 
-    /// Whether a server may stand for election.
-    pub fn may_lead(&self, me: ServerId, s: &State<P>) -> bool {
-        self.voter_config(s).votes(me) && !self.stands_aside(me, s)
-    }
-
-    /// The vote with which a server stands for election: that of its own history. Who may not lead stands with
-    /// nothing; but whoever asks it for support, because it knows it as a voter, may get it.
-    fn candidacy(&self, me: ServerId, s: &State<P>) -> Vote {
-        let summary = match self.may_lead(me, s) {
-            true => s.summary(),
-            false => StateSummary::default(),
-        };
-        let history = &s.storage.history;
-        Vote::for_self(me, summary, history.last_change(), history.has_membership())
-    }
-
-    /// Says to every voter where this LOOKING server stands, and to the one that it votes for.
-    pub(super) fn notify_voters(&self, me: ServerId, s: &State<P>, o: &mut Out<P>) {
-        if self.config.elections == Elections::External {
-            return; // The election is held elsewhere.
+    /// Leaves the role of leader or learner and starts a new election.
+    ///
+    /// # Panics
+    /// Panics if this server is already LOOKING.
+    pub fn step_down(&mut self, reason: ElectionReason) -> StepOutcome {
+        match &self.state.role {
+            Role::Looking(_) => panic!("a LOOKING server has no role to leave"),
+            Role::Following(follower) => self.out.cancel_timer(Timer::Peer(follower.leader)),
+            Role::Leading(leader) => {
+                for peer in leader.active.iter() {
+                    self.out.cancel_timer(Timer::Peer(peer));
+                }
+            }
         }
-        let message = self.notification(me, s);
-        let mut voters = self.voter_config(s).voters();
-        if let Role::Looking(election) = &s.role {
-            voters.insert(election.vote.leader);
-        }
-        for voter in voters.iter().filter(|voter| *voter != me) {
-            send(voter, message.clone(), o);
-        }
+        self.out.cancel_timer(Timer::Establish);
+        mutant!(self.hooks, stepping_down(self));
+        self.look_for_leader(self.state.role.round());
+        StepOutcome::StartedElection(reason)
     }
 
-    pub(super) fn on_notification(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
+    /// Handles a peer's vote or role.
+    pub(crate) fn on_notification(
+        &mut self,
         peer: ServerId,
-        n: Notification,
-        o: &mut Out<P>,
+        notification: Notification,
     ) -> StepOutcome {
-        if self.config.elections == Elections::External {
+        if self.zab.config.elections == Elections::External {
             return StepOutcome::Ignored(Ignored::NoElection);
         }
-        if let PeerState::Looking(vote) = &n.peer_state {
-            self.let_in(s, peer, vote);
+        if let PeerState::Looking(vote) = &notification.peer_state {
+            self.readmit_if_history_changed(peer, vote);
         }
-        match &s.role {
-            Role::Looking(election) => {
-                let election = election.clone();
-                self.on_notification_while_looking(me, s, &election, peer, n, o)
+        match (&self.state.role, notification.peer_state) {
+            (Role::Looking(_), _) => self.on_notification_while_looking(peer, notification),
+            // This server has a leader, and the peer is looking for one.
+            (_, PeerState::Looking(_) | PeerState::Asking) => {
+                self.send(peer, self.notification());
+                StepOutcome::Handled
             }
-            Role::Following(_) | Role::Leading(_) => match n.peer_state {
-                PeerState::Looking(_) | PeerState::Asking => {
-                    send(peer, self.notification(me, s), o);
-                    StepOutcome::Handled
-                }
-                // Neither can learn anything from the other.
-                PeerState::Following(_) | PeerState::Leading { .. } => {
-                    StepOutcome::Ignored(Ignored::BothDecided)
-                }
-            },
+            (_, PeerState::Following(_) | PeerState::Leading { .. }) => {
+                StepOutcome::Ignored(Ignored::BothDecided)
+            }
         }
     }
 
-    /// What a LOOKING server makes of another's notification.
+    /// Handles a notification while this server has no leader.
     ///
     /// Departs from ZooKeeper: D11, D17 in `spec/deviations.toml`.
     fn on_notification_while_looking(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        election: &Election,
+        &mut self,
         peer: ServerId,
-        n: Notification,
-        o: &mut Out<P>,
+        notification: Notification,
     ) -> StepOutcome {
-        if self.variant_notified(me, s, election, peer, o) {
-            return StepOutcome::Handled;
-        }
-        if self.is_out_of_reach(me, s, peer, &n) {
+        mutant!(self.hooks, return intercept_notification(self, peer));
+        if self.names_unreachable_leader(peer, &notification) {
             return StepOutcome::Ignored(Ignored::Unreachable);
         }
-        let votes = self.voter_config(s).votes(peer);
-        match n.peer_state {
-            PeerState::Looking(vote) => self.on_vote(me, s, election, peer, n.round, vote, o),
-            // Of somebody who has no vote, or thinks so, but has been asked for its support.
-            PeerState::Asking if votes && n.round > election.round => {
-                let own = self.candidacy(me, s);
-                self.change_vote(me, s.to_mut(), n.round, own, o);
+        let Notification { round, peer_state } = notification;
+        let (own_round, candidate) = (self.election().round, self.election().vote.leader);
+        match peer_state {
+            PeerState::Looking(vote) => self.on_vote(peer, round, vote),
+            // The peer is not a candidate, but it can support one in its own round. Join that
+            // round.
+            PeerState::Asking if self.is_voter(peer) && round > own_round => {
+                self.change_vote(round, self.own_vote());
                 StepOutcome::Handled
             }
-            // A LOOKING server knows of no leader.
+            // This server knows no leader that it could report.
             PeerState::Asking => StepOutcome::Ignored(Ignored::EarlierRound),
-            PeerState::Following(_) if !votes => StepOutcome::Ignored(Ignored::NoVote),
+            PeerState::Following(_) if !self.is_voter(peer) => {
+                StepOutcome::Ignored(Ignored::NoVote)
+            }
             PeerState::Following(leader) => {
-                if leader != me && !self.voter_config(s).votes(leader) {
-                    // A leader by a membership that this server has not heard of.
-                    send(leader, self.notification(me, s), o);
+                if leader != self.me && !self.is_voter(leader) {
+                    // That leader became a voter in a reconfiguration that this server missed, so
+                    // `notify_voters` does not reach it. Ask it directly.
+                    self.send(leader, self.notification());
                 }
-                if n.round == election.round && leader == election.vote.leader {
-                    self.add_supporter(me, s, peer, o);
+                // A peer that already follows our candidate has voted for it.
+                if round == own_round && leader == candidate {
+                    self.add_supporter(peer);
                 }
                 StepOutcome::Handled
             }
-            // A leader that is established is followed whatever the round: a server that comes late
-            // may be rounds ahead or behind (ZOOKEEPER-1514). One that is not yet, only if its round
-            // is not over.
             PeerState::Leading { established } => {
-                if self.is_kept_out_in(s, peer, n.round) {
+                if self.still_rejects_leader(peer, round) {
                     return StepOutcome::Ignored(Ignored::Diverged);
                 }
-                let in_any_round = self.variant_joins(established);
-                if !in_any_round && n.round < election.round {
+                // A server that starts late may be several rounds ahead or behind, so it joins an
+                // established leader in any round (ZOOKEEPER-1514). It joins a prospective leader
+                // only if that leader's round is not outdated.
+                mutant!(self.hooks, established = joins_in_any_round());
+                if !established && round < own_round {
                     return StepOutcome::Ignored(Ignored::EarlierRound);
                 }
-                self.conclude_election(me, s.to_mut(), peer, n.round.max(election.round), o);
+                self.conclude_election(peer, round.max(own_round));
                 StepOutcome::Handled
             }
         }
     }
 
-    #[allow(clippy::too_many_arguments)] // The round and the vote are one message.
-    fn on_vote(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        election: &Election,
-        peer: ServerId,
-        round: Round,
-        vote: Vote,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let own = self.candidacy(me, s);
-        if vote.leader == me && round >= election.round && vote.order(&own).is_ne() {
-            // It is for this server as it was before its disk was replaced, or before a crash took what was not
-            // saved. Whoever remembers that would support it for ever; in a later round they see what there is.
-            self.look_for_leader(me, s.to_mut(), round, o);
+    /// Handles the vote that a LOOKING peer has cast in `round`.
+    fn on_vote(&mut self, peer: ServerId, round: Round, vote: Vote) -> StepOutcome {
+        let (own_round, current_vote) = (self.election().round, self.election().vote);
+        let own_vote = self.own_vote();
+        if vote.leader == self.me && round >= own_round && vote.order(&own_vote).is_ne() {
+            // The vote names this server with a history that it no longer has: its disk was
+            // replaced, or a crash lost unsaved data. Peers would support that vote forever. A
+            // later round makes them vote on the actual history.
+            self.look_for_leader(round);
             return StepOutcome::Handled;
         }
-        if self.is_kept_out(s, &vote) {
+        if self.state.diverged.contains_key(&vote.leader) {
             return StepOutcome::Ignored(Ignored::Diverged);
         }
-        if !self.has_a_say(me, s, peer, &vote) {
-            self.variant_malformed_vote(s);
+        if !self.is_valid_vote(peer, &vote) {
+            mutant!(self.hooks, invalid_vote_received(self));
             return StepOutcome::Ignored(Ignored::NoVote);
         }
-        match round.cmp(&election.round) {
-            // A later round: what was said in the earlier one is void.
-            Ordering::Greater => {
-                let best = if self.prefers(me, s, &vote, &own) {
-                    vote
-                } else {
-                    own
-                };
-                self.change_vote(me, s.to_mut(), round, best, o);
-            }
-            Ordering::Equal if self.prefers(me, s, &vote, &election.vote) => {
-                self.change_vote(me, s.to_mut(), round, vote, o);
-            }
+        match round.cmp(&own_round) {
+            // A later round discards all votes of the current one.
+            Ordering::Greater if self.prefers(&vote, &own_vote) => self.change_vote(round, vote),
+            Ordering::Greater => self.change_vote(round, own_vote),
+            Ordering::Equal if self.prefers(&vote, &current_vote) => self.change_vote(round, vote),
             Ordering::Equal => {}
+            // Report the current round, so that the peer can catch up.
             Ordering::Less => {
-                let stands = self.may_lead(me, s) || election.vote.leader != me;
-                let answer = match stands {
-                    true => self.notification(me, s),
-                    // It cannot support what is over, but if the other comes to its round, it can.
-                    false => Message::Notification(Notification {
-                        round: election.round,
-                        peer_state: PeerState::Asking,
-                    }),
+                let peer_state = if self.has_candidate() {
+                    PeerState::Looking(current_vote)
+                } else {
+                    PeerState::Asking
                 };
-                send(peer, answer, o);
+                let round = own_round;
+                self.send(
+                    peer,
+                    Message::Notification(Notification { round, peer_state }),
+                );
                 return StepOutcome::Ignored(Ignored::EarlierRound);
             }
         }
-        if matches!(&s.role, Role::Looking(election) if election.vote.order(&vote).is_eq()) {
-            self.add_supporter(me, s, peer, o);
+        if self.election().vote.order(&vote).is_eq() {
+            self.add_supporter(peer);
         }
         StepOutcome::Handled
     }
 
-    /// Whether the vote of a peer means anything to this server (ZOOKEEPER-3769).
-    fn has_a_say(&self, me: ServerId, s: &State<P>, peer: ServerId, vote: &Vote) -> bool {
-        let voter_config = self.voter_config(s);
-        let both_vote = voter_config.votes(peer) && voter_config.votes(vote.leader);
-        // Who has the more recent history may know a later membership.
-        let may_know_better = vote.has_membership && StateSummary::from(*vote) > s.summary();
-        // A server without a vote, which is asked all the same, leaves it to others what its support is worth.
-        let is_asked_in_vain = !voter_config.votes(me);
-        let listens = both_vote || may_know_better || is_asked_in_vain;
-        self.variant_listens(listens, voter_config.votes(me))
+    /// Returns whether a vote may influence this server. Normally both its sender and its candidate
+    /// must be voters (ZOOKEEPER-3769).
+    fn is_valid_vote(&self, peer: ServerId, vote: &Vote) -> bool {
+        let both_are_voters = self.is_voter(peer) && self.is_voter(vote.leader);
+        // A more recent history may contain a reconfiguration that this server has missed.
+        let may_be_reconfigured =
+            vote.has_membership && StateSummary::from(*vote) > self.state.summary();
+        // A peer that sends a vote to a non-voter still considers it a voter and may need its
+        // support. The peer decides whether that support counts.
+        let is_voter = self.is_voter(self.me);
+        let is_valid = both_are_voters || may_be_reconfigured || !is_voter;
+        mutant!(self.hooks, is_valid = vote_is_valid(is_voter));
+        is_valid
     }
 
-    /// Whether this server gives up a vote for another one: for a better one, or for any if it votes for itself and may not lead.
-    fn prefers(&self, me: ServerId, s: &State<P>, vote: &Vote, to: &Vote) -> bool {
-        let is_void = to.leader == me && vote.leader != me && !self.may_lead(me, s);
-        is_void || self.beats(vote, to)
+    /// Returns whether this server replaces `current` by `vote`. A server that is not eligible to
+    /// lead prefers any other candidate to itself.
+    fn prefers(&self, vote: &Vote, current: &Vote) -> bool {
+        let is_placeholder =
+            current.leader == self.me && vote.leader != self.me && !self.may_lead();
+        let is_better = vote.order(current).is_gt();
+        mutant!(self.hooks, is_better = vote_is_better(vote, current));
+        is_placeholder || is_better
     }
 
-    fn beats(&self, vote: &Vote, other: &Vote) -> bool {
-        self.variant_beats(vote.order(other).is_gt(), vote, other)
+    /// Casts a new vote, which has no other supporters yet.
+    fn change_vote(&mut self, round: Round, vote: Vote) {
+        self.out.cancel_timer(Timer::Finalize);
+        *self.election_mut() = Election::new(self.me, round, vote);
+        self.notify_voters();
     }
 
-    fn change_vote(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
-        round: Round,
-        vote: Vote,
-        o: &mut Out<P>,
-    ) {
-        o.cancel_timer(Timer::Finalize);
-        s.role = Role::Looking(Election {
+    /// Records that `peer` has cast the same vote as this server.
+    ///
+    /// Departs from ZooKeeper: D12 in `spec/deviations.toml`.
+    ///
+    /// # Panics
+    /// Panics if this server is not LOOKING.
+    pub fn add_supporter(&mut self, peer: ServerId) {
+        if !self.election().supporters.contains(peer) {
+            self.election_mut().supporters.insert(peer);
+            self.check_support();
+        }
+    }
+
+    /// Ends the election if all reachable voters support this server's vote. If only a quorum does,
+    /// starts [`Timer::Finalize`] to wait for a better vote.
+    pub(crate) fn check_support(&mut self) {
+        let Election {
             round,
             vote,
-            supporters: ServerSet::of(me),
-        });
-        self.notify_voters(me, s, o);
-    }
-
-    pub(super) fn add_supporter(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        o: &mut Out<P>,
-    ) {
-        let known = matches!(&s.role, Role::Looking(e) if e.supporters.contains(peer));
-        if !known {
-            let s = s.to_mut();
-            if let Role::Looking(election) = &mut s.role {
-                election.supporters.insert(peer);
-            }
-            self.check_support(me, s, o);
-        }
-    }
-
-    /// With a quorum for its vote a server waits a little for a better one; with everybody that it can speak with, no more. Who
-    /// everybody is it does not know if the vote is of a history with another membership.
-    pub(super) fn check_support(&self, me: ServerId, s: &mut State<P>, o: &mut Out<P>) {
-        let Role::Looking(election) = &s.role else {
-            return;
-        };
-        let voter_config = self.voter_config(s);
-        let stands = election.vote.leader != me || self.may_lead(me, s);
-        if self.config.elections == Elections::External || !stands {
+            supporters,
+        } = *self.election();
+        let is_external = self.zab.config.elections == Elections::External;
+        if is_external || !self.has_candidate() || !self.is_quorum(&supporters) {
             return;
         }
-        if !self.is_quorum(voter_config, &election.supporters) {
-            return;
-        }
-        let voters = self.within_reach(s, voter_config.voters());
-        let absent = voters.difference(&election.supporters);
-        let knows_all = election.vote.change == s.storage.history.last_change();
-        if absent.is_empty() && knows_all {
-            let (leader, round) = (election.vote.leader, election.round);
-            self.conclude_election(me, s, leader, round, o);
+        let missing = self.reachable_voters().difference(&supporters);
+        // If the candidate has a different membership, this server does not know all voters.
+        let knows_all_voters = vote.change == self.state.storage.history.last_change();
+        if missing.is_empty() && knows_all_voters {
+            self.conclude_election(vote.leader, round);
         } else {
-            o.set_timer(Timer::Finalize, at(self.config.finalize_wait));
+            self.set_timer(Timer::Finalize);
         }
     }
 
-    /// The vote has had a quorum for long enough: the election is over.
-    pub(super) fn on_finalize_timeout(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let Role::Looking(election) = &s.role else {
+    /// Ends the election, because no better vote has arrived since a quorum supported this one.
+    pub(crate) fn on_finalize_timeout(&mut self) -> StepOutcome {
+        let Role::Looking(election) = &self.state.role else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
-        let is_quorum = self.is_quorum(self.voter_config(s), &election.supporters);
-        if self.config.elections == Elections::External || !is_quorum {
+        let is_external = self.zab.config.elections == Elections::External;
+        if is_external || !self.is_quorum(&election.supporters) {
             return StepOutcome::Ignored(Ignored::Obsolete);
         }
-        let (leader, round) = (election.vote.leader, election.round);
-        self.conclude_election(me, s.to_mut(), leader, round, o);
+        self.conclude_election(election.vote.leader, election.round);
         StepOutcome::Handled
     }
 
-    fn notification(&self, me: ServerId, s: &State<P>) -> Message<P> {
-        let may_lead = self.may_lead(me, s);
-        let (round, peer_state) = match &s.role {
-            Role::Looking(election) if may_lead || election.vote.leader != me => {
+    /// Handles the result of an external election, which is the paper's leader oracle.
+    pub(crate) fn on_elected(&mut self, leader: ServerId) -> StepOutcome {
+        let is_expected = self.zab.config.elections == Elections::External
+            && (leader != self.me || self.is_voter(self.me))
+            && matches!(self.state.role, Role::Looking(_));
+        if !is_expected {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        self.conclude_election(leader, Round::default());
+        StepOutcome::Handled
+    }
+
+    /// Becomes the prospective leader or its learner, and starts discovery.
+    fn conclude_election(&mut self, leader: ServerId, round: Round) {
+        self.out.cancel_timer(Timer::Finalize);
+        self.set_timer(Timer::Establish);
+        if leader == self.me {
+            self.lead(round);
+        } else {
+            self.follow(leader, round);
+        }
+    }
+
+    /// Sends this LOOKING server's vote to all voters and to its candidate.
+    pub(crate) fn notify_voters(&mut self) {
+        if self.zab.config.elections == Elections::External {
+            return;
+        }
+        let message = self.notification();
+        let mut recipients = self.voter_config().voters();
+        recipients.insert(self.election().vote.leader);
+        recipients.remove(self.me);
+        for recipient in recipients.iter() {
+            self.send(recipient, message.clone());
+        }
+    }
+
+    /// Returns the notification that describes this server's role.
+    fn notification(&self) -> Message<P> {
+        let (round, peer_state) = match &self.state.role {
+            Role::Looking(election) if self.has_candidate() => {
                 (election.round, PeerState::Looking(election.vote))
             }
-            // Votes for it in an earlier round are void. Who has no vote begins no round.
-            Role::Looking(election) if self.voter_config(s).votes(me) => {
+            // A voter reports its round, which invalidates earlier votes for it.
+            Role::Looking(election) if self.is_voter(self.me) => {
                 (election.round, PeerState::Asking)
             }
+            // A non-voter must not move the voters to a new round.
             Role::Looking(_) => (Round::default(), PeerState::Asking),
             Role::Following(follower) => (follower.round, PeerState::Following(follower.leader)),
             Role::Leading(leader) => {
@@ -447,4 +327,42 @@ impl<P: Payload> Zab<P> {
         };
         Message::Notification(Notification { round, peer_state })
     }
+
+    /// Returns this server's vote for itself. A server that is not eligible to lead uses the lowest
+    /// possible vote. It can still vote for a peer that considers it a voter.
+    fn own_vote(&self) -> Vote {
+        let summary = if self.may_lead() {
+            self.state.summary()
+        } else {
+            StateSummary::default()
+        };
+        let history = &self.state.storage.history;
+        Vote::for_self(
+            self.me,
+            summary,
+            history.last_change(),
+            history.has_membership(),
+        )
+    }
+
+    /// Returns false if this LOOKING server's vote is only a placeholder, because it names this
+    /// server although this server is not eligible to lead.
+    fn has_candidate(&self) -> bool {
+        self.election().vote.leader != self.me || self.may_lead()
+    }
+
+    fn may_lead(&self) -> bool {
+        self.zab.may_lead(self.me, self.state)
+    }
 }
+
+impl<P: Payload> Zab<P> {
+    /// Returns whether the server `me` is eligible to lead: it is a voter and does not decline
+    /// leadership.
+    pub fn may_lead(&self, me: ServerId, state: &State<P>) -> bool {
+        self.voter_config(state).votes(me) && !self.declines_leadership(me, state)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,9 +1,11 @@
-//! The transactions of a history, with their end at hand.
+//! A list of transactions that caches its last zxid.
 //!
-//! Spec: `spec/0-assumptions.md`, "Durable state". Each step asks several times how far the history reaches, and the last element of a
-//! persistent list takes a hundred instructions to find. What this must never do: tell another end than that of the list.
+//! Each step of the actor reads the last zxid several times, and finding the last element of a
+//! persistent vector takes about a hundred instructions.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-use super::Entry;
+use crate::history::Entry;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
@@ -11,16 +13,16 @@ use std::ops::Deref;
 use types::Zxid;
 use types::persistent::Vector;
 
-/// A list that is read as the [`Vector`] that it holds.
+/// A list of entries. It dereferences, hashes and serializes like the [`Vector`] that it wraps.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Entries<T> {
     all: Vector<Entry<T>>,
-    /// The zxid of the last one. It follows from the list.
+    /// The zxid of the last entry in `all`.
     end: Option<Zxid>,
 }
 
 impl<T: Clone> Entries<T> {
-    /// The zxid of the last transaction.
+    /// Returns the zxid of the last entry.
     pub(super) fn end(&self) -> Option<Zxid> {
         self.end
     }
@@ -30,13 +32,13 @@ impl<T: Clone> Entries<T> {
         self.all.push_back(entry);
     }
 
-    /// Keeps the first `count`.
+    /// Keeps only the first `count` entries.
     pub(super) fn truncate(&mut self, count: usize) {
         self.all.truncate(count);
         self.end = self.all.last().map(|entry| entry.zxid);
     }
 
-    /// Drops the first `count`.
+    /// Drops the first `count` entries.
     pub(super) fn skip(&mut self, count: usize) {
         *self = self.all.skip(count).into();
     }

@@ -1,80 +1,90 @@
-//! What a server keeps: its epochs and its history of transactions.
+//! The history of transactions, and the differences (DIFF, TRUNC, SNAP) between two histories.
 //!
-//! Spec: `spec/0-assumptions.md`, "Durable state". What it must never do: hold two transactions out
-//! of zxid order, or forget a transaction that is not covered by the snapshot.
+//! A history keeps its transactions in zxid order, and drops only those that its snapshot covers.
 //!
-//! Departs from ZooKeeper: D08 in `spec/deviations.toml`.
+//! Spec: `spec/0-assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
-use super::entries::Entries;
-use super::lineage::{EpochRecord, HistoryId, Lineage};
-use super::membership::{Change, MembershipLog};
+use crate::entries::Entries;
+use crate::extensions::membership::{Change, MembershipLog};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
+use types::Zxid;
 use types::persistent::Vector;
 use types::quorum::Membership;
-use types::{Epoch, EpochId, ServerId, Zxid};
 
-/// What the protocol replicates. Zab looks inside neither type, but for who votes.
+/// The maximum total size of the transactions that are kept from before a snapshot.
+const MAX_RETAINED_BYTES: usize = 32 << 20;
+
+/// The data that the protocol replicates. Zab treats it as opaque, except for membership changes.
 pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
-    /// One transaction.
+    /// A transaction.
     type Txn: Clone + Debug + PartialEq + Eq + Hash;
-    /// The state that a prefix of the transactions adds up to. `Default` is the state before the
-    /// first transaction. Cloning must be cheap: use persistent collections.
+    /// The state that results from applying a prefix of the transactions. `Default` is the state
+    /// before the first transaction. Cloning must be cheap, so use persistent collections.
     type Snapshot: Clone + Debug + Default + PartialEq + Eq + Hash;
 
-    /// A transaction in a word or two, for logs and traces.
+    /// Describes a transaction in a few words, for logs and traces.
     fn describe(txn: &Self::Txn) -> String {
         format!("{txn:?}")
     }
 
-    /// About how many bytes a transaction holds.
+    /// Returns the approximate size of a transaction in bytes.
     fn weight(_: &Self::Txn) -> usize {
         0
     }
 
-    /// What a transaction does to the membership, if anything.
+    /// Returns the membership change that a transaction makes, if any.
     fn change(_: &Self::Txn) -> Option<Change> {
         None
     }
 
-    /// The transaction that is [`Change::Activate`], if memberships are ever replaced.
+    /// Returns the transaction that represents [`Change::Activate`], or `None` if the payload does
+    /// not support reconfiguration.
     fn activation() -> Option<Self::Txn> {
         None
     }
 
-    /// A transaction that changes nothing, if there is one: what a leader proposes to learn that it still leads.
+    /// Returns a transaction that changes nothing, if there is one. The leader proposes it to
+    /// confirm its leadership before it readmits a recovering voter.
     fn noop() -> Option<Self::Txn> {
         None
     }
 
-    /// The membership that decides in a state, if the state tells.
+    /// Returns the active membership in a snapshot, if the snapshot contains one.
     fn membership(_: &Self::Snapshot) -> Option<Membership> {
         None
     }
 }
 
-/// A transaction in a history.
+/// A transaction with its zxid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry<T> {
+    /// The zxid that the leader assigned.
     pub zxid: Zxid,
+    /// The transaction.
     pub txn: T,
 }
 
-/// The state of the service at one point of the history.
+/// The state of the service at one point in the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Snapshot<S> {
-    /// The last transaction that the state includes.
+    /// The zxid of the last transaction that the state includes.
     pub zxid: Zxid,
+    /// The state after that transaction.
     pub state: S,
 }
 
-/// A snapshot and the transactions around it.
+/// A sequence of transactions, of which the oldest may have been compacted into a snapshot.
 ///
-/// `entries` holds every transaction after `start`, in order. The snapshot lies at or after `start`,
-/// so some entries may be before it: they are kept to bring a learner up to date without sending a
-/// whole snapshot.
+/// ```text
+/// start          snapshot.zxid           last_zxid
+///   |---- retained ----|--------------------|
+/// ```
+///
+/// The history holds an entry for every transaction after `start`. The entries before the snapshot
+/// are retained so that a learner that is slightly behind does not need the whole snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
@@ -83,24 +93,24 @@ pub struct Snapshot<S> {
 pub struct History<P: Payload> {
     start: Zxid,
     entries: Entries<P::Txn>,
-    /// Shared, because each save has it.
+    /// The snapshot is shared, because each pending save holds a copy of the history.
     snapshot: Arc<Snapshot<P::Snapshot>>,
-    /// What all this says of memberships: it follows from the rest.
-    pub(super) membership_log: Option<Box<MembershipLog>>,
+    /// An index of the memberships in the snapshot and the entries. `None` if there are none.
+    pub(crate) membership_log: Option<Box<MembershipLog>>,
 }
 
-/// How many of the transactions before a snapshot are kept, the last ones, which come first here: up to a count, and to 32 MB.
+/// Returns the number of transactions to retain from before a snapshot: at most `limit`, and at
+/// most 32 MiB in total. `latest` yields those transactions, newest first.
 pub fn retained<'a, P: Payload>(
     latest: impl Iterator<Item = &'a Entry<P::Txn>>,
-    most: usize,
+    limit: usize,
 ) -> usize {
-    const BYTES: usize = 32 << 20;
-    let weights = latest.take(most).map(|entry| P::weight(&entry.txn));
-    let sums = weights.scan(0, |sum: &mut usize, weight| {
-        *sum = sum.saturating_add(weight);
+    let sizes = latest.take(limit).map(|entry| P::weight(&entry.txn));
+    let sums = sizes.scan(0, |sum: &mut usize, size| {
+        *sum = sum.saturating_add(size);
         Some(*sum)
     });
-    sums.take_while(|sum| *sum <= BYTES).count()
+    sums.take_while(|sum| *sum <= MAX_RETAINED_BYTES).count()
 }
 
 impl<P: Payload> Default for History<P> {
@@ -113,7 +123,7 @@ impl<P: Payload> Default for History<P> {
 }
 
 impl<P: Payload> History<P> {
-    /// The history that consists of everything that `snapshot` includes.
+    /// Creates a history that consists only of a snapshot.
     pub fn from_snapshot(snapshot: impl Into<Arc<Snapshot<P::Snapshot>>>) -> Self {
         let snapshot = snapshot.into();
         Self {
@@ -124,10 +134,10 @@ impl<P: Payload> History<P> {
         }
     }
 
-    /// A history of `entries` after `start` around a snapshot: what recovery from disk builds.
+    /// Creates a history from a snapshot and the `entries` after `start`, as read from a disk.
     ///
-    /// Returns `None` if the entries are not in strictly increasing order after `start`, or the
-    /// snapshot is not one of `start` and the entries' zxids.
+    /// Returns `None` if the zxids of the entries do not strictly increase from `start`, or if the
+    /// snapshot's zxid is neither `start` nor the zxid of an entry.
     pub fn from_parts(
         start: Zxid,
         entries: Vector<Entry<P::Txn>>,
@@ -150,37 +160,39 @@ impl<P: Payload> History<P> {
         (ordered && history.contains(history.snapshot.zxid)).then_some(history)
     }
 
-    /// The zxid of the last transaction; [`Zxid::ZERO`] if there is none.
+    /// Returns the zxid of the last transaction, or [`Zxid::ZERO`] if the history is empty.
     pub fn last_zxid(&self) -> Zxid {
         self.entries.end().unwrap_or(self.start)
     }
 
-    /// The zxid before the first entry: what lies at or before it is only in the snapshot.
+    /// Returns the zxid before the first entry. Transactions up to it exist only in the snapshot.
     pub fn start(&self) -> Zxid {
         self.start
     }
 
-    /// The transactions after [`Self::start`], in order.
+    /// Returns the transactions after [`Self::start`], in order.
     pub fn entries(&self) -> &Vector<Entry<P::Txn>> {
         &self.entries
     }
 
-    /// The newest snapshot.
+    /// Returns the latest snapshot.
     pub fn snapshot(&self) -> &Snapshot<P::Snapshot> {
         &self.snapshot
     }
 
-    /// Whether `zxid` is the start or the zxid of an entry.
+    /// Returns whether `zxid` is the start or the zxid of an entry.
     pub fn contains(&self, zxid: Zxid) -> bool {
         zxid == self.start || self.position(zxid).is_ok()
     }
 
-    /// Whether everything up to `zxid` is here, be it as entries or in the snapshot.
+    /// Returns whether `zxid` is in the history or precedes its start. In the second case the
+    /// snapshot is assumed to include it.
     pub fn covers(&self, zxid: Zxid) -> bool {
         self.floor(zxid).is_none_or(|floor| floor == zxid)
     }
 
-    /// The largest zxid at or before `zxid` in this history, or `None` if that lies before the start.
+    /// Returns the highest zxid in this history that does not exceed `zxid`, or `None` if `zxid`
+    /// precedes the start.
     pub fn floor(&self, zxid: Zxid) -> Option<Zxid> {
         match self.index_after(zxid) {
             0 => (zxid >= self.start).then_some(self.start),
@@ -188,18 +200,18 @@ impl<P: Payload> History<P> {
         }
     }
 
-    /// The transactions with a zxid above `zxid`, in order. Finds the first one without a walk.
+    /// Returns the transactions after `zxid`, in order. Finding the first one takes no linear scan.
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Entry<P::Txn>> {
-        // Who is at the end asks with every step whether there is more: that must cost nothing.
+        // A caller that is up to date asks this in every step, so the empty case must be cheap.
         let later = self.last_zxid() > zxid;
         let later = later.then(|| self.entries.focus().narrow(self.index_after(zxid)..));
         later.into_iter().flatten()
     }
 
-    /// Adds a transaction at the end.
+    /// Appends a transaction.
     ///
     /// # Panics
-    /// If `zxid` is not above the last one: the callers compare first.
+    /// Panics if `zxid` is not greater than the last zxid.
     pub fn append(&mut self, zxid: Zxid, txn: P::Txn) {
         assert!(
             zxid > self.last_zxid(),
@@ -212,25 +224,16 @@ impl<P: Payload> History<P> {
         self.entries.push(Entry { zxid, txn });
     }
 
-    /// What [`Mutant::StaleProposalAccepted`](super::Mutant) and
-    /// [`Mutant::ProposalTwice`](super::Mutant) do to a history. Never called by the protocol as it
-    /// should be.
-    pub(super) fn append_out_of_order(&mut self, entry: Entry<P::Txn>) {
+    /// Appends an entry without checking its order or indexing a membership change. The protocol
+    /// never calls this. It lets the model checker represent corrupt histories.
+    pub fn append_unchecked(&mut self, entry: Entry<P::Txn>) {
         self.entries.push(entry);
     }
 
-    /// The same with an empty snapshot, for the variants that write a snapshot in parts. Never called
-    /// by the protocol as it should be.
-    pub(super) fn without_content(&self) -> Self {
-        let mut result = self.clone();
-        Arc::make_mut(&mut result.snapshot).state = P::Snapshot::default();
-        result
-    }
-
-    /// Removes every transaction with a zxid above `zxid`.
+    /// Removes all transactions after `zxid`.
     ///
     /// # Panics
-    /// If `zxid` lies before the snapshot: a snapshot holds only what is committed.
+    /// Panics if `zxid` precedes the snapshot, which contains only committed transactions.
     pub fn truncate(&mut self, zxid: Zxid) {
         assert!(
             zxid >= self.snapshot.zxid,
@@ -240,15 +243,15 @@ impl<P: Payload> History<P> {
         MembershipLog::truncate(&mut self.membership_log, zxid);
     }
 
-    /// Replaces the snapshot by a newer one of this history and drops the entries before it, but for
-    /// the last `retain` of them, if they are no more than 32 MB, and for all after `keep_after`.
+    /// Installs a newer snapshot of this history and drops the entries that it covers. Keeps the
+    /// last `retain` of them (see [`retained`]) and all entries after `keep_after`.
     ///
     /// # Panics
-    /// If the snapshot's zxid is not in this history.
+    /// Panics if the snapshot's zxid is not in this history.
     pub fn compact(&mut self, snapshot: Snapshot<P::Snapshot>, retain: usize, keep_after: Zxid) {
         assert!(
             self.contains(snapshot.zxid),
-            "a snapshot at {} is not of this history",
+            "the snapshot at {} does not belong to this history",
             snapshot.zxid
         );
         let before = self.index_after(snapshot.zxid);
@@ -264,8 +267,11 @@ impl<P: Payload> History<P> {
             MembershipLog::of::<P>(&self.snapshot.state, self.after(self.snapshot.zxid));
     }
 
-    /// The index of the entry with this zxid, or else where it would be. Most questions are about the end, and the
-    /// counters of an epoch follow each other: so the place is known, and only looked at.
+    /// Returns the index of the entry with this zxid, or as the error the index at which it would
+    /// be inserted.
+    ///
+    /// Most lookups are in the last epoch, whose counters are consecutive. In that case the index
+    /// is computed and only verified. Other lookups use a binary search.
     fn position(&self, zxid: Zxid) -> Result<usize, usize> {
         let end = self.entries.len();
         let Some(last) = self.entries.end() else {
@@ -276,16 +282,16 @@ impl<P: Payload> History<P> {
         }
         if last.epoch() == zxid.epoch() {
             let back = (last.counter() - zxid.counter()) as usize + 1;
-            let place = end.checked_sub(back);
+            let guess = end.checked_sub(back);
             let is_there = |at: &usize| self.entries.get(*at).is_some_and(|e| e.zxid == zxid);
-            if let Some(at) = place.filter(is_there) {
+            if let Some(at) = guess.filter(is_there) {
                 return Ok(at);
             }
         }
         self.entries.binary_search_by_key(&zxid, |e| e.zxid)
     }
 
-    /// How many entries have a zxid at or below `zxid`: the index of the first one after it.
+    /// Returns the index of the first entry after `zxid`.
     fn index_after(&self, zxid: Zxid) -> usize {
         match self.position(zxid) {
             Ok(index) => index + 1,
@@ -294,33 +300,46 @@ impl<P: Payload> History<P> {
     }
 }
 
-/// One step from one history to another (ZooKeeper's DIFF, TRUNC and SNAP).
+/// One step that brings a history closer to another: ZooKeeper's DIFF, TRUNC or SNAP.
+///
+/// DIFF and TRUNC name the zxid at which they start, so a delayed or duplicated step does not
+/// apply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub enum Difference<P: Payload> {
-    /// Add these, if your history ends at `after`.
+    /// Appends transactions.
     Diff {
+        /// The zxid at which the receiver's history must end.
         after: Zxid,
+        /// The transactions to append.
         entries: Vec<Entry<P::Txn>>,
     },
-    /// If your history ends at `from`, remove what comes after `to`. Where `to` itself is missing,
-    /// remove what comes after the last one before it, and say where you stand.
-    Trunc { from: Zxid, to: Zxid },
-    /// Replace everything.
+    /// Removes transactions that the sender does not have.
+    Trunc {
+        /// The zxid at which the receiver's history must end.
+        from: Zxid,
+        /// The receiver removes everything after this zxid. If it does not have this zxid, its history
+        /// then ends earlier, and it needs another step.
+        to: Zxid,
+    },
+    /// Replaces the whole history.
     Snap {
+        /// The sender's snapshot.
         snapshot: Arc<Snapshot<P::Snapshot>>,
+        /// The transactions after the snapshot.
         entries: Vec<Entry<P::Txn>>,
     },
 }
 
 impl<P: Payload> History<P> {
-    /// The step that a history ending at `last` needs towards this one up to `end`; `None` if there
-    /// is nothing to do, because `last` is `end` or comes after it in this very history.
+    /// Returns the next step that brings a history that ends at `last` toward this history up to
+    /// `end`. Returns `None` if `last` is in this history and does not precede `end`.
     ///
-    /// Relies on this: a history is identified by its last zxid.
+    /// The last zxid is enough to choose the step, because two histories that contain the same zxid
+    /// agree on all transactions up to it.
     pub fn difference(&self, last: Zxid, end: Zxid) -> Option<Difference<P>> {
         let up_to_end = |after| -> Vec<_> {
             self.after(after)
@@ -344,7 +363,7 @@ impl<P: Payload> History<P> {
         }
     }
 
-    /// The snapshot, without what comes after it.
+    /// Returns a SNAP that contains only the snapshot.
     pub fn up_to_snapshot(&self) -> Difference<P> {
         Difference::Snap {
             snapshot: self.snapshot.clone(),
@@ -352,7 +371,7 @@ impl<P: Payload> History<P> {
         }
     }
 
-    /// Everything, for a history that has nothing in common with this one that it could name.
+    /// Returns a SNAP that contains the snapshot and all later transactions.
     pub fn whole(&self) -> Difference<P> {
         Difference::Snap {
             snapshot: self.snapshot.clone(),
@@ -360,9 +379,9 @@ impl<P: Payload> History<P> {
         }
     }
 
-    /// This history after the step, or `None` if the step does not apply to it: entries that do not
-    /// follow the last one, or are out of order, or a cut before the snapshot. Everything up to
-    /// `committed` stays.
+    /// Returns the history that results from applying `step` to this one. Returns `None` if the
+    /// step does not start at the end of this history, has entries out of order, truncates a part
+    /// of the snapshot, or would remove the transaction `committed`.
     pub fn apply(&self, step: &Difference<P>, committed: Zxid) -> Option<Self> {
         let mut result = self.clone();
         let entries = match step {
@@ -392,99 +411,5 @@ impl<P: Payload> History<P> {
             result.append(*zxid, txn.clone());
         }
         result.covers(committed).then_some(result)
-    }
-}
-
-/// The durable state of a server: what survives a crash.
-///
-/// Cloning is O(1), so the runtime keeps the previous value and finds what changed by comparing.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
-    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
-))]
-pub struct Storage<P: Payload> {
-    /// The highest epoch that this server has promised to a leader (the paper's `f.p`).
-    pub accepted_epoch: Epoch,
-    /// The epoch of the last leader whose history this server has taken over (the paper's `f.a`).
-    pub current_epoch: Epoch,
-    /// The transactions (the paper's `h.f`).
-    pub history: History<P>,
-    /// The epochs that the history consists of, and the current one.
-    pub lineage: Lineage,
-    /// Whether the disk holds all that this server has ever promised.
-    pub disk_state: DiskState,
-    /// What the runtime drew when the server started; the epochs that it begins are named by it. It is not stored. 0: they have no
-    /// names.
-    pub incarnation: u64,
-}
-
-/// Whether a disk holds all that its server has ever promised and acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum DiskState {
-    /// It does, and an epoch was established since it was new.
-    #[default]
-    Intact,
-    /// It was empty, and nobody knows whether it always was. It counts where nobody has any data. Once it has been in an
-    /// epoch from the beginning it remembers, but does not know that anything came of that.
-    New,
-    /// It was empty when others had data: it counts nowhere until a leader has said so.
-    Wiped,
-}
-
-impl<P: Payload> Storage<P> {
-    /// The name of an epoch that this server begins.
-    pub fn epoch_id(&self, me: ServerId) -> EpochId {
-        match self.incarnation {
-            0 => EpochId::NONE,
-            incarnation => EpochId {
-                leader: me,
-                incarnation,
-            },
-        }
-    }
-
-    /// The epochs of which the history has transactions: what is said of it to others.
-    pub fn known_lineage(&self) -> Lineage {
-        self.lineage.up_to(self.history.last_zxid())
-    }
-
-    /// Whether transactions of this very epoch are in the history: then it is one with that of the epoch's leader, who alone has made
-    /// them.
-    pub fn has_entries_of(&self, epoch: Epoch, name: EpochId) -> bool {
-        let lineage = self.known_lineage();
-        let of_it =
-            |term: &EpochRecord| name != EpochId::NONE && (term.epoch, term.id) == (epoch, name);
-        lineage.last().is_some_and(of_it)
-    }
-
-    /// The current epoch, if the history ends before what that goes on from. Then transactions are missing, and no server may
-    /// start with it.
-    pub fn incomplete_epoch(&self) -> Option<&EpochRecord> {
-        let current = self.lineage.last()?;
-        let misses =
-            current.epoch == self.current_epoch && self.history.last_zxid() < current.after;
-        misses.then_some(current)
-    }
-
-    /// The history as others compare it with theirs.
-    pub fn line(&self) -> HistoryId<'_> {
-        HistoryId {
-            lineage: &self.lineage,
-            last: self.history.last_zxid(),
-        }
-    }
-}
-
-impl<P: Payload> Default for Storage<P> {
-    fn default() -> Self {
-        Self {
-            accepted_epoch: Epoch(0),
-            current_epoch: Epoch(0),
-            history: History::default(),
-            lineage: Lineage::default(),
-            disk_state: DiskState::default(),
-            incarnation: 0,
-        }
     }
 }

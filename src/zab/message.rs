@@ -7,7 +7,10 @@
 //! Spec: the message tables of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
-use crate::{Difference, DiskState, Divergence, Entry, Lineage, Notification, Payload, Snapshot};
+use crate::extensions::lineage::{Divergence, Lineage};
+use crate::history::{Difference, Entry, Payload, Snapshot};
+use crate::storage::{DiskState, StateSummary};
+use crate::vote::Notification;
 use serde::{Deserialize, Serialize};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
@@ -101,6 +104,16 @@ pub struct NewEpoch {
     pub last_zxid: Zxid,
     /// The lineage of the leader's history when it made the proposal.
     pub lineage: Lineage,
+}
+
+impl NewEpoch {
+    /// Returns the summary of the leader's history.
+    pub(crate) fn summary(&self) -> StateSummary {
+        StateSummary {
+            current_epoch: self.current_epoch,
+            last_zxid: self.last_zxid,
+        }
+    }
 }
 
 /// A learner's response to [`NewEpoch`]: the paper's ACK-E and ZooKeeper's ACKEPOCH.

@@ -1,227 +1,234 @@
-//! The state of the actor: what is durable, what is pending, and the role.
+//! The state of the actor: its storage, its pending saves and its role.
 //!
-//! Spec: `spec/0-assumptions.md`, "State". What it must never do: hold anything that no later step
-//! reads, because each such thing multiplies the states that the checker has to visit.
+//! The state holds only values that a later step reads. Any other value would multiply the number
+//! of states that the model checker has to visit.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-use super::election::Election;
-use super::history::{Difference, DiskState, Payload, Storage};
-use super::lineage::{Divergence, Lineage};
+use crate::extensions::lineage::{Divergence, HistoryId, Lineage};
+use crate::history::{Difference, Payload};
+use crate::message::AckEpoch;
+use crate::storage::{DiskState, DurableMark, StateSummary, Storage};
+use crate::vote::Election;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
 
 /// The state of one server.
+///
+/// The fields are public so that the model checker can construct and normalize states. A runtime
+/// must change the state only through the handlers of [`Zab`](crate::Zab).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub struct State<P: Payload> {
-    /// The newest value that was handed to the runtime to be saved.
-    pub(super) storage: Storage<P>,
-    /// What is known to be durable.
-    pub(super) durable: DurableMark,
-    /// What each save that is not known to be durable will make so, oldest first.
-    pub(super) pending: VecDeque<DurableMark>,
-    /// Everything up to here is committed and may be delivered.
-    pub(super) committed: Zxid,
-    pub(super) role: Role<P>,
-    /// The servers whose histories are not this one's, and cannot become it.
-    pub(super) diverged: BTreeMap<ServerId, Diverged>,
-    /// Whether its service cannot lead: see [`Zab::decline_leadership`](super::Zab::decline_leadership).
-    pub(super) stands_aside: bool,
-    /// The servers that hear this one and that it hears, if that is known.
-    pub(super) links: Option<ServerSet>,
+    /// The latest storage that the actor has asked the runtime to save. It may not be durable yet.
+    pub storage: Storage<P>,
+    /// A summary of the latest save that is known to be durable.
+    pub durable: DurableMark,
+    /// Summaries of the saves that are not yet known to be durable, oldest first.
+    pub pending: VecDeque<DurableMark>,
+    /// The commit point. All transactions up to this zxid may be delivered.
+    pub committed: Zxid,
+    /// The role, with the data that only this role needs.
+    pub role: Role<P>,
+    /// The peers that are rejected because their histories have diverged from this server's.
+    pub diverged: BTreeMap<ServerId, Diverged>,
+    /// Whether the service forbids this server to lead. See
+    /// [`Zab::decline_leadership`](crate::Zab::decline_leadership).
+    pub service_declines: bool,
+    /// The peers with a working link in both directions, or `None` before the first report.
+    pub links: Option<ServerSet>,
 }
 
-/// A server that was found to have another history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Diverged {
-    pub divergence: Divergence,
-    /// Which history it had: with another one it may be let in.
-    pub had: StateSummary,
-    /// In which round it was found.
-    pub round: Round,
-}
-
-/// What a value of [`Storage`] allows a server to say once it is durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct DurableMark {
-    pub accepted_epoch: Epoch,
-    pub current_epoch: Epoch,
-    pub last_zxid: Zxid,
-    /// Whether the history says who votes.
-    pub has_membership: bool,
-}
-
-impl<P: Payload> From<&Storage<P>> for DurableMark {
-    fn from(storage: &Storage<P>) -> Self {
-        Self {
-            accepted_epoch: storage.accepted_epoch,
-            current_epoch: storage.current_epoch,
-            last_zxid: storage.history.last_zxid(),
-            has_membership: storage.history.has_membership(),
-        }
-    }
-}
-
-/// What a server is doing.
+/// The role of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub enum Role<P: Payload> {
-    /// LOOKING: searching for a leader.
+    /// LOOKING: the server takes part in an election.
     Looking(Election),
-    /// FOLLOWING, or OBSERVING if this server has no vote.
+    /// FOLLOWING, or OBSERVING if the server is an observer.
     Following(Follower),
-    /// LEADING.
+    /// LEADING: the server is a prospective or established leader.
     Leading(Leader<P>),
 }
 
-/// A server that follows another one.
+/// The state of a learner, which is a follower or an observer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Follower {
+    /// The server that this learner follows.
     pub leader: ServerId,
-    /// The election round in which it was found.
+    /// The election round in which this learner found the leader.
     pub round: Round,
-    /// The epoch of the leader, once it is known and accepted.
+    /// The leader's epoch, once this learner has accepted it.
     pub epoch: Option<Epoch>,
-    /// Whether this server has promised that epoch to this leader.
+    /// Whether this learner has promised that epoch to this leader.
     pub promised: bool,
-    /// How recent a history the leader has for certain: what it had when it proposed the epoch, or has sent since.
+    /// A lower bound for the leader's history: what it reported in NewEpoch or has sent since.
     pub leader_summary: StateSummary,
-    /// Whether the leader has said that a quorum is synchronized, and this server is too.
+    /// Whether this learner is synchronized and knows that the leader is established.
     pub serving: bool,
 }
 
-/// A server that leads, or wants to.
+/// The state of a prospective or established leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub struct Leader<P: Payload> {
-    /// The election round that it has won.
+    /// The election round that this server won.
     pub round: Round,
-    /// The other servers that follow it: heard of in this term, and not silent for too long.
+    /// The learners that have contacted this leader and have not timed out since.
     pub active: ServerSet,
-    /// Whether it has been established. Stays while it moves on to a new epoch.
+    /// Whether this leader has been established. It stays true while the leader starts a new epoch
+    /// after a counter rollover.
     pub serving: bool,
-    /// How recent its own history was when it proposed its epoch, and which it was.
+    /// The summary of the leader's own history when it proposed its epoch.
     pub own_summary: StateSummary,
+    /// The lineage of the leader's own history when it proposed its epoch.
     pub own_lineage: Lineage,
+    /// The leader's progress through the phases.
     pub stage: Stage<P>,
 }
 
-/// How far a leader has come.
+/// A leader's progress through the phases.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub enum Stage<P: Payload> {
-    /// Learning the accepted epochs of a quorum; the highest so far.
-    Discovery { highest: Epoch },
-    /// Waiting for the promises of a quorum, with the histories that they have.
+    /// First half of discovery: the leader waits for FollowerInfo from a quorum.
+    Discovery {
+        /// The highest accepted epoch that the leader has seen so far.
+        highest: Epoch,
+    },
+    /// Second half of discovery: the leader waits for AckEpoch from a quorum.
     NewEpoch {
+        /// The proposed epoch.
         epoch: Epoch,
+        /// The responses so far.
         reports: BTreeMap<ServerId, Report<P>>,
     },
-    /// Bringing the others to the initial history, and from there on to each new transaction.
+    /// Synchronization and broadcast. They share one stage because a late learner is synchronized
+    /// while the others already receive proposals.
     Broadcast(Broadcast),
 }
 
-/// An epoch that has begun, as its leader sees it.
+/// The leader's state for an epoch whose discovery is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Broadcast {
+    /// The epoch.
     pub epoch: Epoch,
-    /// Where the initial history ends.
+    /// The last zxid of the initial history.
     pub initial: Zxid,
-    /// What each synchronized server has made durable.
+    /// The highest zxid that each synchronized learner has acknowledged.
     pub acked: BTreeMap<ServerId, Zxid>,
-    /// Servers whose disks have forgotten what they promised, and the last transaction that was proposed before
-    /// they had caught up. What they acknowledge counts once something later is committed without them.
+    /// The recovering voters, each with the last zxid that was proposed before it caught up (the
+    /// maximum zxid until then). A voter counts again when a later transaction is committed.
     pub recovering: BTreeMap<ServerId, Zxid>,
-    /// The servers that came without a memory, and what each drew when it started: an AckEpoch that is repeated says
-    /// nothing new.
+    /// The incarnation id of each learner that joined with an empty disk. The leader uses it to
+    /// recognize a duplicate AckEpoch.
     pub incarnations: BTreeMap<ServerId, u64>,
     /// Whether a quorum has acknowledged the initial history.
     pub established: bool,
 }
 
-/// What a learner has said of its history in its AckEpoch.
+/// The content of a learner's [`AckEpoch`], as the leader stores it during discovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
     deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
 ))]
 pub struct Report<P: Payload> {
-    /// Whether it has promised the epoch to this leader.
+    /// Whether the learner has promised the epoch to this leader.
     pub promised: bool,
+    /// The learner's current epoch.
     pub current_epoch: Epoch,
+    /// The last zxid of the learner's history.
     pub last_zxid: Zxid,
+    /// The lineage of the learner's history.
     pub lineage: Lineage,
+    /// The state of the learner's disk.
     pub disk_state: DiskState,
+    /// The learner's incarnation id.
     pub incarnation: u64,
+    /// The part of the learner's history that the leader lacks, if that history is more recent.
     pub newer: Option<Box<Difference<P>>>,
 }
 
+/// The record of a peer that is rejected because its history has diverged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Diverged {
+    /// Where and why the histories diverge.
+    pub divergence: Divergence,
+    /// The summary of the peer's history. The peer is readmitted if this changes.
+    pub summary: StateSummary,
+    /// The election round in which the divergence was detected.
+    pub round: Round,
+}
+
 impl<P: Payload> State<P> {
-    /// The state of a server that has just started from `storage`.
-    pub(super) fn restored(storage: Storage<P>, role: Role<P>) -> Self {
+    /// Creates the state of a server that has just loaded `storage` from its disk. The commit point
+    /// is not durable, so only the snapshot is known to be committed.
+    pub fn restored(storage: Storage<P>, role: Role<P>) -> Self {
         Self {
             durable: DurableMark::from(&storage),
             pending: VecDeque::new(),
             committed: storage.history.snapshot().zxid,
             role,
             diverged: BTreeMap::new(),
-            stands_aside: false,
+            service_declines: false,
             links: None,
             storage,
         }
     }
 
-    /// The newest value that was handed to the runtime to be saved.
+    /// Returns the latest storage, which may not be durable yet.
     pub fn storage(&self) -> &Storage<P> {
         &self.storage
     }
 
-    /// What is known to be durable.
+    /// Returns a summary of the latest save that is known to be durable.
     pub fn durable(&self) -> DurableMark {
         self.durable
     }
 
-    /// How many saves are not known to be durable.
+    /// Returns the number of saves that are not yet known to be durable.
     pub fn pending_saves(&self) -> usize {
         self.pending.len()
     }
 
-    /// Everything in the history up to here is committed and may be delivered. Never goes back
+    /// Returns the commit point. All transactions up to it may be delivered. It never decreases
     /// while the server runs.
     pub fn committed(&self) -> Zxid {
         self.committed
     }
 
-    /// The servers that were found to have another history, with what is wrong about it. They are kept out.
+    /// Returns the peers that are rejected because their histories have diverged.
     pub fn diverged(&self) -> &BTreeMap<ServerId, Diverged> {
         &self.diverged
     }
 
-    /// The servers that hear this one and that it hears, if that is known.
+    /// Returns the peers with a working link in both directions, or `None` before the first report.
     pub fn links(&self) -> Option<ServerSet> {
         self.links
     }
 
-    /// What this server is doing.
+    /// Returns the role.
     pub fn role(&self) -> &Role<P> {
         &self.role
     }
 
-    /// Whether clients can be served: LEADING with a quorum synchronized, or FOLLOWING or OBSERVING
-    /// and brought up to date.
+    /// Returns whether this server may serve clients. It must be an established leader or a
+    /// synchronized learner of one.
     pub fn serving(&self) -> bool {
         match &self.role {
             Role::Looking(_) => false,
@@ -230,78 +237,84 @@ impl<P: Payload> State<P> {
         }
     }
 
-    /// The learners that this leader has brought up to date, and hears of.
+    /// Returns the zxid that the next [`Msg::Propose`](crate::Msg::Propose) will get. Returns
+    /// `None` unless this server is an established leader with a zxid left in its epoch.
+    pub fn next_zxid(&self) -> Option<Zxid> {
+        let epoch = self
+            .broadcast()
+            .filter(|broadcast| broadcast.established)?
+            .epoch;
+        let last = self.storage.history.last_zxid();
+        let counter = if last.epoch() == epoch {
+            last.counter()
+        } else {
+            0
+        };
+        Some(Zxid::new(epoch, counter.checked_add(1)?))
+    }
+
+    /// Returns this leader's learners that are synchronized and active. The set is empty in any
+    /// other role.
     pub fn learners(&self) -> ServerSet {
         match (self.leading(), self.broadcast()) {
-            (Some(leader), Some(epoch)) => epoch.synchronized().intersection(&leader.active),
+            (Some(leader), Some(broadcast)) => {
+                broadcast.synchronized().intersection(&leader.active)
+            }
             _ => ServerSet::EMPTY,
         }
     }
 
-    /// What there is of this server as a follower.
-    pub(super) fn follower(&self) -> Option<&Follower> {
+    /// Returns the learner's state if this server is FOLLOWING.
+    pub fn follower(&self) -> Option<&Follower> {
         match &self.role {
             Role::Following(follower) => Some(follower),
             Role::Looking(_) | Role::Leading(_) => None,
         }
     }
 
-    /// The same, to be changed.
-    pub(super) fn follower_mut(&mut self) -> Option<&mut Follower> {
-        match &mut self.role {
-            Role::Following(follower) => Some(follower),
-            Role::Looking(_) | Role::Leading(_) => None,
-        }
-    }
-
-    /// What there is of this server as a leader.
-    pub(super) fn leading(&self) -> Option<&Leader<P>> {
+    /// Returns the leader's state if this server is LEADING.
+    pub fn leading(&self) -> Option<&Leader<P>> {
         match &self.role {
             Role::Leading(leader) => Some(leader),
             Role::Looking(_) | Role::Following(_) => None,
         }
     }
 
-    /// The same, to be changed.
-    pub(super) fn leading_mut(&mut self) -> Option<&mut Leader<P>> {
-        match &mut self.role {
-            Role::Leading(leader) => Some(leader),
-            Role::Looking(_) | Role::Following(_) => None,
-        }
-    }
-
-    /// The epoch that this leader has begun.
+    /// Returns the state of the epoch if this server is a leader that has completed discovery.
     pub fn broadcast(&self) -> Option<&Broadcast> {
         match &self.leading()?.stage {
-            Stage::Broadcast(epoch) => Some(epoch),
+            Stage::Broadcast(broadcast) => Some(broadcast),
             Stage::Discovery { .. } | Stage::NewEpoch { .. } => None,
         }
     }
 
-    /// The same, to be changed.
-    pub(super) fn broadcast_mut(&mut self) -> Option<&mut Broadcast> {
-        match &mut self.leading_mut()?.stage {
-            Stage::Broadcast(epoch) => Some(epoch),
-            Stage::Discovery { .. } | Stage::NewEpoch { .. } => None,
+    /// Returns the same value as [`Self::broadcast`], for modification.
+    pub fn broadcast_mut(&mut self) -> Option<&mut Broadcast> {
+        match &mut self.role {
+            Role::Leading(Leader {
+                stage: Stage::Broadcast(broadcast),
+                ..
+            }) => Some(broadcast),
+            _ => None,
         }
     }
 
-    /// Whether this server leads, or wants to.
+    /// Returns whether this server is a prospective or established leader.
     pub fn is_leading(&self) -> bool {
         self.leading().is_some()
     }
 
-    /// The server that leads as far as this one knows: the one it follows, or itself.
+    /// Returns the server that this server follows, `me` if it leads, or `None` if it is LOOKING.
     pub fn leader(&self, me: ServerId) -> Option<ServerId> {
         self.following().or(self.is_leading().then_some(me))
     }
 
-    /// The server that this one follows, or `None` if it is LOOKING or LEADING.
+    /// Returns the server that this server follows, or `None` if it is LOOKING or LEADING.
     pub fn following(&self) -> Option<ServerId> {
         self.follower().map(|follower| follower.leader)
     }
 
-    /// The epoch that this server takes part in, once it is known.
+    /// Returns the epoch that this server takes part in, once that epoch is known.
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.role {
             Role::Looking(_) => None,
@@ -310,14 +323,17 @@ impl<P: Payload> State<P> {
         }
     }
 
-    /// The epoch and zxid that decide whose history is the most recent.
+    /// Returns the current epoch and last zxid, which decide whose history is the most recent.
     pub fn summary(&self) -> StateSummary {
-        StateSummary::of(&self.storage)
+        StateSummary {
+            current_epoch: self.storage.current_epoch,
+            last_zxid: self.storage.history.last_zxid(),
+        }
     }
 }
 
 impl<P: Payload> Role<P> {
-    /// The election round in which this role was found, or is looked for.
+    /// Returns the election round that the server is in, or in which it got this role.
     pub fn round(&self) -> Round {
         match self {
             Self::Looking(election) => election.round,
@@ -328,34 +344,59 @@ impl<P: Payload> Role<P> {
 }
 
 impl<P: Payload> Leader<P> {
-    /// The epoch that this leader has proposed.
+    /// Returns the epoch that this leader has proposed, if any.
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.stage {
             Stage::Discovery { .. } => None,
-            Stage::NewEpoch { epoch, .. } => Some(*epoch),
-            Stage::Broadcast(Broadcast { epoch, .. }) => Some(*epoch),
+            Stage::NewEpoch { epoch, .. } | Stage::Broadcast(Broadcast { epoch, .. }) => {
+                Some(*epoch)
+            }
         }
     }
 
-    /// Whether a quorum is synchronized in the newest epoch of this leader.
+    /// Returns whether a quorum is synchronized in this leader's latest epoch.
     pub fn established(&self) -> bool {
-        matches!(&self.stage, Stage::Broadcast(epoch) if epoch.established)
+        matches!(&self.stage, Stage::Broadcast(broadcast) if broadcast.established)
     }
 }
 
 impl Broadcast {
-    /// The learners that have acknowledged the initial history.
-    pub(super) fn synchronized(&self) -> ServerSet {
+    /// Returns the learners that have acknowledged the initial history.
+    pub(crate) fn synchronized(&self) -> ServerSet {
         self.acked.keys().copied().collect()
     }
 }
 
-/// How recent a history is: first by the epoch of the last leader it was taken over from, then by
-/// its last zxid.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-pub struct StateSummary {
-    pub current_epoch: Epoch,
-    pub last_zxid: Zxid,
+impl<P: Payload> Report<P> {
+    pub(crate) fn summary(&self) -> StateSummary {
+        StateSummary {
+            current_epoch: self.current_epoch,
+            last_zxid: self.last_zxid,
+        }
+    }
+
+    pub(crate) fn history_id(&self) -> HistoryId<'_> {
+        HistoryId {
+            lineage: &self.lineage,
+            last: self.last_zxid,
+        }
+    }
+
+    pub(crate) fn has_all_promises(&self) -> bool {
+        self.disk_state.has_all_promises(self.current_epoch)
+    }
+}
+
+impl<P: Payload> From<AckEpoch<P>> for Report<P> {
+    fn from(ack: AckEpoch<P>) -> Self {
+        Self {
+            promised: ack.promise,
+            current_epoch: ack.current_epoch,
+            last_zxid: ack.last_zxid,
+            lineage: ack.lineage,
+            disk_state: ack.disk_state,
+            incarnation: ack.incarnation,
+            newer: ack.newer,
+        }
+    }
 }

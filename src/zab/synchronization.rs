@@ -1,269 +1,286 @@
-//! Phase 2, synchronization: every learner is brought to the initial history of the epoch.
+//! Phase 2, synchronization: the leader brings each learner to the initial history of the epoch.
 //!
-//! Spec: `spec/3-synchronization.md`. What it must never do: make the current epoch durable before
-//! the history that belongs to it, acknowledge before both are, or remove what is committed.
+//! | paper | action | handler |
+//! | --- | --- | --- |
+//! | l.2.1 | The leader sends the initial history and NEWLEADER. | `synchronize` |
+//! | f.2.1 | The learner adopts the history and the epoch. | `on_sync`, `on_new_leader` |
+//! | l.2.2 | The leader commits when a quorum has acknowledged. | `on_ack` |
+//! | f.2.2 | The learner delivers the initial history. | `on_commit` |
+//!
+//! The last two steps use the same cumulative Ack and Commit as [broadcast](crate::broadcast), so
+//! their handlers are in that module.
+//!
+//! The paper sends the whole history, and the learner adopts history and epoch atomically. Like
+//! ZooKeeper, we send only a [`Difference`], and the learner saves twice. **It must save the
+//! history before the current epoch.** Otherwise a crash could leave the new epoch with an old
+//! history. That server would win the next discovery, and committed transactions would be lost.
+//!
+//! Spec: `spec/3-synchronization.md`.
 
-use super::recovering::BEHIND;
-use super::{
-    Broadcast, Difference, DiskState, Divergence, History, Ignored, Lineage, Message, Out,
-    StepOutcome,
-};
-use super::{EpochRecord, Payload, Stage, State, StateSummary, Zab, send};
-use std::borrow::Cow;
+use crate::actor::Timer;
+use crate::extensions::lineage::EpochRecord;
+use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::history::{Difference, History, Payload};
+use crate::message::{Message, NewLeader, SyncStep};
+use crate::mutant;
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Broadcast, Stage};
+use crate::step::Step;
+use crate::storage::DiskState;
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 
-impl<P: Payload> Zab<P> {
-    /// Leader: the history is the initial history of `epoch`; take over the epoch.
-    pub(super) fn begin_synchronization(
-        &self,
-        me: ServerId,
-        s: &mut State<P>,
+/// The leader's side of synchronization.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Makes the leader's history the initial history of `epoch`, and adopts the epoch.
+    pub(crate) fn begin_synchronization(
+        &mut self,
         epoch: Epoch,
         recovering: ServerSet,
         incarnations: BTreeMap<ServerId, u64>,
-        o: &mut Out<P>,
     ) {
-        let term = EpochRecord {
+        let storage = &self.state.storage;
+        let initial = storage.history.last_zxid();
+        let record = EpochRecord {
             epoch,
-            id: s.storage.epoch_id(me),
-            after: s.storage.history.last_zxid(),
-            voters: match s.storage.history.has_membership() {
-                true => ServerSet::EMPTY,
-                false => self.voter_config(s).voters(),
+            id: storage.epoch_id(self.me),
+            after: initial,
+            voters: if storage.history.has_membership() {
+                ServerSet::EMPTY
+            } else {
+                self.voter_config().voters()
             },
         };
-        let initial = s.storage.history.last_zxid();
-        let Some(leader) = s.leading_mut() else {
-            return;
-        };
-        leader.stage = Stage::Broadcast(Broadcast {
+        self.leader_mut().stage = Stage::Broadcast(Broadcast {
             epoch,
             initial,
             acked: BTreeMap::new(),
-            recovering: recovering.iter().map(|sid| (sid, BEHIND)).collect(),
+            recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
             incarnations,
             established: false,
         });
-        s.storage.lineage = s.storage.lineage.begin(term);
-        if recovering.contains(me) {
-            s.storage.disk_state = DiskState::Wiped;
+        let is_recovering = recovering.contains(self.me);
+        let storage = self.storage_mut();
+        storage.lineage = storage.lineage.begin(record);
+        if is_recovering {
+            storage.disk_state = DiskState::Wiped;
         }
-        // The history was handed over before, and saves become durable in order.
-        s.storage.current_epoch = epoch;
-        self.save(s, o);
+        // An adopted history was saved before, and saves become durable in order.
+        storage.current_epoch = epoch;
+        self.save();
     }
 
-    /// Leader: a learner's history ends at `last`; send it the next step towards the initial
-    /// history. A function of the epoch and of what the learner reports alone, so sending it twice says
-    /// nothing new.
+    /// Step l.2.1: sends the next step toward the initial history, followed by NewLeader, to a
+    /// learner whose history ends at `last`.
+    ///
+    /// The leader keeps no record of the transfer. The learner reports again after each step, and
+    /// the same report always produces the same response.
     ///
     /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
-    pub(super) fn synchronize(&self, s: &State<P>, peer: ServerId, last: Zxid, o: &mut Out<P>) {
-        let Some(&Broadcast { epoch, initial, .. }) = s.broadcast() else {
-            return;
+    pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
+        let Broadcast { epoch, initial, .. } = *self.broadcast();
+        let history = &self.state.storage.history;
+        let lineage = self.state.storage.lineage.clone();
+
+        // A snapshot from this epoch may already have taken the learner past the initial history.
+        let is_prefix = history.contains(last);
+        mutant!(self.hooks, is_prefix = leader_has_zxid(history, last));
+        let mut last_zxid = if is_prefix {
+            initial.max(last)
+        } else {
+            initial
         };
-        let history = &s.storage.history;
-        let mut end = initial;
-        if self.variant_holds(history.contains(last), history, last) {
-            end = initial.max(last); // An earlier snapshot of this epoch may have brought it there.
-        }
-        let step = self.variant_step(history.difference(last, initial), s, last, initial);
+
+        let step = history.difference(last, initial);
+        mutant!(self.hooks, step = sync_step(self.state, last, initial));
         if let Some(mut step) = step {
             match &mut step {
-                // What comes after the initial history is sent as proposals.
-                Difference::Trunc { to, .. } => *to = initial.min(*to),
                 Difference::Diff { .. } => {}
-                Difference::Snap { snapshot, .. } => end = initial.max(snapshot.zxid),
+                // Transactions after the initial history are sent later, as proposals.
+                Difference::Trunc { to, .. } => *to = initial.min(*to),
+                Difference::Snap { snapshot, .. } => last_zxid = initial.max(snapshot.zxid),
             }
-            let lineage = s.storage.lineage.clone();
-            let sync = Message::Sync(crate::SyncStep {
-                epoch,
-                step,
-                lineage,
-            });
-            send(peer, sync, o);
+            let lineage = lineage.clone();
+            self.send(
+                peer,
+                Message::Sync(SyncStep {
+                    epoch,
+                    step,
+                    lineage,
+                }),
+            );
         }
-        let new_leader = Message::NewLeader(crate::NewLeader {
-            epoch,
-            last_zxid: end,
-            lineage: s.storage.lineage.clone(),
-            counts: self.counts(s, peer),
-        });
-        send(peer, new_leader, o);
+        let counts = self.state.counts_toward_quorum(peer);
+        self.send(
+            peer,
+            Message::NewLeader(NewLeader {
+                epoch,
+                last_zxid,
+                lineage,
+                counts,
+            }),
+        );
     }
+}
 
-    /// Learner: a step towards the leader's history.
+/// The learner's side of synchronization.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Step f.2.1, first half: applies a DIFF, TRUNC or SNAP to the history.
     ///
     /// Departs from ZooKeeper: D09 in `spec/deviations.toml`.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_sync(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        step: Difference<P>,
-        lineage: &Lineage,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if !self.follows_in(s, peer, epoch) {
+    pub(crate) fn on_sync(&mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
+        let SyncStep {
+            epoch,
+            step,
+            lineage,
+        } = sync;
+        if !self.follows_in(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        // A server that has the initial history already takes a snapshot ahead of all that it has:
-        // the leader of its epoch does not keep what lies between. Its history is a prefix of the
-        // leader's, and a snapshot is committed.
-        let ahead = matches!(&step, Difference::Snap { snapshot, .. }
-            if snapshot.zxid > s.storage.history.last_zxid());
-        let current = s.storage.current_epoch;
-        if current > epoch || (current == epoch && !ahead) {
+        let last = self.state.storage.history.last_zxid();
+        let current_epoch = self.state.storage.current_epoch;
+        // Once the learner has adopted the epoch, a delayed step could remove transactions that it
+        // has acknowledged. The only safe step is a snapshot beyond its whole history. The leader
+        // sends one when it has compacted the transactions that the learner lacks.
+        let is_ahead = matches!(&step, Difference::Snap { snapshot, .. } if snapshot.zxid > last);
+        if current_epoch > epoch || (current_epoch == epoch && !is_ahead) {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        self.restart_peer_timer(peer, o);
-        if let Err(divergence) = self.may_be_cut(me, s, lineage) {
-            return self.refuse_leader(me, s, peer, epoch, divergence, o);
+        self.set_timer(Timer::Peer(peer));
+        if let Err(divergence) = self.check_truncation(&lineage) {
+            return self.reject_leader(peer, epoch, divergence);
         }
-        let Some(history) = s.storage.history.apply(&step, s.committed) else {
-            return StepOutcome::Ignored(Ignored::Gap); // It does not start where this history ends.
+        let Some(history) = self
+            .state
+            .storage
+            .history
+            .apply(&step, self.state.committed)
+        else {
+            // The step does not start where this history ends.
+            return StepOutcome::Ignored(Ignored::Gap);
         };
         if history.last_zxid().epoch() > epoch {
-            return StepOutcome::Ignored(Ignored::Malformed); // Of the future.
+            return StepOutcome::Ignored(Ignored::Malformed);
         }
-        if history.last_zxid() == s.storage.history.last_zxid() {
-            return StepOutcome::Ignored(Ignored::Duplicate); // A history is identified by its last zxid.
+        if history.last_zxid() == last {
+            // Two histories with the same last zxid are equal.
+            return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        let s = s.to_mut();
-        // In an epoch that is taken over, its own term stays.
-        s.storage.lineage = match s.storage.current_epoch == epoch {
-            true => lineage.clone(),
-            false => lineage.up_to(history.last_zxid()),
+
+        // The lineage includes the record of this epoch only after the epoch is adopted.
+        self.storage_mut().lineage = if current_epoch == epoch {
+            lineage
+        } else {
+            lineage.up_to(history.last_zxid())
         };
-        self.replace_history(s, epoch, history, o);
-        // What the leader has sent it need not be told.
-        let has = s.summary();
-        if let Some(follower) = s.follower_mut() {
-            follower.leader_summary = follower.leader_summary.max(has);
-        }
-        self.send_status(me, s, o);
+        self.replace_history(epoch, history);
+        // The next AckEpoch must not return to the leader what the leader has just sent.
+        let summary = self.state.summary();
+        let follower = self.follower_mut();
+        follower.leader_summary = follower.leader_summary.max(summary);
+        self.send_status();
         StepOutcome::Handled
     }
 
-    /// Learner: if this history is the initial history of the epoch, take over the epoch.
-    #[allow(clippy::too_many_arguments)] // One for each field of the message.
-    pub(super) fn on_new_leader(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        last_zxid: Zxid,
-        lineage: Lineage,
-        counts: bool,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        if !self.follows_in(s, peer, epoch) {
+    /// Step f.2.1, second half: adopts the epoch if the history is complete. The learner sends Ack
+    /// when the new current epoch is durable.
+    pub(crate) fn on_new_leader(&mut self, peer: ServerId, new_leader: NewLeader) -> StepOutcome {
+        let NewLeader {
+            epoch,
+            last_zxid,
+            lineage,
+            counts,
+        } = new_leader;
+        if !self.follows_in(peer, epoch) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        self.restart_peer_timer(peer, o);
-        if s.storage.current_epoch >= epoch {
-            // It answers a report, so it is meant for this very disk: see `on_told_to_count`.
-            if counts && s.serving() && s.storage.disk_state == DiskState::Wiped {
-                self.remember(s.to_mut(), o);
+        self.set_timer(Timer::Peer(peer));
+        if self.state.storage.current_epoch >= epoch {
+            // NewLeader is a response to our own report, so `counts` refers to our present disk.
+            // See `on_commit_while_recovering`.
+            let is_wiped = self.state.storage.disk_state == DiskState::Wiped;
+            if counts && is_wiped && self.state.serving() {
+                self.mark_disk_intact();
                 return StepOutcome::Handled;
             }
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        let complete = self.reported_recency(s).last_zxid == last_zxid;
-        if !self.variant_complete(complete, s, last_zxid) {
-            return StepOutcome::Ignored(Ignored::Gap); // Steps are missing, or still to come.
+        // NewLeader may overtake the Sync before it, or more steps may be needed.
+        let is_complete = self.reported_summary().last_zxid == last_zxid;
+        mutant!(
+            self.hooks,
+            is_complete = history_is_complete(self.state, last_zxid)
+        );
+        if !is_complete {
+            return StepOutcome::Ignored(Ignored::Gap);
         }
-        if let Err(divergence) = self.may_be_cut(me, s, &lineage) {
-            return self.refuse_leader(me, s, peer, epoch, divergence, o);
+        if let Err(divergence) = self.check_truncation(&lineage) {
+            return self.reject_leader(peer, epoch, divergence);
         }
-        let s = s.to_mut();
-        s.storage.current_epoch = epoch;
-        s.storage.lineage = lineage;
+
+        let storage = self.storage_mut();
+        storage.current_epoch = epoch;
+        storage.lineage = lineage;
         if !counts {
-            s.storage.disk_state = DiskState::Wiped;
+            storage.disk_state = DiskState::Wiped;
         }
-        self.save_synchronized(s, o);
-        self.variant_took_over(peer, epoch, last_zxid, o);
-        self.send_status(me, s, o);
+        self.save_synchronized();
+        mutant!(self.hooks, epoch_adopted(self, peer, last_zxid));
+        self.send_status();
         StepOutcome::Handled
     }
 
-    /// Learner: this history is none that can go on with the leader's.
-    pub(super) fn refuse_leader(
-        &self,
-        me: ServerId,
-        s: &mut Cow<State<P>>,
-        peer: ServerId,
-        epoch: Epoch,
-        divergence: Divergence,
-        o: &mut Out<P>,
-    ) -> StepOutcome {
-        let has = StateSummary {
-            current_epoch: epoch,
-            last_zxid: divergence.other,
-        };
-        self.refuse(me, s.to_mut(), peer, epoch, has, divergence, o)
+    /// Returns whether this server follows `leader` in `epoch`.
+    fn follows_in(&self, leader: ServerId, epoch: Epoch) -> bool {
+        let follower = self.state.follower();
+        follower.is_some_and(|follower| follower.leader == leader && follower.epoch == Some(epoch))
     }
 
-    /// Whether this server follows `peer` in `epoch`.
-    pub(super) fn follows_in(&self, s: &State<P>, peer: ServerId, epoch: Epoch) -> bool {
-        let follower = s.follower();
-        follower.is_some_and(|follower| follower.leader == peer && follower.epoch == Some(epoch))
+    /// Returns whether this server follows `leader` in `epoch` and has adopted that epoch.
+    pub fn is_synchronized(&self, leader: ServerId, epoch: Epoch) -> bool {
+        self.follows_in(leader, epoch) && self.state.storage.current_epoch == epoch
     }
 
-    /// Takes over a history that holds everything committed. A snapshot in it is committed too.
-    pub(super) fn replace_history(
-        &self,
-        s: &mut State<P>,
-        epoch: Epoch,
-        history: History<P>,
-        o: &mut Out<P>,
-    ) {
-        self.assert_kept(s, &history);
-        s.committed = s.committed.max(history.snapshot().zxid);
-        let old = std::mem::replace(&mut s.storage.history, history);
-        self.variant_replaced(s, old, epoch, o);
-        self.save_synchronized(s, o);
+    /// Replaces and saves the history. A leader also uses this to adopt a learner's history.
+    ///
+    /// # Panics
+    /// Panics if `history` lacks a committed transaction. [`History::apply`] never returns such a
+    /// history, and stopping is better than losing an acknowledged write.
+    pub(crate) fn replace_history(&mut self, epoch: Epoch, history: History<P>) {
+        let (committed, last) = (self.state.committed, history.last_zxid());
+        let keeps_committed = history.covers(committed) && committed <= last;
+        mutant!(self.hooks, keeps_committed = assertion());
+        assert!(
+            keeps_committed,
+            "a history that ends at {last} would lose the committed transaction {committed}"
+        );
+
+        let state = self.state.to_mut();
+        // A snapshot contains only committed transactions.
+        state.committed = committed.max(history.snapshot().zxid);
+        let old = std::mem::replace(&mut state.storage.history, history);
+        mutant!(self.hooks, history_replaced(self, old, epoch));
+        self.save_synchronized();
     }
 
-    fn save_synchronized(&self, s: &mut State<P>, o: &mut Out<P>) {
-        if self.variant_saves(true) {
-            self.save(s, o);
-        }
+    fn save_synchronized(&mut self) {
+        mutant!(self.hooks, return skip_sync_save());
+        self.save();
     }
+}
 
-    /// Learner: how recent its history is.
-    pub(super) fn reported_recency(&self, s: &State<P>) -> StateSummary {
-        StateSummary {
-            last_zxid: self.variant_end(s.storage.history.last_zxid(), s),
-            ..s.summary()
-        }
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestServer, at};
 
-    /// Learner: says what the leader should know of this server, as far as it is durable.
-    pub(super) fn send_status(&self, me: ServerId, s: &State<P>, o: &mut Out<P>) {
-        let Some(follower) = s.follower() else { return };
-        match follower.epoch {
-            Some(epoch) if s.storage.current_epoch < epoch => {
-                self.ack_epoch(s, follower, epoch, o);
-            }
-            Some(epoch) if !self.is_promised_away(me, s, epoch) => {
-                self.acknowledge(s, follower.leader, epoch, o);
-            }
-            // It has been given a vote, and its acknowledgements would count: only a later epoch can win it.
-            Some(_) | None => {
-                let accepted_epoch = s.storage.accepted_epoch;
-                send(
-                    follower.leader,
-                    Message::FollowerInfo(crate::FollowerInfo { accepted_epoch }),
-                    o,
-                );
-            }
-        }
+    #[test]
+    #[should_panic(expected = "would lose the committed transaction")]
+    fn replacing_a_committed_transaction_panics() {
+        let mut server = TestServer::new();
+        server.step().replace_history(Epoch(1), History::default());
+        server.state.to_mut().committed = at(1);
+        server.step().replace_history(Epoch(1), History::default());
     }
 }

@@ -1,20 +1,21 @@
-//! An actor and its parts, for the unit tests of this crate.
+//! Fixtures for the unit tests of this crate.
 
-use crate::{Change, Config, EpochRecord, History, Out, Payload, State, Zab};
-use stateright::actor::Actor;
+use crate::{Change, Config, EpochRecord, History, Message, Msg, Out, Payload, State, Step, Zab};
+use stateright::actor::{Actor, Command};
+use std::borrow::Cow;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, EpochId, ServerId, Zxid};
 
-/// Numbers are replicated.
+/// A payload whose transactions are numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Numbers;
 
-/// It proposes server 1 to 3 as the voters.
-pub const ALL: u8 = 100;
-/// It proposes server 9 as the only voter.
-pub const ANOTHER: u8 = 101;
-/// It puts in force what was proposed.
-pub const IN_FORCE: u8 = 102;
+/// The transaction that proposes servers 1 to 3 as the voters.
+pub const PROPOSE_123: u8 = 100;
+/// The transaction that proposes server 9 as the only voter.
+pub const PROPOSE_9: u8 = 101;
+/// The transaction that activates the proposed membership.
+pub const ACTIVATE: u8 = 102;
 
 impl Payload for Numbers {
     type Txn = u8;
@@ -22,9 +23,9 @@ impl Payload for Numbers {
 
     fn change(txn: &u8) -> Option<Change> {
         match *txn {
-            ALL => Some(Change::Propose(Membership::majority(set(&[1, 2, 3])))),
-            ANOTHER => Some(Change::Propose(Membership::majority(set(&[9])))),
-            IN_FORCE => Some(Change::Activate),
+            PROPOSE_123 => Some(Change::Propose(Membership::majority(set(&[1, 2, 3])))),
+            PROPOSE_9 => Some(Change::Propose(Membership::majority(set(&[9])))),
+            ACTIVATE => Some(Change::Activate),
             _ => None,
         }
     }
@@ -34,23 +35,48 @@ impl Payload for Numbers {
     }
 }
 
+/// Server 1, with everything that a [`Step`] needs.
+pub struct TestServer {
+    pub zab: Zab<Numbers>,
+    pub state: Cow<'static, State<Numbers>>,
+    /// The commands of the latest step.
+    pub out: Out<Numbers>,
+}
+
+impl TestServer {
+    /// Starts the server with an empty history, as one of three voters.
+    pub fn new() -> Self {
+        let zab = Zab::new(Config::new(Membership::majority(set(&[1, 2, 3]))));
+        let mut out = Out::new();
+        let state = Cow::Owned(zab.on_start(ServerId(1).into(), &None, &mut out));
+        Self { zab, state, out }
+    }
+
+    /// Begins a new step.
+    pub fn step(&mut self) -> Step<'_, 'static, Numbers> {
+        self.out = Out::new();
+        Step::new(&self.zab, ServerId(1), &mut self.state, &mut self.out)
+    }
+
+    /// Returns the messages that the latest step sent.
+    pub fn sent(&self) -> impl Iterator<Item = &Message<Numbers>> {
+        self.out.iter().filter_map(|command| match command {
+            Command::Send(_, Msg::Peer(message)) => Some(message),
+            _ => None,
+        })
+    }
+}
+
 pub fn set(ids: &[u8]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
-/// Server 1 of three, which has just started.
-pub fn started() -> (Zab<Numbers>, State<Numbers>) {
-    let zab = Zab::new(Config::new(Membership::majority(set(&[1, 2, 3]))));
-    let state = zab.on_start(ServerId(1).into(), &None, &mut Out::new());
-    (zab, state)
-}
-
-/// The transaction of epoch 1 with this counter.
+/// Returns the zxid of epoch 1 with this counter.
 pub fn at(counter: u32) -> Zxid {
     Zxid::new(Epoch(1), counter)
 }
 
-/// A history of these transactions of epoch 1.
+/// Returns a history with these transactions in epoch 1.
 pub fn history(numbers: &[u8]) -> History<Numbers> {
     let mut history = History::default();
     for (counter, number) in (1..).zip(numbers) {
@@ -59,15 +85,14 @@ pub fn history(numbers: &[u8]) -> History<Numbers> {
     history
 }
 
-/// An epoch that these have begun, where a history ended at `after`.
-pub fn term(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
-    let name = EpochId {
-        leader: ServerId(1),
-        incarnation: 7,
-    };
+/// Returns the record of an epoch that server 1 started after the zxid `after`.
+pub fn record(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
     EpochRecord {
         epoch: Epoch(epoch),
-        id: name,
+        id: EpochId {
+            leader: ServerId(1),
+            incarnation: 7,
+        },
         after,
         voters: set(voters),
     }

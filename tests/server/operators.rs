@@ -277,7 +277,7 @@ fn an_ensemble_restores_to_any_zxid_and_rejects_a_server_with_the_old_data() {
 
     old.process = spawn(Command::new(PROGRAM), &old.dir);
     old.wait_until(|server| {
-        server.connect().is_ok() && server.word("quor").contains("epoch 1 was begun twice")
+        server.connect().is_ok() && server.word("quor").contains("epoch 1 was started twice")
     });
     assert!(!old.word("srvr").contains("Mode: "));
     assert_eq!(shell(&restored[1], &["get", "/a"]), "before");

@@ -50,7 +50,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::ServerId;
-use zab::Mutant;
+use verification::Mutant;
 
 pub use experiments::{
     SINGLE_FAULTS, Slowdown, count_dropped_followers, exhaust_zxids, measure_late_quorum,

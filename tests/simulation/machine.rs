@@ -31,7 +31,8 @@ use storage::simulated::{Fault, Faults, Log, Plan, open};
 use storage::{Save, StorageError};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Mutant, StepOutcome, Storage, Zab};
+use verification::Mutant;
+use zab::{StepOutcome, Storage};
 
 /// The peer port of every server.
 const PORT: u16 = 2888;
@@ -303,9 +304,8 @@ impl Machine {
         bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
         let entropy = [rng.next_u64() as u8; SECRET_BYTES];
         let (mut zab, service) = server::runtime::actor_configs(&config, entropy, rng.next_u64());
-        zab.variant = self.settings.variant;
         zab.max_counter = self.settings.max_counter;
-        let replica = Replica::new(Zab::new(zab), service);
+        let replica = Replica::new(self.settings.variant.actor(zab), service);
         let storage = Storage {
             incarnation: rng.next_u64().max(1),
             ..dir.storage().clone()

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use zab::Mutant;
+use verification::Mutant;
 
 /// The same allocator as in `keepright`.
 #[global_allocator]

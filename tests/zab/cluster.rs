@@ -10,7 +10,7 @@ use std::time::Duration;
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use zab::invariants::{self, Ensemble, Invariant, Record};
+use verification::invariants::{self, Ensemble, Invariant, Record};
 use zab::{
     Change, Config, DurableMark, Entry, Message, Msg, Out, Payload, Snapshot, State, StepOutcome,
     Storage, Timer, Zab,
@@ -137,6 +137,12 @@ pub fn config(voters: u8, observers: u8) -> Config {
 impl Cluster {
     /// An ensemble of which every server is down, with an empty disk.
     pub fn new(config: Config) -> Self {
+        Self::of(Zab::new(config))
+    }
+
+    /// Creates such a cluster from an actor, which may be a mutant.
+    pub fn of(zab: Zab<Numbers>) -> Self {
+        let config = &zab.config;
         let down = || Node {
             disk: Storage::default(),
             unsaved: VecDeque::new(),
@@ -145,7 +151,7 @@ impl Cluster {
         let all: ServerSet = config.membership.voters.union(&config.membership.observers);
         Self {
             nodes: all.iter().map(|id| (id, down())).collect(),
-            zab: Zab::new(config),
+            zab,
             record: Record::default(),
             fallen: None,
             invariants: invariants::all(),

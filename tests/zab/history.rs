@@ -7,6 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use types::persistent::Vector;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, EpochId, ServerId, Zxid};
+use verification::prelude::*;
 use zab::{Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage};
 
 #[test]

@@ -6,7 +6,7 @@
 use crate::cluster::{Numbers, config, z};
 use crate::sim::Sim;
 use types::{Epoch, ServerId};
-use zab::invariants::{self, Ensemble, Record};
+use verification::invariants::{self, Ensemble, Record};
 use zab::{History, Storage, Zab};
 
 /// Whether a predicate is true of servers that are down and have these disks.

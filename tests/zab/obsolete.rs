@@ -9,10 +9,12 @@ use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 use std::collections::HashSet;
 use types::{Epoch, Round, ServerId};
-use zab::obsolete::{Hazards, Peer, Sender};
+use verification::Mutant;
+use verification::obsolete::{FaultModel, Peer, Sender};
+use verification::prelude::*;
 use zab::{
-    Config, DurableMark, Elections, Leader, Message, Msg, Mutant, Notification, Out, PeerState,
-    Role, State, Storage, Zab,
+    Config, DurableMark, Elections, Leader, Message, Msg, Notification, Out, PeerState, Role,
+    State, Storage,
 };
 
 fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Numbers> {
@@ -38,7 +40,7 @@ fn is_obsolete(walk: &Walk, envelope: &Envelope) -> bool {
     };
     walk.cluster
         .zab
-        .is_obsolete(sender, &peer(walk, *dst), message, walk.hazards)
+        .is_obsolete(sender, &peer(walk, *dst), message, walk.faults)
 }
 
 /// Whether two states differ in nothing but whom a leader has heard of lately. That decides when it
@@ -118,7 +120,7 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
     for one in &to_it {
         let others = to_it.iter().filter(|other| other.src == one.src);
         let by = others
-            .filter(|other| zab.is_superseded(&to, &one.message, &other.message, walk.hazards));
+            .filter(|other| zab.is_superseded(&to, &one.message, &other.message, walk.faults));
         all.extend(by.map(|other| ((*one).clone(), (*other).clone())));
     }
     all
@@ -132,8 +134,8 @@ fn hold(elections: Elections, seeds: u64) -> (usize, usize) {
         let last_failure = [0, 100, 400, 800][walk.random.below(4)];
         let last_timeout = [0, 100, 400, 800][walk.random.below(4)];
         for number in 0..800 {
-            walk.hazards.fails &= number < last_failure;
-            walk.hazards.gives_up &= number < last_timeout;
+            walk.faults.crashes &= number < last_failure;
+            walk.faults.steps_down &= number < last_timeout;
             let step = walk.choose();
             walk.take(&step);
             // Only what concerns a message's ends can change what it is.
@@ -175,8 +177,8 @@ fn a_superseded_message_stays_so_and_has_no_other_effect_than_the_one_that_super
         let last_timeout = [0, 100, 400][walk.random.below(3)];
         let mut known: HashSet<(Envelope, Envelope)> = HashSet::new();
         for number in 0..600 {
-            walk.hazards.fails &= number < last_failure;
-            walk.hazards.gives_up &= number < last_timeout;
+            walk.faults.crashes &= number < last_failure;
+            walk.faults.steps_down &= number < last_timeout;
             let step = walk.choose();
             walk.take(&step);
             let server = step.server();
@@ -243,7 +245,7 @@ fn what_every_follower_has_made_durable_is_obsolete() {
             let obsolete =
                 cluster
                     .zab
-                    .is_obsolete(sender, &peer(*dst), message, Hazards::default());
+                    .is_obsolete(sender, &peer(*dst), message, FaultModel::default());
             assert!(obsolete, "{message:?}");
         }
     }
@@ -280,17 +282,14 @@ fn what_a_leader_says_later_supersedes_what_it_has_said_where_it_leads_to_the_sa
             peer_state: PeerState::Leading { established },
         })
     };
-    let superseded = |variant, message, other| {
-        let zab = Zab::<Numbers>::new(Config {
-            variant,
-            ..config(3, 0)
-        });
+    let superseded = |variant: Mutant, message, other| {
+        let zab = variant.actor::<Numbers>(config(3, 0));
         let down = Peer {
             id: ServerId(1),
             durable: DurableMark::from(&Storage::<Numbers>::default()),
             state: None,
         };
-        zab.is_superseded(&down, &message, &other, Hazards::default())
+        zab.is_superseded(&down, &message, &other, FaultModel::default())
     };
     let established = |later| says(round(later), true);
     for (message, other, expected) in [
@@ -351,7 +350,7 @@ fn an_old_acknowledgement_is_not_obsolete_while_it_is_answered_with_a_snapshot_t
             zxid: acknowledged,
         });
         let zab = &sim.cluster.zab;
-        let found = zab.is_obsolete(learner, &peer(leader), &ack, Hazards::default());
+        let found = zab.is_obsolete(learner, &peer(leader), &ack, FaultModel::default());
         assert_eq!(found, obsolete, "{acknowledged} {durable}");
     }
 }

@@ -8,7 +8,8 @@ use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use types::ServerId;
-use zab::{Config, Msg, invariants};
+use verification::invariants;
+use zab::{Config, Msg};
 
 /// How long after the end of all faults everybody must serve the same leader and have delivered the
 /// same. The election may first run into a leader that is not one (peer_timeout, 1 s), and discovery

@@ -120,7 +120,7 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
     let storage = state.storage();
     let diverged = state.diverged().iter();
     let diverged = diverged.map(|(sid, it)| {
-        let had = it.had;
+        let had = it.summary;
         format!("{sid} with {}/{}", had.current_epoch, had.last_zxid)
     });
     let of_role = match state.role() {
@@ -158,18 +158,20 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
         format!("commits {}", state.committed()),
         format!("{} terms", storage.lineage.records().len()),
         format!("memory {:?}", storage.disk_state),
-        match state.diverged().is_empty() {
-            true => "keeps out nobody".to_owned(),
-            false => format!("keeps out {}", diverged.collect::<Vec<_>>().join(", ")),
+        if state.diverged().is_empty() {
+            "keeps out nobody".to_owned()
+        } else {
+            format!("keeps out {}", diverged.collect::<Vec<_>>().join(", "))
         },
     ]
 }
 
 fn names(of: &ServerSet) -> String {
     let names: Vec<_> = of.iter().map(|id| id.to_string()).collect();
-    match names.is_empty() {
-        true => "nobody".to_owned(),
-        false => names.join(" "),
+    if names.is_empty() {
+        "nobody".to_owned()
+    } else {
+        names.join(" ")
     }
 }
 

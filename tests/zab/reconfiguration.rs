@@ -8,7 +8,7 @@ use crate::sim::{Faults, Random, Sim, with_seeds};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::invariants;
+use verification::invariants;
 use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg};
 
 /// An ensemble of `count` voters with ids from 1 that serves, with newcomers up to `all`.

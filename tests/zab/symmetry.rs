@@ -10,6 +10,7 @@ use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::ServerId;
+use verification::prelude::*;
 use zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 
 /// A permutation of the voters.

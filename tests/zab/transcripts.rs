@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use types::{ServerId, Zxid};
-use zab::{Config, Msg, State, StepOutcome, Timer, display, invariants};
+use verification::invariants;
+use zab::{Config, Msg, State, StepOutcome, Timer, display};
 
 /// An ensemble whose datagrams wait until they are delivered, in the order in which they were sent.
 struct Stage {

@@ -9,8 +9,9 @@ use crate::sim::Random;
 use std::collections::BTreeSet;
 use std::collections::HashSet;
 use types::ServerId;
-use zab::obsolete::Hazards;
-use zab::{Config, Elections, Msg, Mutant, Role, State, Timer};
+use verification::Mutant;
+use verification::obsolete::FaultModel;
+use zab::{Config, Elections, Msg, Role, State, Timer};
 
 /// An ensemble and everything that was ever sent in it.
 pub struct Walk {
@@ -25,7 +26,7 @@ pub struct Walk {
     /// Whether the voters are replaced now and then.
     reconfigures: bool,
     /// Whether services may still take snapshots, servers crash, and roles be given up.
-    pub hazards: Hazards,
+    pub faults: FaultModel,
 }
 
 /// Something that the walk does next.
@@ -77,29 +78,25 @@ impl Walk {
         let observers = [0, 0, 1][random.below(3)];
         let config = Config {
             elections,
-            variant,
             max_counter: [u32::MAX, 1, 2, 3][random.below(4)],
             retain: [0, 0, 1, 500][random.below(4)],
             ..config(voters, observers)
         };
-        let joining: &[u8] = match reconfigures {
-            true => &[9],
-            false => &[],
-        };
+        let joining: &[u8] = if reconfigures { &[9] } else { &[] };
         let mut walk = Self {
-            cluster: Cluster::new(config).with_newcomers(joining),
+            cluster: Cluster::of(variant.actor(config)).with_newcomers(joining),
             sent: Vec::new(),
             ever_sent: HashSet::new(),
             written: 0,
             coarse: random.chance(50),
             reconfigures,
-            hazards: Hazards {
+            faults: FaultModel {
                 compacts: random.chance(50),
-                fails: true,
-                gives_up: true,
-                parts: random.chance(50),
+                crashes: true,
+                steps_down: true,
+                drops_learners: random.chance(50),
                 reconfigures,
-                forgets: false,
+                wipes_disks: false,
             },
             random,
         };
@@ -122,7 +119,7 @@ impl Walk {
             };
             let unsaved = self.cluster.nodes[&id].unsaved.len();
             match self.random.below(100) {
-                0 if self.hazards.fails && self.random.chance(50) => {
+                0 if self.faults.crashes && self.random.chance(50) => {
                     return Step::Crash(id, self.random.below(unsaved + 1));
                 }
                 1..20 if unsaved > 0 => return Step::Flush(id),
@@ -132,7 +129,7 @@ impl Walk {
                         return step;
                     }
                 }
-                30 if self.hazards.gives_up
+                30 if self.faults.steps_down
                     && self.cluster.zab.config.elections == Elections::Held
                     && self.random.chance(50) =>
                 {
@@ -140,20 +137,21 @@ impl Walk {
                     let links = links.filter(|_| self.random.chance(70)).collect();
                     return Step::Input(id, Msg::Links(links));
                 }
-                30..32 if self.hazards.gives_up => {
+                30..32 if self.faults.steps_down => {
                     if let Some(step) = self.timeout(id, &state) {
                         return step;
                     }
                 }
                 32..40 if self.written < 30 && state.next_zxid().is_some() => {
                     self.written += 1;
-                    let number = match self.reconfigures && self.random.chance(20) {
-                        true => self.some_voters(),
-                        false => self.written,
+                    let number = if self.reconfigures && self.random.chance(20) {
+                        self.some_voters()
+                    } else {
+                        self.written
                     };
                     return Step::Input(id, Msg::Propose(number));
                 }
-                40..42 if self.hazards.compacts => return Step::Snapshot(id),
+                40..42 if self.faults.compacts => return Step::Snapshot(id),
                 42.. => {
                     if let Some(envelope) = self.datagram(id) {
                         return Step::Deliver(envelope);
@@ -179,9 +177,10 @@ impl Walk {
         match self.cluster.zab.config.elections {
             Elections::Held => Some(Step::Fire(id, Timer::Finalize)),
             Elections::External => {
-                let voters: Vec<_> = match self.reconfigures {
-                    true => self.cluster.ids(),
-                    false => self.cluster.zab.config.membership.voters.iter().collect(),
+                let voters: Vec<_> = if self.reconfigures {
+                    self.cluster.ids()
+                } else {
+                    self.cluster.zab.config.membership.voters.iter().collect()
                 };
                 // Mostly a sensible outcome: somebody whom another one follows.
                 let followed = self.cluster.nodes.values().find_map(|node| {
@@ -202,7 +201,7 @@ impl Walk {
             Role::Looking(_) => vec![],
             Role::Following(follower) => vec![Timer::Peer(follower.leader), Timer::Establish],
             Role::Leading(leader) => {
-                let peers = leader.active.iter().filter(|_| self.hazards.parts);
+                let peers = leader.active.iter().filter(|_| self.faults.drops_learners);
                 peers.map(Timer::Peer).chain([Timer::Establish]).collect()
             }
         };
@@ -268,7 +267,7 @@ fn a_walk_comes_by_the_witness_of_every_invariant_and_breaks_none() {
             }
         });
     }
-    let all: BTreeSet<_> = zab::invariants::all::<Numbers>()
+    let all: BTreeSet<_> = verification::invariants::all::<Numbers>()
         .iter()
         .map(|invariant| invariant.witness_id)
         .filter(|witness| *witness != OF_SERVERS_ALONE)

@@ -15,6 +15,7 @@ use search::fair::{Class, Step};
 use search::intern::{Interned, fingerprint};
 use smallvec::SmallVec;
 use types::{Epoch, Round, ServerId};
+use verification::prelude::*;
 use zab::{State, Storage};
 
 /// The enabled actions, each with its fairness class if it has one.
@@ -184,7 +185,7 @@ impl Live<'_> {
                 .map(|state| state.role().round());
             let count = round.map_or(0, |round| round.count.min(2) + before(round));
             self.changed(cache, *node, ("counted", count), |process| {
-                let process = process.without_hearsay();
+                let process = process.without_dead_fields();
                 let state = process.state.map(|state| state.with_round_count(count));
                 Process { state, ..process }
             })

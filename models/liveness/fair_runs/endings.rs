@@ -17,6 +17,7 @@ use search::intern::{Interned, mix};
 use smallvec::SmallVec;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
+use verification::prelude::*;
 use zab::{Role, State};
 
 /// The id of the leader after renaming.

@@ -26,7 +26,7 @@ use search::intern::Interned;
 use search::lossy_cache::Cache;
 use smallvec::SmallVec;
 use types::ServerId;
-use zab::invariants::Record;
+use verification::invariants::Record;
 
 type Nodes = SmallVec<[Interned<Node>; 4]>;
 

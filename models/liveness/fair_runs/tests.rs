@@ -13,7 +13,9 @@ use search::fair::Branching;
 use std::collections::HashSet;
 use std::sync::Mutex;
 use types::ServerId;
-use zab::{Mutant, Storage};
+use verification::Mutant;
+use verification::prelude::*;
+use zab::Storage;
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
@@ -154,7 +156,7 @@ fn suffix_starts_from_every_reachable_disk_state() {
         let started = |(id, disk)| {
             let step = model
                 .environment
-                .start(id, &Storage::clone(disk).without_hearsay())
+                .start(id, &Storage::clone(disk).without_dead_fields())
                 .expect("the disk has a complete history");
             live.node(id, model.environment.intern_process(step.process))
         };

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::invariants::{self, Ensemble, Invariant, Server};
+use verification::invariants::{self, Ensemble, Invariant, Server};
+use verification::prelude::*;
 use zab::{DurableMark, Entry, Message, Payload, Role, State, Storage, Zab};
 use znode::Txn;
 

@@ -1,6 +1,6 @@
 //! The part of a long run that the invariants are shown.
 //!
-//! Spec: `spec/6-server.md`, "Journal". The invariants of `zab::invariants` look at whole histories, all
+//! Spec: `spec/6-server.md`, "Journal". The invariants of `verification::invariants` look at whole histories, all
 //! pairs of transactions, in every state: for the few transactions of a model that is right, for thousands
 //! it is not to be had. So they are shown the same histories with most of the old transactions left out,
 //! in every history the same ones. Every invariant that speaks of all transactions holds for some of them
@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::Zxid;
 use types::quorum::Membership;
-use zab::invariants::Record;
+use verification::invariants::Record;
 use zab::{Change, Entry, History, Payload, Snapshot};
 use znode::Txn;
 

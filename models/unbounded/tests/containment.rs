@@ -14,7 +14,8 @@ use stateright::Model;
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use types::{Round, Zxid};
-use zab::invariants::Record;
+use verification::invariants::Record;
+use verification::prelude::*;
 use zab::{Entry, History, Lineage, Message, Role, Snapshot, State, Storage};
 
 /// Explores a model and returns one state for each value of `key`.

@@ -205,10 +205,10 @@ mod tests {
         assert_eq!(parse_epoch(&quor("Epoch: 7, accepted 8\n")), Some(7));
         let disk = parse_problem(&quor("Disk: was empty: counts in no quorum\n"));
         assert_eq!(disk.unwrap(), "disk: was empty: counts in no quorum");
-        let diverged = parse_problem(&quor("Diverged from server 2: epoch 6 was begun twice\n"));
+        let diverged = parse_problem(&quor("Diverged from server 2: epoch 6 was started twice\n"));
         assert_eq!(
             diverged.unwrap(),
-            "diverged from server 2: epoch 6 was begun twice"
+            "diverged from server 2: epoch 6 was started twice"
         );
     }
 

@@ -9,7 +9,7 @@ use std::fs;
 use std::sync::Arc;
 use tempfile::TempDir;
 use types::Epoch;
-use zab::{Mutant, torn};
+use verification::{Mutant, torn};
 
 /// Returns a deterministic generator of numbers below a given bound.
 fn choices(seed: u64) -> impl FnMut(usize) -> usize {

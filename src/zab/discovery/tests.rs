@@ -1,96 +1,100 @@
-//! Decisions of discovery that small models do not depend on.
+//! Tests of discovery rules that the small models do not exercise.
 
 use super::*;
-use crate::testing::{ALL, Numbers, at, history, started, term};
-use crate::{DiskState, Msg};
-use stateright::actor::Command;
+use crate::testing::{
+    ACTIVATE, Numbers, PROPOSE_9, PROPOSE_123, TestServer, at, history, record, set,
+};
+use crate::{DiskState, DurableMark, EpochRecord, Snapshot, SyncStep};
+use types::EpochId;
+use types::quorum::Membership;
 
-const ME: ServerId = ServerId(1);
 const LEADER: ServerId = ServerId(2);
 
-/// Server 1 after server 2, which it follows, has proposed an epoch; and how it has reacted. It had accepted one epoch, and taken over another.
-fn proposed(epoch: u32, accepted: u32, current: u32, votes: bool) -> (State<Numbers>, StepOutcome) {
-    let (mut zab, mut s) = started();
-    if !votes {
-        let voters: ServerSet = [2, 3, 4].map(ServerId).into_iter().collect();
-        zab = Zab::new(crate::Config::new(types::quorum::Membership::majority(
-            voters,
-        )));
-    }
-    s.storage.accepted_epoch = Epoch(accepted);
-    s.storage.current_epoch = Epoch(current);
-    let mut out = Out::new();
-    zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
-    let mut s = Cow::Owned(s);
-    let had = StateSummary {
+/// Returns the proposal of a leader with an empty history.
+fn new_epoch(epoch: u32, current: u32) -> NewEpoch {
+    NewEpoch {
+        epoch: Epoch(epoch),
+        id: EpochId::NONE,
         current_epoch: Epoch(current),
         last_zxid: Zxid::ZERO,
-    };
-    let proposal = (Epoch(epoch), EpochId::NONE);
-    let lineage = Lineage::default();
-    let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
-    (s.into_owned(), reaction)
+        lineage: Lineage::default(),
+    }
+}
+
+/// Makes the server follow [`LEADER`] and delivers the proposal.
+fn join(server: &mut TestServer, proposal: NewEpoch) -> StepOutcome {
+    server.step().follow(LEADER, Round::default());
+    server.step().on_new_epoch(LEADER, proposal)
+}
+
+fn with_epochs(accepted: u32, current: u32) -> TestServer {
+    let mut server = TestServer::new();
+    let storage = &mut server.state.to_mut().storage;
+    storage.accepted_epoch = Epoch(accepted);
+    storage.current_epoch = Epoch(current);
+    server
 }
 
 #[test]
-fn an_epoch_is_promised_once() {
+fn epoch_is_promised_only_once() {
     let promises = |epoch, accepted| {
-        let (s, reaction) = proposed(epoch, accepted, 1, true);
-        assert_eq!(reaction, StepOutcome::Handled);
-        assert_eq!(s.storage.accepted_epoch, Epoch(epoch));
-        s.follower().is_some_and(|follower| follower.promised)
+        let mut server = with_epochs(accepted, 1);
+        assert_eq!(join(&mut server, new_epoch(epoch, 1)), StepOutcome::Handled);
+        assert_eq!(server.state.storage.accepted_epoch, Epoch(epoch));
+        server.step().follower().promised
     };
     assert!(promises(3, 2));
-    // Perhaps to another leader, before it was restarted.
+    // The server may have promised this epoch to another leader before a restart.
     assert!(!promises(2, 2));
 }
 
 #[test]
-fn who_observes_does_not_go_back_to_an_earlier_epoch_either() {
+fn non_voter_does_not_return_to_an_epoch_before_its_current_one() {
     let follows = |epoch| {
-        let (s, reaction) = proposed(epoch, 2, 2, false);
-        let epoch = s.follower().and_then(|follower| follower.epoch);
-        (epoch.is_some(), reaction)
+        let mut server = with_epochs(2, 2);
+        server.zab.config.membership = Membership::majority(set(&[2, 3, 4]));
+        let outcome = join(&mut server, new_epoch(epoch, 2));
+        (server.state.epoch().is_some(), outcome)
     };
-    let refused = StepOutcome::Ignored(Ignored::LaterEpochAccepted);
-    assert_eq!(follows(1), (false, refused));
+    let ignored = StepOutcome::Ignored(Ignored::LaterEpochAccepted);
+    assert_eq!(follows(1), (false, ignored));
     assert_eq!(follows(2), (true, StepOutcome::Handled));
 }
 
-/// What a server says of a history of these transactions of epoch 1, in an ensemble that knows their names. The leader has those up to `common`.
+/// Returns the report of a learner that has `txns` from the epoch 1 with this incarnation id. The
+/// leader has the transactions up to `common`.
 fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
-    let mut begun = term(1, Zxid::ZERO, &[]);
-    begun.id.incarnation = incarnation;
+    let mut first = record(1, Zxid::ZERO, &[]);
+    first.id.incarnation = incarnation;
     let last_zxid = at(txns.len() as u32);
     let difference = history(txns).difference(common, last_zxid);
     Report {
         promised: true,
         current_epoch: Epoch(1),
         last_zxid,
-        lineage: Lineage::of(vec![begun]),
+        lineage: Lineage::of(vec![first]),
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: difference.map(Box::new),
     }
 }
 
-/// Whether server 1 of `size`, which has one transaction, begins epoch 2 when these have promised it; and how many transactions it has then.
-fn begins(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) -> Option<usize> {
+/// Concludes discovery on a leader of `size` voters that has one transaction and these reports.
+/// Returns the length of the initial history, or `None` if the epoch does not start. `durable`
+/// selects whether the leader's own promise is durable.
+fn initial_length(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) -> Option<usize> {
     let voters: ServerSet = (1..=size).map(ServerId).collect();
-    let membership = types::quorum::Membership::majority(voters);
-    let zab = Zab::new(crate::Config::new(membership));
-    let (_, mut s) = started();
-    let own = report(&[1], 7, at(1));
-    s.storage.history = history(&[1]);
-    s.storage.lineage = own.lineage.clone();
-    s.storage.current_epoch = Epoch(1);
-    s.storage.accepted_epoch = Epoch(2);
-    s.durable = DurableMark::from(&s.storage);
+    let mut server = with_epochs(2, 1);
+    server.zab.config.membership = Membership::majority(voters);
+    let (state, own) = (server.state.to_mut(), report(&[1], 7, at(1)));
+    state.storage.history = history(&[1]);
+    state.storage.lineage = own.lineage.clone();
+    state.durable = DurableMark::from(&state.storage);
     if !durable {
-        s.durable.accepted_epoch = Epoch(1);
+        state.durable.accepted_epoch = Epoch(1);
     }
     let reports = reports.iter().cloned();
-    s.role = Role::Leading(Leader {
+    state.role = Role::Leading(Leader {
         round: Round::default(),
         active: voters,
         serving: false,
@@ -98,161 +102,157 @@ fn begins(size: u8, reports: &[(u8, Report<Numbers>)], durable: bool) -> Option<
         own_lineage: own.lineage,
         stage: Stage::NewEpoch {
             epoch: Epoch(2),
-            reports: reports.map(|(peer, has)| (ServerId(peer), has)).collect(),
+            reports: reports
+                .map(|(peer, report)| (ServerId(peer), report))
+                .collect(),
         },
     });
-    let _ = zab.conclude_discovery(ME, &mut s, &mut Out::new());
-    let has_begun = matches!(s.leading()?.stage, Stage::Broadcast(_));
-    has_begun.then(|| s.storage.history.entries().len())
+    server.step().conclude_discovery();
+    server.state.broadcast()?;
+    Some(server.state.storage.history.entries().len())
 }
 
 #[test]
-fn a_leader_begins_its_epoch_when_its_own_promise_is_durable() {
+fn epoch_starts_only_when_the_leaders_promise_is_durable() {
     let same = || [(2, report(&[1], 7, at(1)))];
-    assert_eq!(begins(3, &same(), true), Some(1));
-    assert_eq!(begins(3, &same(), false), None);
+    assert_eq!(initial_length(3, &same(), true), Some(1));
+    assert_eq!(initial_length(3, &same(), false), None);
 }
 
 #[test]
-fn an_epoch_goes_on_from_the_most_recent_history_that_a_quorum_can_go_on_with() {
+fn leader_adopts_the_most_recent_history_that_is_compatible_with_a_quorum() {
     let same = || report(&[1], 7, at(1));
     let longer = [(2, report(&[1, 2, 3], 7, at(1))), (3, same())];
-    assert_eq!(begins(5, &longer, true), Some(3));
+    assert_eq!(initial_length(5, &longer, true), Some(3));
     let [first, second] = [&[1, 2, 3][..], &[1, 2]].map(|txns| report(txns, 7, at(1)));
     let three = [(2, first), (3, second), (4, same())];
-    assert_eq!(begins(5, &three, true), Some(3));
-    // That of another line of servers, which began the same number.
+    assert_eq!(initial_length(5, &three, true), Some(3));
+    // Server 2 has a history from a different epoch with the same number.
     let foreign = [
         (2, report(&[8, 9, 9], 8, Zxid::ZERO)),
         (3, same()),
         (4, same()),
     ];
-    assert_eq!(begins(5, &foreign, true), Some(1));
+    assert_eq!(initial_length(5, &foreign, true), Some(1));
 }
 
 #[test]
-fn without_the_voters_that_the_most_recent_history_names_no_older_one_takes_its_place() {
-    let of_another = report(&[1, crate::testing::ANOTHER], 7, at(1));
-    let reports = [(2, of_another), (3, report(&[1], 7, at(1)))];
-    assert_eq!(begins(3, &reports, true), None, "server 9 is needed");
+fn leader_waits_for_the_voters_of_the_most_recent_history() {
+    let reconfigured = report(&[1, PROPOSE_9], 7, at(1));
+    let reports = [(2, reconfigured), (3, report(&[1], 7, at(1)))];
+    assert_eq!(
+        initial_length(3, &reports, true),
+        None,
+        "server 9 is needed"
+    );
 }
 
 #[test]
-fn the_history_of_a_server_without_a_vote_is_taken_over_if_it_says_that_it_has_one() {
-    let (zab, s) = started();
-    let may =
-        |peer, txns: &[u8]| zab.may_be_taken_over(&s, ServerId(peer), &report(txns, 7, Zxid::ZERO));
-    assert!(may(3, &[1]) && !may(9, &[1]));
-    // It proposes server 9 as the only voter.
-    assert!(may(9, &[crate::testing::ANOTHER]) && !may(8, &[ALL]));
-    // By that history server 3 has none any more; as far as the leader knows it has.
-    assert!(may(3, &[crate::testing::ANOTHER, crate::testing::IN_FORCE]));
+fn history_of_a_non_voter_is_adopted_only_if_it_makes_that_server_a_voter() {
+    let may_adopt = |peer, txns: &[u8]| {
+        let report = report(txns, 7, Zxid::ZERO);
+        TestServer::new().step().may_adopt(ServerId(peer), &report)
+    };
+    assert!(may_adopt(3, &[1]) && !may_adopt(9, &[1]));
+    assert!(may_adopt(9, &[PROPOSE_9]) && !may_adopt(8, &[PROPOSE_123]));
+    // This history removes server 3, but it is still a voter in the leader's membership.
+    assert!(may_adopt(3, &[PROPOSE_9, ACTIVATE]));
 }
 
 #[test]
-fn the_leaders_own_history_is_as_recent_as_it_was() {
-    let had = StateSummary {
+fn leader_source_has_the_leaders_summary() {
+    let summary = StateSummary {
         current_epoch: Epoch(3),
         last_zxid: at(4),
     };
-    assert_eq!(Source::<Numbers>::Leader(had).summary(), had);
+    assert_eq!(Source::<Numbers>::Leader(summary).summary(), summary);
 }
 
 #[test]
-fn what_is_said_of_a_history_ends_with_it() {
-    let (_, mut s) = started();
-    let [first, next] = [term(1, Zxid::ZERO, &[1]), term(2, at(2), &[1])];
-    s.storage.history = history(&[1, 2]);
-    s.storage.lineage = Lineage::of(vec![first, next]);
-    assert_eq!(s.storage.known_lineage().records(), [first]);
-}
-
-/// A learner in epoch 1 whose leader has sent it a snapshot up to transaction 7, and the terms up to the leader's own.
-fn sent_a_snapshot(
-    zab: &Zab<Numbers>,
-    mut s: State<Numbers>,
-    terms: &[crate::EpochRecord],
-) -> State<Numbers> {
-    let mut out = Out::new();
-    zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
-    let mut s = Cow::Owned(s);
-    let (epoch, lineage) = (Epoch(1), Lineage::of(terms.to_vec()));
-    let proposal = (epoch, EpochId::NONE);
-    let had = StateSummary::default();
-    let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
-    assert_eq!(reaction, StepOutcome::Handled);
-    // The leader has served for a while, and does not keep what it began with.
-    let step = Difference::Snap {
-        snapshot: crate::Snapshot {
-            zxid: at(7),
-            state: 3,
-        }
-        .into(),
-        entries: Vec::new(),
+fn reported_lineage_omits_epochs_without_transactions() {
+    let [first, next] = [record(1, Zxid::ZERO, &[1]), record(2, at(2), &[1])];
+    let storage = crate::Storage {
+        history: history(&[1, 2]),
+        lineage: Lineage::of(vec![first, next]),
+        ..Default::default()
     };
-    let reaction = zab.on_sync(ME, &mut s, LEADER, epoch, step, &lineage, &mut out);
-    assert_eq!(reaction, StepOutcome::Handled);
-    s.into_owned()
+    assert_eq!(storage.known_lineage().records(), [first]);
+}
+
+/// Joins epoch 1 and delivers a snapshot at transaction 7, with `records` as the leader's lineage.
+fn receive_snapshot(server: &mut TestServer, records: &[EpochRecord]) {
+    let lineage = Lineage::of(records.to_vec());
+    let proposal = NewEpoch {
+        lineage: lineage.clone(),
+        ..new_epoch(1, 0)
+    };
+    assert_eq!(join(server, proposal), StepOutcome::Handled);
+    // The leader has served for a while and has compacted its initial history.
+    let snapshot = Snapshot {
+        zxid: at(7),
+        state: 3,
+    }
+    .into();
+    let (epoch, entries) = (Epoch(1), Vec::new());
+    let step = Difference::Snap { snapshot, entries };
+    let outcome = server.step().on_sync(
+        LEADER,
+        SyncStep {
+            epoch,
+            step,
+            lineage,
+        },
+    );
+    assert_eq!(outcome, StepOutcome::Handled);
 }
 
 #[test]
-fn a_learner_does_not_send_back_what_its_leader_has_sent() {
-    let (zab, s) = started();
-    let mut s = sent_a_snapshot(&zab, s, &[]);
-    let mut out = Out::new();
-    let saved = s.pending.len();
-    let reaction = zab.on_saved(ME, &mut s, saved, &mut out);
-    assert_eq!(reaction, StepOutcome::Handled);
-    let said = out.iter().find_map(|command| match command {
-        Command::Send(
-            _,
-            Msg::Peer(Message::AckEpoch(crate::AckEpoch {
-                last_zxid, newer, ..
-            })),
-        ) => Some((*last_zxid, newer.is_some())),
+fn learner_does_not_return_the_data_that_its_leader_sent() {
+    let mut server = TestServer::new();
+    receive_snapshot(&mut server, &[]);
+    let pending = server.state.pending_saves();
+    assert_eq!(server.step().on_saved(pending), StepOutcome::Handled);
+    let reported = server.sent().find_map(|message| match message {
+        Message::AckEpoch(ack) => Some((ack.last_zxid, ack.newer.is_some())),
         _ => None,
     });
-    assert_eq!(said, Some((at(7), false)));
+    assert_eq!(reported, Some((at(7), false)));
 }
 
 #[test]
-fn the_leaders_own_term_comes_with_its_epoch() {
-    let terms = [term(0, Zxid::ZERO, &[1]), term(1, at(7), &[1])];
-    let known = |current| {
-        let (zab, mut s) = started();
-        s.storage.accepted_epoch = Epoch(1);
-        s.storage.current_epoch = Epoch(current);
-        let s = sent_a_snapshot(&zab, s, &terms);
-        s.storage.lineage.records().len()
+fn learner_stores_the_record_of_an_epoch_only_after_adopting_it() {
+    let records = [record(0, Zxid::ZERO, &[1]), record(1, at(7), &[1])];
+    let stored = |current| {
+        let mut server = with_epochs(1, current);
+        receive_snapshot(&mut server, &records);
+        server.state.storage.lineage.records().len()
     };
-    assert_eq!((known(0), known(1)), (1, 2));
+    assert_eq!((stored(0), stored(1)), (1, 2));
 }
 
-/// It was sent a snapshot in this epoch, gave up before it had taken the epoch over, and comes back. Its current epoch is an early one, so
-/// what the leader had before the epoch counts as more recent, and ends earlier.
+/// The learner received a snapshot in this epoch, left before it adopted the epoch, and returns.
+/// Its current epoch is old, so the leader's history from before the epoch looks more recent
+/// although it is shorter. That must not count as a divergence.
 #[test]
-fn who_has_a_part_of_the_epoch_already_is_one_with_its_leader() {
-    let (zab, mut s) = started();
+fn learner_with_transactions_of_the_proposed_epoch_is_compatible() {
     let zxid = |epoch, counter| Zxid::new(Epoch(epoch), counter);
-    let before = term(2, at(3), &[1, 2, 3]);
-    let epoch = term(3, zxid(2, 4), &[1, 2, 3]);
-    let snapshot = crate::Snapshot {
+    let previous = record(2, at(3), &[1, 2, 3]);
+    let proposed = record(3, zxid(2, 4), &[1, 2, 3]);
+    let snapshot = Snapshot {
         zxid: zxid(3, 5),
         state: 3,
     };
-    s.committed = snapshot.zxid;
-    s.storage.history = crate::History::from_snapshot(snapshot);
-    s.storage.lineage = Lineage::of(vec![before, epoch]);
-    s.storage.current_epoch = Epoch(1);
-    let mut out = Out::new();
-    zab.follow(ME, &mut s, LEADER, Round::default(), &mut out);
-    let mut s = Cow::Owned(s);
-    let had = StateSummary {
-        current_epoch: Epoch(2),
+    let mut server = with_epochs(0, 1);
+    let state = server.state.to_mut();
+    state.committed = snapshot.zxid;
+    state.storage.history = History::from_snapshot(snapshot);
+    state.storage.lineage = Lineage::of(vec![previous, proposed]);
+    let proposal = NewEpoch {
+        id: proposed.id,
         last_zxid: zxid(2, 4),
+        lineage: Lineage::of(vec![previous]),
+        ..new_epoch(3, 2)
     };
-    let (proposal, lineage) = ((Epoch(3), epoch.id), Lineage::of(vec![before]));
-    let reaction = zab.on_new_epoch(ME, &mut s, LEADER, proposal, had, &lineage, &mut out);
-    assert_eq!(reaction, StepOutcome::Handled);
-    assert_eq!(s.diverged().len(), 0);
+    assert_eq!(join(&mut server, proposal), StepOutcome::Handled);
+    assert!(server.state.diverged.is_empty());
 }

@@ -1,62 +1,53 @@
-//! Decisions of the election that small models do not depend on.
+//! Tests of election rules that the small models do not exercise.
 
 use super::*;
 use crate::lineage::Reason;
-use crate::testing::{at, started};
+use crate::testing::{TestServer, at};
 use crate::{Diverged, Divergence};
+use std::borrow::Cow;
+use types::{Epoch, Zxid};
 
-#[test]
-fn who_has_no_vote_as_far_as_is_known_has_a_say_only_with_a_later_history() {
-    let (zab, s) = started();
-    let has_a_say = |last_zxid, has_membership| {
-        let has = StateSummary {
-            last_zxid,
-            ..s.summary()
-        };
-        let vote = Vote::for_self(ServerId(9), has, Zxid::ZERO, has_membership);
-        zab.has_a_say(ServerId(1), &s, ServerId(9), &vote)
+fn vote(candidate: u8, last_zxid: Zxid, has_membership: bool) -> Vote {
+    let summary = StateSummary {
+        last_zxid,
+        ..StateSummary::default()
     };
-    assert!(has_a_say(at(1), true));
-    assert!(!has_a_say(at(1), false), "it knows of no other members");
-    assert!(!has_a_say(Zxid::ZERO, true), "nor does it know more");
+    Vote::for_self(ServerId(candidate), summary, Zxid::ZERO, has_membership)
 }
 
 #[test]
-fn a_server_is_not_elected_for_a_history_that_it_had_before_its_disk_was_replaced() {
-    let (zab, s) = started();
-    let Role::Looking(before) = &s.role else {
-        panic!("it looks for a leader");
+fn vote_of_an_unknown_server_is_valid_only_with_a_newer_membership() {
+    let is_valid = |last_zxid, has_membership| {
+        let vote = vote(9, last_zxid, has_membership);
+        TestServer::new().step().is_valid_vote(ServerId(9), &vote)
     };
-    let had = StateSummary {
-        last_zxid: at(7),
-        ..s.summary()
-    };
-    let vote = Vote::for_self(ServerId(1), had, Zxid::ZERO, false);
+    assert!(is_valid(at(1), true));
+    assert!(!is_valid(at(1), false), "its history has no membership");
+    assert!(!is_valid(Zxid::ZERO, true), "its history is not newer");
+}
+
+#[test]
+fn vote_for_a_lost_history_starts_a_new_round() {
+    let mut server = TestServer::new();
+    let before = server.step().election().clone();
     let notification = Notification {
         round: before.round,
-        peer_state: PeerState::Looking(vote),
+        peer_state: PeerState::Looking(vote(1, at(7), false)),
     };
-    let (mut after, mut out) = (Cow::Owned(s.clone()), Out::new());
-    let peer = ServerId(2);
-    let reaction = zab.on_notification(ServerId(1), &mut after, peer, notification, &mut out);
-    assert_eq!(reaction, StepOutcome::Handled);
-    let Role::Looking(election) = &after.role else {
-        panic!("it looks for a leader");
-    };
-    assert!(
-        election.round > before.round,
-        "who remembers it starts anew"
-    );
+    let outcome = server.step().on_notification(ServerId(2), notification);
+    assert_eq!(outcome, StepOutcome::Handled);
+    let after = server.step().election().clone();
+    assert!(after.round > before.round);
     assert_eq!(
-        (election.vote, &election.supporters),
-        (before.vote, &before.supporters)
+        (after.vote, after.supporters),
+        (before.vote, before.supporters)
     );
 }
 
 #[test]
-fn where_others_hold_the_elections_a_notification_says_nothing() {
-    let (mut zab, mut s) = started();
-    zab.config.elections = Elections::External;
+fn notification_has_no_effect_if_elections_are_external() {
+    let mut server = TestServer::new();
+    server.zab.config.elections = Elections::External;
     let diverged = Diverged {
         divergence: Divergence {
             reason: Reason::DuplicateEpoch(Epoch(1)),
@@ -64,21 +55,17 @@ fn where_others_hold_the_elections_a_notification_says_nothing() {
             last: Zxid::ZERO,
             other: Zxid::ZERO,
         },
-        had: StateSummary::default(),
+        summary: StateSummary::default(),
         round: Round::default(),
     };
-    let (peer, mut out) = (ServerId(2), Out::new());
-    s.diverged.insert(peer, diverged);
-    let has = StateSummary {
-        last_zxid: at(1),
-        ..s.summary()
-    };
+    server.state.to_mut().diverged.insert(ServerId(2), diverged);
     let notification = Notification {
         round: Round::default(),
-        peer_state: PeerState::Looking(Vote::for_self(peer, has, Zxid::ZERO, false)),
+        peer_state: PeerState::Looking(vote(2, at(1), false)),
     };
-    let mut after = Cow::Borrowed(&s);
-    let reaction = zab.on_notification(ServerId(1), &mut after, peer, notification, &mut out);
-    assert_eq!(reaction, StepOutcome::Ignored(Ignored::NoElection));
-    assert!(matches!(after, Cow::Borrowed(_)) && out.is_empty());
+    let (mut state, mut out) = (Cow::Borrowed(&*server.state), crate::Out::new());
+    let mut step = Step::new(&server.zab, ServerId(1), &mut state, &mut out);
+    let outcome = step.on_notification(ServerId(2), notification);
+    assert_eq!(outcome, StepOutcome::Ignored(Ignored::NoElection));
+    assert!(matches!(state, Cow::Borrowed(_)) && out.is_empty());
 }

@@ -19,7 +19,7 @@ use super::machine::{Machine, line};
 use super::{CLIENTS, Failure, Settings, World, simulate};
 use jute::{Reconfiguration, Request};
 use std::time::Duration;
-use zab::Mutant;
+use verification::Mutant;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The time limit for an operation that no fault delays.

@@ -1,0 +1,118 @@
+//! The invariants of the election.
+//!
+//! Spec: `spec/1-election.md`.
+
+use super::{Ensemble, Recorded};
+use types::quorum::{Membership, ServerSet};
+use types::{Round, ServerId};
+use zab::{History, Payload, Role, State, VoterConfig};
+
+/// Invariant: in each round, a quorum supports at most one leader at a time. Only leaders that
+/// share a membership are compared. The check uses the actor's own definition of a quorum.
+pub fn one_leader_per_round<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running().all(|(i, a)| {
+        leading_round(a).is_none_or(|round| {
+            !is_supported(e, i, a, round)
+                || e.running().all(|(j, b)| {
+                    i >= j
+                        || leading_round(b) != Some(round)
+                        || !is_supported(e, j, b, round)
+                        || !share_membership(e.zab.voter_config(a), e.zab.voter_config(b))
+                })
+        })
+    })
+}
+
+/// Witness: a quorum supports a leader in that leader's round.
+pub fn leader_supported<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running().any(|(i, state)| {
+        leading_round(state).is_some_and(|round| is_supported(e, i, state, round))
+    })
+}
+
+pub(super) fn leading_round<P: Payload>(state: &State<P>) -> Option<Round> {
+    match state.role() {
+        Role::Leading(leader) => Some(leader.round),
+        Role::Following(_) | Role::Looking(_) => None,
+    }
+}
+
+/// Returns whether a quorum supports the leader `id` in `round`.
+pub(super) fn is_supported<P: Recorded>(
+    e: &Ensemble<'_, P>,
+    id: ServerId,
+    leader: &State<P>,
+    round: Round,
+) -> bool {
+    let membership = e.zab.voter_config(leader);
+    e.zab.is_quorum(membership, &supporters(e, id, round))
+}
+
+/// Returns the servers that vote for, follow or are the leader `id` in `round`.
+pub(super) fn supporters<P: Recorded>(
+    e: &Ensemble<'_, P>,
+    id: ServerId,
+    round: Round,
+) -> ServerSet {
+    let supports = |(sid, state): &(ServerId, &State<P>)| match state.role() {
+        Role::Looking(election) => election.round == round && election.vote.leader == id,
+        Role::Following(follower) => follower.round == round && follower.leader == id,
+        Role::Leading(leader) => leader.round == round && *sid == id,
+    };
+    e.running().filter(supports).map(|(sid, _)| sid).collect()
+}
+
+/// Invariant: the winner of an election has the highest vote among its supporters.
+pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    !e.record.lower_vote_won
+}
+
+/// Witness: a server has won an election.
+pub fn leader_elected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running().any(|(_, state)| state.is_leading())
+}
+
+/// Returns whether two voter configurations have a membership in common.
+pub(super) fn share_membership(one: VoterConfig<'_>, other: VoterConfig<'_>) -> bool {
+    let mut memberships = one.memberships();
+    memberships.any(|membership| other.memberships().any(|theirs| theirs == membership))
+}
+
+/// Returns whether a history excludes `server` from the voters, regardless of the configured
+/// membership.
+pub(super) fn is_excluded<P: Payload>(history: &History<P>, server: ServerId) -> bool {
+    let configured = Membership::majority(ServerSet::of(server));
+    !history.voter_config(&configured).votes(server)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{ACTIVATE, PROPOSE_9, history, set};
+    use types::Zxid;
+
+    #[test]
+    fn voter_configs_share_an_active_or_proposed_membership() {
+        let [one, two, three] = [1, 2, 3].map(|id| Membership::majority(set(&[id])));
+        let joint = |now, next| VoterConfig {
+            now,
+            next: Some((Zxid::ZERO, next)),
+        };
+        let single = VoterConfig::single(&one);
+        assert!(share_membership(single, single));
+        assert!(share_membership(single, joint(&two, &one)));
+        assert!(!share_membership(single, VoterConfig::single(&two)));
+        assert!(!share_membership(single, joint(&two, &three)));
+    }
+
+    #[test]
+    fn only_an_active_membership_excludes_a_server() {
+        let excludes = |txns: &[u8], id| is_excluded(&history(txns), ServerId(id));
+        assert!(!excludes(&[1], 1));
+        assert!(
+            !excludes(&[PROPOSE_9], 1),
+            "the membership is only proposed"
+        );
+        assert!(excludes(&[PROPOSE_9, ACTIVATE], 1) && !excludes(&[PROPOSE_9, ACTIVATE], 9));
+    }
+}

@@ -1,0 +1,29 @@
+//! The parts of the protocol's verification that depend on its data types: invariants, mutants,
+//! torn saves and state reductions.
+//!
+//! The model checker, the simulator and the tests use this crate. No server depends on it.
+//!
+//! Spec: `spec/invariants.toml`, `spec/0-assumptions.md`.
+
+pub mod invariants;
+mod mutants;
+pub mod obsolete;
+pub mod renumber;
+pub mod states;
+pub mod symmetry;
+#[cfg(test)]
+mod testing;
+pub mod torn;
+pub mod view;
+
+pub use mutants::{Mutant, Mutated};
+
+/// The traits that add verification methods to the protocol's types.
+pub mod prelude {
+    pub use crate::mutants::Mutated as _;
+    pub use crate::obsolete::Obsolescence as _;
+    pub use crate::renumber::Renumber as _;
+    pub use crate::states::{DeadFields as _, EditState as _};
+    pub use crate::symmetry::Rename as _;
+    pub use crate::view::WithHistory as _;
+}

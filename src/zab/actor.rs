@@ -1,0 +1,98 @@
+//! The actor, its configuration and its timers.
+//!
+//! Spec: `spec/0-assumptions.md`.
+
+use crate::history::Payload;
+use crate::hooks::Hooks;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use types::ServerId;
+use types::quorum::Membership;
+
+/// The commands that one step of [`Zab`] gives to its runtime: messages, timers and saves.
+pub type Out<P> = stateright::actor::Out<Zab<P>>;
+
+/// The Zab actor, which replicates transactions of the payload type `P`.
+///
+/// The actor is immutable. Everything that changes is in the [`State`](crate::State) that the
+/// runtime passes to each handler.
+#[derive(Clone, Debug)]
+pub struct Zab<P: Payload> {
+    /// The membership, timeouts and limits.
+    pub config: Config,
+    /// Deliberate bugs for the model checker. Always `None` in a server.
+    pub hooks: Option<&'static dyn Hooks<P>>,
+}
+
+impl<P: Payload> Zab<P> {
+    /// Creates an actor that runs the unmodified protocol.
+    pub fn new(config: Config) -> Self {
+        let hooks = None;
+        Self { config, hooks }
+    }
+}
+
+/// The membership, timeouts and limits of a server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Config {
+    /// The voters, the observers and the definition of a quorum. It applies until the history
+    /// contains a membership of its own.
+    pub membership: Membership,
+    /// The interval at which a server repeats its status, which also shows that it is alive.
+    pub heartbeat: Duration,
+    /// The time without a message after which a peer is considered failed (ZooKeeper's syncLimit).
+    pub peer_timeout: Duration,
+    /// The time limit for discovery and synchronization together (ZooKeeper's initLimit).
+    pub establish_timeout: Duration,
+    /// The time for which a server waits for a better vote once a quorum supports its vote.
+    pub finalize_wait: Duration,
+    /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch.
+    pub max_counter: u32,
+    /// The number of transactions before a snapshot that a server keeps, so that a learner that is
+    /// slightly behind does not need the whole snapshot.
+    pub retain: usize,
+    /// Whether the servers elect their leader themselves.
+    pub elections: Elections,
+}
+
+impl Config {
+    /// Creates a configuration with ZooKeeper's defaults: a tick of 2 s, an initLimit of 10 ticks
+    /// and a syncLimit of 5 ticks.
+    pub fn new(membership: Membership) -> Self {
+        Self {
+            membership,
+            heartbeat: Duration::from_millis(100),
+            peer_timeout: Duration::from_secs(10),
+            establish_timeout: Duration::from_secs(20),
+            finalize_wait: Duration::from_millis(200),
+            max_counter: u32::MAX,
+            retain: 500,
+            elections: Elections::Held,
+        }
+    }
+}
+
+/// The way in which leaders are chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Elections {
+    /// The servers hold an [election](crate::election).
+    Held,
+    /// An oracle assigns a leader to each LOOKING server with
+    /// [`Msg::Elected`](crate::Msg::Elected). Models use this to check that the later phases are
+    /// safe for any election result.
+    External,
+}
+
+/// The timers of a server. Safety depends on none of them: the model checker fires any timer at any
+/// time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    /// Fires every [`Config::heartbeat`]. The server repeats its status.
+    Heartbeat,
+    /// Fires when a quorum has supported the server's vote for [`Config::finalize_wait`].
+    Finalize,
+    /// Fires when discovery and synchronization have taken [`Config::establish_timeout`].
+    Establish,
+    /// Fires when this peer has sent nothing for [`Config::peer_timeout`].
+    Peer(ServerId),
+}

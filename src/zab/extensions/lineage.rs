@@ -1,0 +1,521 @@
+//! The lineage of a history, which identifies the history even if epoch numbers are reused.
+//!
+//! Zab identifies a history by its last zxid. That works only while each epoch number is used once.
+//! A number can be reused if a disk is replaced or restored from a backup, or if a server runs
+//! standalone for a while. Two servers can then have the same last zxid but different transactions.
+//!
+//! Each epoch therefore has an [`EpochId`] in addition to its number, and each history has a
+//! [`Lineage`] that lists its epochs. [`HistoryId::may_follow`] compares two lineages and decides
+//! whether one history may be truncated to match the other without losing an acknowledged write.
+//!
+//! Spec: `spec/10-lineage.md`.
+
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use types::quorum::ServerSet;
+use types::{Epoch, EpochId, Zxid};
+
+/// The maximum number of records in a lineage. A lineage keeps the first epoch of its history and
+/// the newest ones.
+const MAX_RECORDS: usize = 64;
+
+/// The record of how an epoch started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EpochRecord {
+    /// The number of the epoch.
+    pub epoch: Epoch,
+    /// Distinguishes the epoch from other epochs with the same number.
+    pub id: EpochId,
+    /// The last zxid of the epoch's initial history.
+    pub after: Zxid,
+    /// The configured voters when the epoch started. The set is empty if the history contains its
+    /// own membership, because all epochs that extend such a history use the same voters.
+    pub voters: ServerSet,
+}
+
+impl EpochRecord {
+    /// Returns whether two records may describe the same epoch.
+    fn may_be(&self, other: &Self) -> bool {
+        self.epoch == other.epoch && self.may_have_id(other.id)
+    }
+
+    /// Returns whether this epoch may have the given id. A missing id matches any id.
+    pub(crate) fn may_have_id(&self, id: EpochId) -> bool {
+        self.id == EpochId::NONE || id == EpochId::NONE || self.id == id
+    }
+}
+
+/// The epochs that have transactions in a history, oldest first, followed by the current epoch,
+/// which may have none yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Lineage(Arc<Vec<EpochRecord>>);
+
+/// Evidence that one history must not be truncated to match another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Divergence {
+    /// The reason why truncation is unsafe.
+    pub reason: Reason,
+    /// The last zxid that both histories have in common.
+    pub common: Zxid,
+    /// The last zxid of the history that would be truncated.
+    pub last: Zxid,
+    /// The last zxid of the other history, or the maximum zxid if it is not known.
+    pub other: Zxid,
+}
+
+/// The reason why two histories have diverged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Reason {
+    /// Both histories have transactions from an epoch with this number, but the epoch ids differ.
+    DuplicateEpoch(Epoch),
+    /// Truncation would remove transactions that are known to be committed, up to this zxid.
+    Committed(Zxid),
+    /// After their common prefix, the histories were written by these two sets of voters, whose
+    /// majorities need not intersect. Both may have been acknowledged to clients.
+    DisjointQuorums(ServerSet, ServerSet),
+}
+
+impl std::fmt::Display for Divergence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self {
+            reason,
+            common,
+            last,
+            other,
+        } = self;
+        let show = |zxid: &Zxid| match zxid.0 {
+            u64::MAX => "a later zxid".to_owned(),
+            raw => format!("0x{raw:x}"),
+        };
+        let (common, last, other) = (show(common), show(last), show(other));
+        write!(
+            f,
+            "the histories diverge after {common}: one ends at {last}, the other at {other}; "
+        )?;
+        match reason {
+            Reason::DuplicateEpoch(epoch) => write!(
+                f,
+                "epoch {epoch} was started is_duplicate by different leaders"
+            ),
+            Reason::Committed(zxid) => write!(
+                f,
+                "truncation would lose transactions committed up to {}",
+                show(zxid)
+            ),
+            Reason::DisjointQuorums(one, two) => write!(
+                f,
+                "one was written by the voters {one:?}, the other by {two:?}"
+            ),
+        }
+    }
+}
+
+impl Lineage {
+    /// Creates a lineage from its records, oldest first.
+    pub fn of(records: Vec<EpochRecord>) -> Self {
+        Self(Arc::new(records))
+    }
+
+    /// Returns the records, oldest first.
+    pub fn records(&self) -> &[EpochRecord] {
+        &self.0
+    }
+
+    /// Returns the newest record.
+    pub fn last(&self) -> Option<&EpochRecord> {
+        self.0.last()
+    }
+
+    /// Returns the lineage after a history that ends at `record.after` has started this epoch.
+    /// Earlier epochs without transactions are dropped.
+    pub fn begin(&self, record: EpochRecord) -> Self {
+        let mut records = self.up_to(record.after).0.to_vec();
+        records.push(record);
+        let excess = records.len().saturating_sub(MAX_RECORDS);
+        records.drain(1..=excess);
+        Self::of(records)
+    }
+
+    /// Returns the newest records that are known to be consecutive. This excludes the first record
+    /// if records after it may have been dropped.
+    fn recent(&self) -> &[EpochRecord] {
+        match self.records() {
+            [first, rest @ ..]
+                if self.0.len() == MAX_RECORDS && rest[0].after.epoch() != first.epoch =>
+            {
+                rest
+            }
+            all => all,
+        }
+    }
+
+    /// Returns the records of the epochs that have transactions in a history that ends at `last`.
+    pub fn up_to(&self, last: Zxid) -> Self {
+        let spans = self.spans(last).map(|(record, _)| *record);
+        Self::of(spans.collect())
+    }
+
+    /// Returns the records of the epochs whose initial history ends at or before `end`. A history
+    /// that ends at `end` cannot have started any other epoch.
+    pub fn begun_by(&self, end: Zxid) -> Self {
+        let records = self.0.iter().filter(|record| record.after <= end);
+        Self::of(records.copied().collect())
+    }
+
+    /// Returns the record of
+    /// the epoch that wrote the transaction `zxid`, if it is known.
+    pub(crate) fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
+        self.0.iter().rev().find(|record| record.after < zxid)
+    }
+
+    /// Applies [`spans`] to all records.
+    fn spans(&self, last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
+        spans(self.records(), last)
+    }
+
+    /// Returns the epoch of the first transaction after `zxid` in a history that ends at `last`.
+    fn epoch_after(&self, zxid: Zxid, last: Zxid) -> Option<&EpochRecord> {
+        spans(self.recent(), last)
+            .find(|(_, end)| *end > zxid)
+            .map(|(record, _)| record)
+    }
+}
+
+/// Returns each epoch that has transactions in a history that ends at `last`, together with the
+/// zxid of its last transaction in that history.
+fn spans(records: &[EpochRecord], last: Zxid) -> impl Iterator<Item = (&EpochRecord, Zxid)> {
+    let ends = records.iter().skip(1).map(|next| next.after);
+    let ends = ends.chain([last]).map(move |end| end.min(last));
+    records
+        .iter()
+        .zip(ends)
+        .filter(|(record, end)| record.after < *end)
+}
+
+/// The identity of a history, which consists of its lineage and its last zxid.
+#[derive(Clone, Copy, Debug)]
+pub struct HistoryId<'a> {
+    /// The epochs of the history.
+    pub lineage: &'a Lineage,
+    /// The last zxid of the history.
+    pub last: Zxid,
+}
+
+impl<'a> HistoryId<'a> {
+    fn spans(self) -> impl Iterator<Item = (&'a EpochRecord, Zxid)> {
+        spans(self.lineage.recent(), self.last)
+    }
+
+    /// Returns the epoch of the history's first transaction, if it is known.
+    fn first_epoch(self) -> Option<&'a EpochRecord> {
+        let first = self.lineage.records().first();
+        first.filter(|record| record.after == Zxid::ZERO)
+    }
+
+    /// Returns the last zxid that both histories have in common, or `None` if the lineages do not
+    /// reach back far enough to tell.
+    fn common_prefix(self, other: Self) -> Option<Zxid> {
+        let common = self.spans().filter_map(|(record, end)| {
+            let mut theirs = other.spans();
+            let same = theirs.find(|(theirs, _)| theirs.may_be(record));
+            same.map(|(_, theirs)| end.min(theirs))
+        });
+        if let Some(common) = common.last() {
+            return Some(common);
+        }
+        if self.last == Zxid::ZERO || other.last == Zxid::ZERO {
+            return Some(Zxid::ZERO);
+        }
+        if let (Some(ours), Some(theirs)) = (self.first_epoch(), other.first_epoch())
+            && !ours.may_be(theirs)
+        {
+            return Some(Zxid::ZERO);
+        }
+        // No epoch is in both lineages. This proves that the histories are unrelated only if each
+        // lineage reaches back to before the end of the other history.
+        let begins = |id: Self| id.spans().next().map(|(record, _)| record.after);
+        let (ours, theirs) = (begins(self)?, begins(other)?);
+        (ours < other.last && theirs < self.last).then_some(Zxid::ZERO)
+    }
+
+    /// Returns an epoch number that occurs in both histories with different ids.
+    fn duplicate_epoch(self, other: Self) -> Option<Epoch> {
+        let is_duplicate = |record: &EpochRecord| {
+            let mut theirs = other.lineage.spans(other.last);
+            theirs.any(|(theirs, _)| theirs.epoch == record.epoch && !theirs.may_be(record))
+        };
+        let ours = self.lineage.spans(self.last);
+        ours.map(|(record, _)| record)
+            .find(|record| is_duplicate(record))
+            .map(|record| record.epoch)
+    }
+
+    /// Returns the zxid up to which this history is certainly committed. A leader proposes only
+    /// after its initial history is committed, so everything before the last epoch with
+    /// transactions is committed.
+    fn committed(self) -> Zxid {
+        let last = self.spans().last();
+        last.map_or(Zxid::ZERO, |(record, _)| record.after)
+    }
+
+    /// Checks that a server with this history may replace it by `other`. The server knows that its
+    /// transactions up to `committed` are committed.
+    ///
+    /// # Errors
+    /// Returns the [`Divergence`] if the transactions that would be truncated may have been
+    /// acknowledged to a client.
+    pub fn may_follow(self, other: Self, committed: Zxid) -> Result<(), Divergence> {
+        let Some(common) = self.common_prefix(other) else {
+            return Ok(()); // There is no evidence of a divergence, so rely on zxids as Zab does.
+        };
+        let diverge = |reason| {
+            Err(Divergence {
+                reason,
+                common,
+                last: self.last,
+                other: other.last,
+            })
+        };
+        if self.last <= common {
+            return Ok(());
+        }
+        if let Some(epoch) = self.duplicate_epoch(other) {
+            return diverge(Reason::DuplicateEpoch(epoch));
+        }
+        let committed = committed.max(self.committed());
+        if common < committed {
+            return diverge(Reason::Committed(committed));
+        }
+        let after = |id: Self| id.lineage.epoch_after(common, id.last);
+        match (after(self), after(other)) {
+            (Some(ours), Some(theirs)) if disjoint_quorums(&ours.voters, &theirs.voters) => {
+                diverge(Reason::DisjointQuorums(ours.voters, theirs.voters))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns whether a majority of `one` and a majority of `other` can be disjoint.
+fn disjoint_quorums(one: &ServerSet, other: &ServerSet) -> bool {
+    let majority = |set: &ServerSet| set.len() / 2 + 1;
+    let known = !one.is_empty() && !other.is_empty();
+    known && majority(one) + majority(other) <= one.union(other).len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use types::ServerId;
+
+    const ALL: [u8; 3] = [1, 2, 3];
+
+    fn record(epoch: u32, incarnation: u64, after: Zxid, voters: &[u8]) -> EpochRecord {
+        EpochRecord {
+            epoch: Epoch(epoch),
+            id: EpochId {
+                leader: ServerId(1),
+                incarnation,
+            },
+            after,
+            voters: voters.iter().copied().map(ServerId).collect(),
+        }
+    }
+
+    fn at(epoch: u32, counter: u32) -> Zxid {
+        Zxid::new(Epoch(epoch), counter)
+    }
+
+    /// Checks whether the history `one` may be truncated to follow `two`.
+    fn check(one: (&[EpochRecord], Zxid), two: (&[EpochRecord], Zxid)) -> Result<(), Reason> {
+        let (mine, theirs) = (Lineage::of(one.0.to_vec()), Lineage::of(two.0.to_vec()));
+        let id = |lineage, last| HistoryId { lineage, last };
+        let verdict = id(&mine, one.1).may_follow(id(&theirs, two.1), Zxid::ZERO);
+        verdict.map_err(|divergence| divergence.reason)
+    }
+
+    #[test]
+    fn prefix_may_follow() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let later = [first, record(2, 8, at(1, 3), &ALL)];
+        assert_eq!(check((&[first], at(1, 3)), (&later, at(2, 5))), Ok(()));
+        assert_eq!(check((&[], Zxid::ZERO), (&later, at(2, 5))), Ok(()));
+    }
+
+    #[test]
+    fn epoch_without_id_matches_any_epoch_with_its_number() {
+        let named = record(1, 7, Zxid::ZERO, &ALL);
+        let unnamed = EpochRecord {
+            id: EpochId::NONE,
+            ..named
+        };
+        let later = |first| [first, record(2, 8, at(1, 2), &ALL)];
+        for (one, other) in [(named, unnamed), (unnamed, named)] {
+            assert_eq!(check((&[one], at(1, 3)), (&later(other), at(2, 1))), Ok(()));
+        }
+    }
+
+    /// Returns the common prefix of two histories. Each is given as the zxid from which its lineage
+    /// is known, and its last zxid.
+    fn common(one: (Zxid, Zxid), other: (Zxid, Zxid)) -> Option<Zxid> {
+        let lineage = |(after, last): (Zxid, Zxid), incarnation| {
+            if after == last {
+                Lineage::default()
+            } else {
+                Lineage::of(vec![record(last.epoch().0, incarnation, after, &ALL)])
+            }
+        };
+        let (mine, theirs) = (lineage(one, 7), lineage(other, 8));
+        let id = |lineage, last| HistoryId { lineage, last };
+        id(&mine, one.1).common_prefix(id(&theirs, other.1))
+    }
+
+    #[test]
+    fn histories_are_unrelated_only_if_their_lineages_overlap() {
+        let (zero, empty, unknown) = (Zxid::ZERO, (Zxid::ZERO, Zxid::ZERO), (at(5, 1), at(5, 1)));
+        assert_eq!(common(empty, unknown), Some(zero));
+        assert_eq!(common(unknown, empty), Some(zero));
+        assert_eq!(common(unknown, unknown), None);
+        assert_eq!(common((zero, at(1, 1)), (zero, at(1, 2))), Some(zero));
+        let (early, late) = ((zero, at(1, 1)), (at(5, 1), at(6, 1)));
+        assert_eq!(common(early, late), None);
+        assert_eq!(common(late, early), None);
+        // One history ends exactly where the other's lineage starts.
+        let before = (at(4, 1), at(5, 1));
+        assert_eq!(common(before, late), None);
+        assert_eq!(common(late, before), None);
+    }
+
+    #[test]
+    fn uncommitted_tail_may_be_truncated() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let later = [first, record(2, 8, at(1, 3), &ALL)];
+        assert_eq!(check((&[first], at(1, 4)), (&later, at(2, 5))), Ok(()));
+    }
+
+    #[test]
+    fn initial_history_of_an_epoch_is_not_truncated() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let ours = [first, record(2, 8, at(1, 4), &ALL)];
+        let theirs = [first, record(3, 9, at(1, 3), &ALL)];
+        assert_eq!(
+            check((&ours, at(2, 1)), (&theirs, at(3, 5))),
+            Err(Reason::Committed(at(1, 4)))
+        );
+    }
+
+    #[test]
+    fn reused_epoch_number_is_detected() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let (ours, theirs) = (record(2, 8, at(1, 3), &ALL), record(2, 9, at(1, 3), &ALL));
+        assert_eq!(
+            check((&[first, ours], at(2, 1)), (&[first, theirs], at(2, 1))),
+            Err(Reason::DuplicateEpoch(Epoch(2)))
+        );
+    }
+
+    #[test]
+    fn standalone_writes_diverge_from_the_ensemble() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let alone = [first, record(2, 8, at(1, 3), &[1])];
+        let together = [first];
+        let disjoint_quorums = |verdict| matches!(verdict, Err(Reason::DisjointQuorums(..)));
+        assert!(disjoint_quorums(check(
+            (&alone, at(2, 9)),
+            (&together, at(1, 5))
+        )));
+        assert!(disjoint_quorums(check(
+            (&together, at(1, 5)),
+            (&alone, at(2, 9))
+        )));
+        assert_eq!(check((&together, at(1, 3)), (&alone, at(2, 9))), Ok(()));
+    }
+
+    #[test]
+    fn quorums_intersect_after_adding_one_server() {
+        let set = |ids: &[u8]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
+        assert!(!disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4])));
+        assert!(disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4, 5])));
+        assert!(disjoint_quorums(&set(&ALL), &set(&[1])));
+        // An empty set means that the history contains its own membership.
+        assert!(
+            !disjoint_quorums(&set(&ALL), &set(&[])) && !disjoint_quorums(&set(&[]), &set(&ALL))
+        );
+    }
+
+    #[test]
+    fn begun_by_drops_epochs_beyond_the_history() {
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let lineage = Lineage::of(vec![first, record(2, 8, at(1, 3), &ALL)]);
+        assert_eq!(lineage.begun_by(at(1, 3)), lineage);
+        assert_eq!(lineage.begun_by(at(1, 2)).records(), [first]);
+    }
+
+    #[test]
+    fn empty_epoch_is_dropped_when_the_next_starts() {
+        let lineage = Lineage::default()
+            .begin(record(1, 7, Zxid::ZERO, &ALL))
+            .begin(record(2, 8, at(1, 3), &ALL))
+            .begin(record(3, 9, at(1, 3), &ALL));
+        let epochs: Vec<_> = lineage
+            .records()
+            .iter()
+            .map(|record| record.epoch.0)
+            .collect();
+        assert_eq!(epochs, [1, 3]);
+    }
+
+    #[test]
+    fn full_lineage_has_no_gap() {
+        let (mut lineage, mut last) = (Lineage::default(), Zxid::ZERO);
+        for epoch in 1..=MAX_RECORDS as u32 {
+            lineage = lineage.begin(record(epoch, 7, last, &ALL));
+            last = at(epoch, 1);
+        }
+        let first = Lineage::of(lineage.records()[..1].to_vec());
+        let id = |lineage, last| HistoryId { lineage, last };
+        let common = id(&lineage, last).common_prefix(id(&first, at(1, 2)));
+        assert_eq!(common, Some(at(1, 1)));
+    }
+
+    #[test]
+    fn long_lineage_keeps_the_first_and_the_newest_epochs() {
+        let mut lineage = Lineage::default();
+        let mut last = Zxid::ZERO;
+        for epoch in 1..=200 {
+            lineage = lineage.begin(record(epoch, 7, last, &ALL));
+            last = at(epoch, 1);
+        }
+        assert_eq!(lineage.records().len(), MAX_RECORDS);
+        assert_eq!(lineage.last().map(|record| record.epoch.0), Some(200));
+        assert_eq!(lineage.records()[0], record(1, 7, Zxid::ZERO, &ALL));
+        assert_eq!(lineage.records()[1].epoch, Epoch(138));
+        let now = (lineage.records(), last);
+        // A server that has been down since a dropped epoch may follow, wherever its history ends.
+        let first = record(1, 7, Zxid::ZERO, &ALL);
+        let away = [
+            first,
+            record(2, 7, at(1, 1), &ALL),
+            record(3, 7, at(2, 1), &ALL),
+        ];
+        for (records, last) in [
+            (&away[..1], at(1, 1)),
+            (&away[..], at(3, 1)),
+            (&away[1..], at(3, 1)),
+        ] {
+            assert_eq!(check((records, last), now), Ok(()), "{records:?}");
+        }
+        // A server with a different first epoch may not, however old that epoch is.
+        for (epoch, reason) in [
+            (1, Reason::DuplicateEpoch(Epoch(1))),
+            (2, Reason::Committed(at(2, 1))),
+        ] {
+            let other = [
+                record(epoch, 3, Zxid::ZERO, &ALL),
+                record(9, 3, at(2, 1), &ALL),
+            ];
+            assert_eq!(check((&other, at(9, 1)), now), Err(reason));
+            assert!(check(now, (&other, at(9, 1))).is_err());
+        }
+    }
+}

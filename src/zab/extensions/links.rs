@@ -1,0 +1,130 @@
+//! Link awareness: elections that take a partial network partition into account.
+//!
+//! ZooKeeper's election may choose a candidate that cannot reach a quorum, again and again. Here
+//! the runtime reports each server's *links*, which are the peers with which it can communicate in
+//! both directions. A server without links to a quorum declines leadership, and no server votes for
+//! a candidate that it cannot reach.
+//!
+//! The reports may be late or wrong. They affect only who is elected and how long a server waits,
+//! so safety does not depend on them.
+//!
+//! Spec: `spec/1-election.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
+
+use crate::actor::{Out, Zab};
+use crate::history::Payload;
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::{Role, State};
+use crate::step::Step;
+use crate::vote::{Notification, PeerState};
+use std::borrow::Cow;
+use types::ServerId;
+use types::quorum::ServerSet;
+
+impl<P: Payload> Zab<P> {
+    /// Sets whether the service forbids this server to lead, for example during a leadership
+    /// transfer. A server that declines leadership still votes, and the next leader can still adopt
+    /// its history.
+    pub fn decline_leadership(
+        &self,
+        me: ServerId,
+        state: &mut Cow<State<P>>,
+        declines: bool,
+        out: &mut Out<P>,
+    ) -> StepOutcome {
+        if state.service_declines == declines {
+            return StepOutcome::Handled;
+        }
+        let declined_before = self.declines_leadership(me, state);
+        state.to_mut().service_declines = declines;
+        let mut step = Step::new(self, me, state, out);
+        step.reconsider_candidacy(declined_before, ElectionReason::DeclinedLeadership)
+    }
+
+    /// Returns whether a server declines leadership, because its service forbids it or because it
+    /// has no links to a quorum.
+    pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
+        let is_isolated = state.links.is_some_and(|links| {
+            !self.is_quorum(self.voter_config(state), &links.union(&ServerSet::of(me)))
+        });
+        mutant!(self.hooks, is_isolated = is_isolated());
+        state.service_declines || is_isolated
+    }
+}
+
+impl<P: Payload> Step<'_, '_, P> {
+    /// Handles a new set of links. A lost link has the same effect as a timeout of that peer.
+    pub(crate) fn on_links(&mut self, links: ServerSet) -> StepOutcome {
+        if self.state.links == Some(links) {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        let declined_before = self.zab.declines_leadership(self.me, self.state);
+        self.state.to_mut().links = Some(links);
+        mutant!(self.hooks, return links_changed(self));
+        let peers = match &self.state.role {
+            Role::Looking(_) => ServerSet::EMPTY,
+            Role::Following(follower) => ServerSet::of(follower.leader),
+            Role::Leading(leader) => leader.active,
+        };
+        for lost in peers.difference(&links).iter() {
+            if let outcome @ StepOutcome::StartedElection(_) = self.on_peer_timeout(lost) {
+                return outcome;
+            }
+        }
+        self.reconsider_candidacy(declined_before, ElectionReason::Isolated)
+    }
+
+    /// Reacts to a change of this server's links or of its eligibility to lead.
+    fn reconsider_candidacy(
+        &mut self,
+        declined_before: bool,
+        reason: ElectionReason,
+    ) -> StepOutcome {
+        let declines = self.zab.declines_leadership(self.me, self.state);
+        match &self.state.role {
+            Role::Leading(_) if declines => return self.step_down(reason),
+            // The votes of this round are outdated: this server's eligibility has changed, or it
+            // can no longer reach its candidate.
+            Role::Looking(election)
+                if declines != declined_before || self.is_unreachable(election.vote.leader) =>
+            {
+                self.look_for_leader(election.round);
+            }
+            // The last voter that this server was waiting for may have become unreachable.
+            Role::Looking(_) => self.check_support(),
+            Role::Leading(_) | Role::Following(_) => {}
+        }
+        StepOutcome::Handled
+    }
+
+    /// Returns whether a notification names a candidate or leader that this server cannot reach.
+    /// Following it would only end in a timeout and another election.
+    pub(crate) fn names_unreachable_leader(
+        &self,
+        peer: ServerId,
+        notification: &Notification,
+    ) -> bool {
+        match notification.peer_state {
+            PeerState::Looking(vote) => self.is_unreachable(vote.leader),
+            PeerState::Leading { .. } => self.is_unreachable(peer),
+            PeerState::Asking | PeerState::Following(_) => false,
+        }
+    }
+
+    /// Returns whether the runtime has reported that there is no link to `server`.
+    fn is_unreachable(&self, server: ServerId) -> bool {
+        let links = self.state.links;
+        let is_unreachable =
+            server != self.me && links.is_some_and(|links| !links.contains(server));
+        mutant!(self.hooks, is_unreachable = is_unreachable());
+        is_unreachable
+    }
+
+    /// Returns the voters whose votes can still arrive.
+    pub(crate) fn reachable_voters(&self) -> ServerSet {
+        let voters = self.voter_config().voters();
+        self.state
+            .links
+            .map_or(voters, |links| voters.intersection(&links))
+    }
+}

@@ -1,0 +1,253 @@
+//! Recovering voters: servers that have lost their disks.
+//!
+//! A server with an empty disk may have promised epochs and acknowledged transactions before the
+//! loss. If it counted toward a quorum right away, two quorums could intersect only in that server,
+//! and a committed transaction could be lost. Therefore:
+//!
+//! 1. An epoch starts only with a quorum of servers whose disks hold all their promises. The
+//!    exceptions are the first start of an ensemble and a change of its configured members.
+//! 2. The leader synchronizes a recovering voter normally, but does not count its Acks.
+//! 3. The voter counts again when a transaction that was proposed after it caught up has been
+//!    committed without it. An intact quorum has then followed this leader since the loss, so no
+//!    lost promise can have established a later epoch.
+//!
+//! Spec: `spec/10-lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
+
+use super::lineage::Lineage;
+use crate::actor::Zab;
+use crate::history::{History, Payload};
+use crate::message::{AckEpoch, Message};
+use crate::mutant;
+use crate::state::{Report, Stage, State};
+use crate::step::Step;
+use crate::storage::DiskState;
+use types::quorum::ServerSet;
+use types::{Epoch, ServerId, Zxid};
+
+/// The value in [`Broadcast::recovering`](crate::Broadcast::recovering) for a voter that has not
+/// caught up yet. No commit can pass it.
+pub(crate) const NOT_CAUGHT_UP: Zxid = Zxid(u64::MAX);
+
+/// The servers that take part in a discovery, including the leader, grouped by the state of their
+/// disks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskSurvey {
+    /// Servers that know that an epoch was established.
+    intact: ServerSet,
+    /// Servers with a new disk that have adopted an epoch, but do not know whether it was
+    /// established.
+    bootstrapping: ServerSet,
+    /// Servers whose disks are empty and may never have held data.
+    new: ServerSet,
+    /// Servers whose disks were empty while other servers had data.
+    wiped: ServerSet,
+}
+
+impl<P: Payload> Zab<P> {
+    /// Decides whether the surveyed servers may start an epoch with this history. Returns the
+    /// servers that do not count toward a quorum at first, or `None` if the others are not a
+    /// quorum.
+    pub(crate) fn recovering_voters(
+        &self,
+        history: &History<P>,
+        lineage: &Lineage,
+        disks: DiskSurvey,
+    ) -> Option<ServerSet> {
+        let voter_config = self.voter_config_of(history);
+        let voters = voter_config.voters();
+        let trusted = disks.intact.union(&disks.bootstrapping);
+        let empty = disks.new.union(&disks.wiped);
+        let all = trusted.union(&empty);
+
+        // When an ensemble starts for the first time, all disks are new, so they must count.
+        let is_bootstrap = history.last_zxid() == Zxid::ZERO && disks.intact.is_empty();
+        // If all voters take part, no other quorum can exist, and even wiped disks may count. At
+        // least one disk must not be wiped: with `db.autocreate=false`, the operator has to declare
+        // a server as new.
+        let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
+        // New disks also count if the configured voters have changed and a majority of the previous
+        // voters takes part. This lets a single server grow into an ensemble.
+        let is_resized = lineage
+            .epoch_of(history.last_zxid())
+            .is_some_and(|previous| {
+                previous.voters != voters
+                    && !history.has_membership()
+                    && trusted.is_majority_of(&previous.voters)
+            });
+
+        let counted = if is_bootstrap && is_complete {
+            all
+        } else if is_bootstrap || is_resized {
+            trusted.union(&disks.new)
+        } else {
+            trusted
+        };
+        let is_quorum = self.is_quorum(voter_config, &counted);
+        let recovering = is_quorum.then(|| empty.difference(&counted));
+        mutant!(self.hooks, recovering = recovering_voters());
+        recovering
+    }
+
+    /// Returns the leader `me` and its synchronized learners, without recovering voters.
+    ///
+    /// A proposed membership needs a quorum among these servers. An ensemble whose quorum depends
+    /// on a recovering voter could not start another epoch.
+    pub fn up_to_date_servers(&self, state: &State<P>, me: ServerId) -> ServerSet {
+        let synchronized = state.learners().union(&ServerSet::of(me));
+        synchronized.intersection(&state.counted_servers(me))
+    }
+}
+
+impl<P: Payload> State<P> {
+    /// Returns false if this leader treats `server` as a recovering voter.
+    pub(crate) fn counts_toward_quorum(&self, server: ServerId) -> bool {
+        let broadcast = self.broadcast();
+        broadcast.is_none_or(|broadcast| !broadcast.recovering.contains_key(&server))
+    }
+
+    /// Returns the leader `me` and its active learners, without recovering voters.
+    pub(crate) fn counted_servers(&self, me: ServerId) -> ServerSet {
+        let active = self
+            .leading()
+            .map_or(ServerSet::EMPTY, |leader| leader.active);
+        let servers = active.iter().chain([me]);
+        servers
+            .filter(|id| self.counts_toward_quorum(*id))
+            .collect()
+    }
+}
+
+/// The leader's side of recovery.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Groups this leader and the senders of `reports` by the state of their disks.
+    pub(crate) fn survey_disks<'r>(
+        &self,
+        reports: impl Iterator<Item = (&'r ServerId, &'r Report<P>)>,
+    ) -> DiskSurvey {
+        let storage = &self.state.storage;
+        let leader = (self.me, storage.disk_state, storage.current_epoch);
+        let learners =
+            reports.map(|(peer, report)| (*peer, report.disk_state, report.current_epoch));
+        let mut disks = DiskSurvey::default();
+        for (server, disk_state, current_epoch) in learners.chain([leader]) {
+            let group = match disk_state {
+                DiskState::Intact => &mut disks.intact,
+                DiskState::New if disk_state.has_all_promises(current_epoch) => {
+                    &mut disks.bootstrapping
+                }
+                DiskState::New => &mut disks.new,
+                DiskState::Wiped => &mut disks.wiped,
+            };
+            group.insert(server);
+        }
+        disks
+    }
+
+    /// Returns the servers with empty disks if discovery lacks a quorum only because they do not
+    /// count. The result explains the failed discovery to the operator.
+    pub(crate) fn blocking_empty_disks(&self) -> Option<ServerSet> {
+        let Stage::NewEpoch { reports, .. } = &self.state.leading()?.stage else {
+            return None;
+        };
+        let disks = self.survey_disks(reports.iter());
+        let trusted = disks.intact.union(&disks.bootstrapping);
+        let empty = disks.new.union(&disks.wiped);
+        (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)
+    }
+
+    /// Starts the recovery of a learner that joins a running epoch with an empty disk.
+    pub(crate) fn check_for_lost_disk(&mut self, peer: ServerId, report: &Report<P>) {
+        let has_all_promises = report.has_all_promises();
+        mutant!(self.hooks, has_all_promises = disk_has_all_promises());
+        // A duplicate report must not restart the recovery. It has the same incarnation id.
+        let is_known = self.broadcast().incarnations.get(&peer) == Some(&report.incarnation);
+        if !has_all_promises && !is_known {
+            let broadcast = self.broadcast_mut();
+            broadcast.incarnations.insert(peer, report.incarnation);
+            broadcast.recovering.insert(peer, NOT_CAUGHT_UP);
+            // Its earlier acknowledgements were lost with the disk.
+            broadcast.acked.remove(&peer);
+        }
+    }
+
+    /// Handles a learner that has acknowledged everything that is committed. If it is a recovering
+    /// voter, it now waits for the commit of a later proposal.
+    pub(crate) fn on_caught_up(&mut self, peer: ServerId) {
+        if self.broadcast().recovering.get(&peer) == Some(&NOT_CAUGHT_UP) {
+            let last = self.state.storage.history.last_zxid();
+            self.broadcast_mut().recovering.insert(peer, last);
+            self.propose_noop_if_needed();
+        }
+    }
+
+    /// Proposes a no-op if a recovering voter is waiting for a commit and no later proposal is in
+    /// flight.
+    pub(crate) fn propose_noop_if_needed(&mut self) {
+        let last = self.state.storage.history.last_zxid();
+        let is_waiting = |zxid: &Zxid| *zxid != NOT_CAUGHT_UP && *zxid >= last;
+        // The preceding commit may have ended the epoch or the role.
+        if let Some(broadcast) = self.state.broadcast()
+            && broadcast.recovering.values().any(is_waiting)
+            && let Some(noop) = P::noop()
+        {
+            self.propose(noop);
+        }
+    }
+
+    /// After a commit, lets those recovering voters count again that had caught up before the
+    /// committed transaction was proposed.
+    pub(crate) fn readmit_recovered(&mut self) {
+        let (me, committed) = (self.me, self.state.committed);
+        let last = self.state.storage.history.last_zxid();
+        let recovering = &mut self.broadcast_mut().recovering;
+        recovering.retain(|_, caught_up_at| *caught_up_at >= committed);
+        if let Some(caught_up_at) = recovering.get_mut(&me) {
+            // The leader itself is recovering. It has the whole history, so it has caught up.
+            *caught_up_at = last.min(*caught_up_at);
+        } else if self.state.storage.disk_state != DiskState::Intact {
+            self.mark_disk_intact();
+        }
+    }
+}
+
+/// The learner's side of recovery.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Handles a Commit that states that this learner counts toward a quorum.
+    ///
+    /// A learner with a wiped disk must not trust that statement. The leader may have sent it for
+    /// the previous disk, before it learned of the loss. The learner therefore reports again, and
+    /// trusts only the NewLeader that it receives in response.
+    pub(crate) fn on_commit_while_recovering(&mut self, epoch: Epoch) {
+        let (storage, durable) = (&self.state.storage, self.state.durable);
+        let disk_state = storage.disk_state;
+        mutant!(self.hooks, disk_state = disk_state_at_commit());
+        match disk_state {
+            DiskState::Intact => {}
+            DiskState::New => self.mark_disk_intact(),
+            DiskState::Wiped if durable.current_epoch == epoch => {
+                let report = AckEpoch {
+                    epoch,
+                    current_epoch: epoch,
+                    last_zxid: durable.last_zxid,
+                    promise: false,
+                    lineage: storage.lineage.up_to(durable.last_zxid),
+                    disk_state,
+                    incarnation: storage.incarnation,
+                    newer: None,
+                };
+                self.send(self.follower().leader, Message::AckEpoch(report));
+            }
+            // The epoch is not durable yet. The next heartbeat repeats the Commit.
+            DiskState::Wiped => {}
+        }
+    }
+
+    /// Records that the disk holds every promise of this server that can still matter.
+    pub(crate) fn mark_disk_intact(&mut self) {
+        self.storage_mut().disk_state = DiskState::Intact;
+        self.save();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,152 @@
+//! The durable state of a server: its epochs and its history.
+//!
+//! Spec: `spec/0-assumptions.md`.
+
+use crate::extensions::lineage::{EpochRecord, HistoryId, Lineage};
+use crate::history::{History, Payload};
+use serde::{Deserialize, Serialize};
+use types::{Epoch, EpochId, ServerId, Zxid};
+
+/// The part of a server's state that survives a crash.
+///
+/// Cloning is O(1). The runtime keeps the previous value and compares it with the next one to find
+/// out what it has to write.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "P::Txn: Serialize, P::Snapshot: Serialize",
+    deserialize = "P::Txn: Deserialize<'de>, P::Snapshot: Deserialize<'de>"
+))]
+pub struct Storage<P: Payload> {
+    /// The highest epoch that this server has promised to a leader (the paper's `f.p`).
+    pub accepted_epoch: Epoch,
+    /// The last epoch whose initial history this server has adopted (the paper's `f.a`).
+    pub current_epoch: Epoch,
+    /// The logged transactions (the paper's `h.f`).
+    pub history: History<P>,
+    /// The epochs that have transactions in the history, followed by the current epoch.
+    pub lineage: Lineage,
+    /// Whether the disk holds everything that this server has ever promised.
+    pub disk_state: DiskState,
+    /// A random id that the runtime generates at startup and does not store. It identifies the
+    /// epochs that this process starts. Zero disables epoch ids.
+    pub incarnation: u64,
+}
+
+impl<P: Payload> Storage<P> {
+    /// Returns the id of any epoch that this process starts as the server `me`.
+    pub fn epoch_id(&self, me: ServerId) -> EpochId {
+        match self.incarnation {
+            0 => EpochId::NONE,
+            incarnation => EpochId {
+                leader: me,
+                incarnation,
+            },
+        }
+    }
+
+    /// Returns the lineage that this server reports to peers: only the epochs that have
+    /// transactions in its history.
+    pub fn known_lineage(&self) -> Lineage {
+        self.lineage.up_to(self.history.last_zxid())
+    }
+
+    /// Returns whether the history ends with transactions of the epoch with this number and id.
+    /// Only that epoch's leader creates such transactions, so the history is then a prefix of that
+    /// leader's history.
+    pub fn has_entries_of(&self, epoch: Epoch, id: EpochId) -> bool {
+        let is_same = |record: &EpochRecord| (record.epoch, record.id) == (epoch, id);
+        id != EpochId::NONE && self.known_lineage().last().is_some_and(is_same)
+    }
+
+    /// Returns the record of the current epoch if the history lacks a part of that epoch's initial
+    /// history. A server must not start from such a storage.
+    pub fn incomplete_epoch(&self) -> Option<&EpochRecord> {
+        self.lineage.last().filter(|record| {
+            record.epoch == self.current_epoch && self.history.last_zxid() < record.after
+        })
+    }
+
+    /// Returns the identity of the history, for comparison with other histories.
+    pub fn history_id(&self) -> HistoryId<'_> {
+        HistoryId {
+            lineage: &self.lineage,
+            last: self.history.last_zxid(),
+        }
+    }
+}
+
+impl<P: Payload> Default for Storage<P> {
+    fn default() -> Self {
+        Self {
+            accepted_epoch: Epoch(0),
+            current_epoch: Epoch(0),
+            history: History::default(),
+            lineage: Lineage::default(),
+            disk_state: DiskState::default(),
+            incarnation: 0,
+        }
+    }
+}
+
+/// Whether a disk holds everything that its server has ever promised and acknowledged. See
+/// [`recovering`](crate::extensions::recovering).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DiskState {
+    /// The disk holds everything, and an epoch has been established since the disk was new.
+    #[default]
+    Intact,
+    /// The disk was empty at startup, and it is unknown whether it held data before. The server
+    /// counts toward a quorum if no other server has data either.
+    New,
+    /// The disk was empty while other servers had data. The server counts toward a quorum only
+    /// after a leader has readmitted it.
+    Wiped,
+}
+
+impl DiskState {
+    /// Returns whether a disk in this state holds all promises of its server. A new disk does once
+    /// it has adopted an epoch without being classified as wiped.
+    pub(crate) fn has_all_promises(self, current_epoch: Epoch) -> bool {
+        match self {
+            Self::Intact => true,
+            Self::New => current_epoch > Epoch(0),
+            Self::Wiped => false,
+        }
+    }
+}
+
+/// The facts about a [`Storage`] that a server may report once that storage is durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DurableMark {
+    /// The accepted epoch.
+    pub accepted_epoch: Epoch,
+    /// The current epoch.
+    pub current_epoch: Epoch,
+    /// The last zxid of the history.
+    pub last_zxid: Zxid,
+    /// Whether the history contains a membership.
+    pub has_membership: bool,
+}
+
+impl<P: Payload> From<&Storage<P>> for DurableMark {
+    fn from(storage: &Storage<P>) -> Self {
+        Self {
+            accepted_epoch: storage.accepted_epoch,
+            current_epoch: storage.current_epoch,
+            last_zxid: storage.history.last_zxid(),
+            has_membership: storage.history.has_membership(),
+        }
+    }
+}
+
+/// The current epoch and last zxid of a server, as in ZooKeeper's class of the same name. The
+/// greater summary describes the more recent history.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct StateSummary {
+    /// The server's current epoch, which is compared first.
+    pub current_epoch: Epoch,
+    /// The last zxid of the server's history.
+    pub last_zxid: Zxid,
+}
