@@ -1,11 +1,12 @@
-//! Datagrams that wait for the event loop here, because the system has little room for them.
+//! A bounded receive queue in user space, for systems with small socket buffers.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". Most systems give a socket 208 KB unless they are told otherwise (`net.core.rmem_max`). That is
-//! full when the event loop is busy for some milliseconds, and what comes then is lost. So a thread that does nothing else takes datagrams
-//! as soon as they come. What it must never do: keep more than a bounded amount.
+//! Most systems limit a socket buffer to 208 KB by default (`net.core.rmem_max`). It fills up when
+//! the event loop is busy for a few milliseconds, and further datagrams are dropped. A dedicated
+//! thread therefore moves datagrams from the sockets into this queue as soon as they arrive.
+//!
+//! Spec: `spec/6-server.md`.
 
-use crate::batches::{Receiver, receiver};
-use crate::sockets::{receive, wait};
+use crate::offload::{Receiver, receive, receiver, wait};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -13,53 +14,57 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use tokio::sync::Notify;
 
-/// So many are taken before the thread looks whether it is to end.
-const BATCH: usize = 512;
+/// The number of datagrams that the thread reads before it checks whether it must stop.
+const READ_BATCH_DATAGRAMS: usize = 512;
 
-/// Datagrams from one peer that came together.
-struct Arrived {
+/// Datagrams from one peer that were received in one system call.
+struct ReceivedBatch {
     from: SocketAddr,
     bytes: Vec<u8>,
-    /// The length of each; the last one may be shorter.
-    each: usize,
+    /// The length of each datagram. The last one may be shorter.
+    segment_size: usize,
 }
 
 #[derive(Default)]
 struct Shared {
-    /// What waits, and how many bytes that is.
-    waiting: Mutex<(VecDeque<Arrived>, usize)>,
-    has_come: Notify,
-    ends: Notify,
+    /// The queued datagrams and their total size in bytes.
+    waiting: Mutex<(VecDeque<ReceivedBatch>, usize)>,
+    has_data: Notify,
+    stop: Notify,
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, (VecDeque<Arrived>, usize)> {
+    fn waiting(&self) -> MutexGuard<'_, (VecDeque<ReceivedBatch>, usize)> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps datagrams, or loses them, as any network may, if there is no room.
-    fn keep(&self, room: usize, from: SocketAddr, bytes: &[u8], each: usize) {
+    /// Queues datagrams, or drops them if the queue would exceed `capacity` bytes.
+    fn push(&self, capacity: usize, from: SocketAddr, bytes: &[u8], segment_size: usize) {
         let mut waiting = self.waiting();
-        if waiting.1 + bytes.len() > room {
+        if waiting.1 + bytes.len() > capacity {
             return;
         }
         waiting.1 += bytes.len();
         let bytes = bytes.to_vec();
-        waiting.0.push_back(Arrived { from, bytes, each });
+        waiting.0.push_back(ReceivedBatch {
+            from,
+            bytes,
+            segment_size,
+        });
         drop(waiting);
-        self.has_come.notify_one();
+        self.has_data.notify_one();
     }
 }
 
-/// What a thread has taken out of some sockets. Dropping it ends the thread.
+/// The datagrams that a background thread has read from the sockets. Dropping it stops the thread.
 pub struct Backlog(Arc<Shared>);
 
 impl Backlog {
-    /// Begins to take datagrams, and keeps up to `room` bytes of them.
+    /// Starts a thread that reads from `sockets` and queues up to `capacity` bytes.
     ///
     /// # Errors
-    /// If the system has no thread for that.
-    pub fn start(sockets: Vec<UdpSocket>, room: usize) -> io::Result<Self> {
+    /// Fails if the thread or its runtime cannot be created.
+    pub fn start(sockets: Vec<UdpSocket>, capacity: usize) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()?;
@@ -72,18 +77,18 @@ impl Backlog {
         let kept = Arc::clone(&shared);
         thread::Builder::new()
             .name("datagrams".to_owned())
-            .spawn(move || runtime.block_on(take(&sockets, room, &kept)))?;
+            .spawn(move || runtime.block_on(take(&sockets, capacity, &kept)))?;
         Ok(Self(shared))
     }
 
-    /// Waits until there are datagrams.
+    /// Waits until a datagram is queued.
     pub async fn readable(&self) {
         while self.0.waiting().0.is_empty() {
-            self.0.has_come.notified().await;
+            self.0.has_data.notified().await;
         }
     }
 
-    /// Takes about `limit` datagrams without waiting.
+    /// Passes about `limit` queued datagrams to `take`, without blocking.
     pub fn receive(&self, limit: usize, mut take: impl FnMut(SocketAddr, &[u8])) {
         let mut taken = 0;
         while taken < limit {
@@ -93,7 +98,7 @@ impl Backlog {
             };
             waiting.1 -= arrived.bytes.len();
             drop(waiting);
-            for datagram in arrived.bytes.chunks(arrived.each) {
+            for datagram in arrived.bytes.chunks(arrived.segment_size) {
                 take(arrived.from, datagram);
                 taken += 1;
             }
@@ -103,20 +108,25 @@ impl Backlog {
 
 impl Drop for Backlog {
     fn drop(&mut self) {
-        self.0.ends.notify_one();
+        self.0.stop.notify_one();
     }
 }
 
-async fn take(sockets: &[Receiver], room: usize, shared: &Shared) {
+async fn take(sockets: &[Receiver], capacity: usize, shared: &Shared) {
     let mut buffer = vec![0; 1 << 16];
     loop {
         tokio::select! {
             () = wait(sockets) => {}
-            () = shared.ends.notified() => return,
+            () = shared.stop.notified() => return,
         }
-        receive(sockets, BATCH, &mut buffer, |from, bytes, each| {
-            shared.keep(room, from, bytes, each);
-        });
+        receive(
+            sockets,
+            READ_BATCH_DATAGRAMS,
+            &mut buffer,
+            |from, bytes, segment_size| {
+                shared.push(capacity, from, bytes, segment_size);
+            },
+        );
     }
 }
 
@@ -126,19 +136,23 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[tokio::test]
-    async fn more_waits_than_the_system_has_room_for() {
+    async fn backlog_holds_more_than_the_socket_buffer() {
         const LENGTH: usize = 1000;
         let bind = || UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a socket");
         let (sender, receiver) = (bind(), bind());
         let to = receiver.local_addr().expect("an address");
-        receiver.set_nonblocking(true).expect("it can be");
+        receiver
+            .set_nonblocking(true)
+            .expect("a nonblocking socket");
         socket2::SockRef::from(&receiver)
             .set_recv_buffer_size(1)
-            .expect("it gets the least");
+            .expect("the minimum buffer size");
         let backlog = Backlog::start(vec![receiver], usize::MAX).expect("a thread");
         for number in 0..100 {
-            sender.send_to(&[number; LENGTH], to).expect("it is sent");
-            // The network is as fast as the thread.
+            sender
+                .send_to(&[number; LENGTH], to)
+                .expect("sending succeeds");
+            // Send no faster than the thread reads.
             while backlog.0.waiting().0.len() <= usize::from(number) {
                 thread::yield_now();
             }
@@ -152,17 +166,21 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_no_room_for_is_lost() {
+    fn datagrams_beyond_the_capacity_are_dropped() {
         let backlog = Backlog(Arc::default());
         let from = (Ipv4Addr::LOCALHOST, 1).into();
         for letter in [b"aaab", b"bbbc", b"cccd"] {
-            backlog.0.keep(10, from, letter, 3);
+            backlog.0.push(10, from, letter, 3);
         }
         let mut taken = Vec::new();
         backlog.receive(usize::MAX, |_, datagram| taken.push(datagram.to_vec()));
         assert_eq!(taken, [&b"aaa"[..], b"b", b"bbb", b"c"]);
-        backlog.0.keep(10, from, b"e", 1);
+        backlog.0.push(10, from, b"e", 1);
         backlog.receive(1, |_, datagram| taken.push(datagram.to_vec()));
-        assert_eq!(taken.pop(), Some(b"e".to_vec()), "there is room again");
+        assert_eq!(
+            taken.pop(),
+            Some(b"e".to_vec()),
+            "the queue has capacity again"
+        );
     }
 }

@@ -1,44 +1,53 @@
-//! Messages that take long to encode, as one with a snapshot does: another thread does that.
+//! Encodes peer messages with postcard.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: take more than some milliseconds of the event loop's time.
+//! Large messages, such as snapshots, are encoded on another thread, so that encoding never blocks
+//! the event loop for more than a few milliseconds.
+//!
+//! Spec: `spec/6-server.md`.
 
 use postcard::ser_flavors::Flavor;
 use service::PeerMsg;
 use types::ServerId;
 use zab::{Difference, Message};
 
-/// What is encoded at once, in bytes. Only what does not fit is left to another thread.
-const AT_ONCE: usize = 1 << 20;
+/// The largest synchronization message that the event loop encodes itself.
+const MAX_INLINE_BYTES: usize = 1 << 20;
 
-/// Room for most messages, in bytes: a buffer that grows from nothing is copied again and again.
-const ROOM: usize = 256;
+/// The initial buffer size. It fits most messages, which avoids repeated reallocation.
+const INITIAL_BUFFER_BYTES: usize = 256;
 
-/// Longer messages are few, in bytes.
-const LONG: usize = 64 << 10;
+/// The largest buffer that is kept for reuse. Longer messages are rare.
+const MAX_KEPT_BUFFER_BYTES: usize = 64 << 10;
 
-/// The bytes of a message.
+/// Encodes a message.
+///
+/// # Errors
+/// Fails if a field cannot be serialized.
 pub fn encode(message: &PeerMsg) -> postcard::Result<Vec<u8>> {
-    postcard::to_extend(message, Vec::with_capacity(ROOM))
+    postcard::to_extend(message, Vec::with_capacity(INITIAL_BUFFER_BYTES))
 }
 
-/// Encodes messages one after the other, and a proposal once for all who follow.
+/// Encodes messages into a reused buffer. A proposal is encoded only once for all followers.
 #[derive(Debug, Default)]
 pub struct Encoder {
     bytes: Vec<u8>,
-    /// The proposal that these are.
+    /// The proposal that `bytes` encodes, if it is one.
     proposal: Option<PeerMsg>,
 }
 
 impl Encoder {
-    /// The bytes of a message, until the next one.
+    /// Encodes a message. The result is valid until the next call.
+    ///
+    /// # Errors
+    /// Fails if a field cannot be serialized.
     pub fn encode(&mut self, message: &PeerMsg) -> postcard::Result<&[u8]> {
         if self.proposal.as_ref() != Some(message) {
             self.proposal = None;
-            let mut room = std::mem::take(&mut self.bytes);
-            room.clear();
-            // What was needed for one long message is not kept.
-            room.shrink_to(LONG);
-            self.bytes = postcard::to_extend(message, room)?;
+            let mut buffer = std::mem::take(&mut self.bytes);
+            buffer.clear();
+            // Release the memory of an unusually long message.
+            buffer.shrink_to(MAX_KEPT_BUFFER_BYTES);
+            self.bytes = postcard::to_extend(message, buffer)?;
             let is_proposal = matches!(message, PeerMsg::Zab(Message::Propose(_)));
             self.proposal = is_proposal.then(|| message.clone());
         }
@@ -46,20 +55,22 @@ impl Encoder {
     }
 }
 
-/// A message to another server, still to be encoded.
+/// A job that encodes one message on another thread.
 pub struct Encoding {
     to: ServerId,
     message: PeerMsg,
 }
 
-/// The same message in bytes, unless it cannot be encoded.
+/// The result of an [`Encoding`] job.
 pub struct Encoded {
+    /// The recipient.
     pub to: ServerId,
+    /// The encoded message, or the serialization error.
     pub bytes: postcard::Result<Vec<u8>>,
 }
 
 impl Encoding {
-    /// A copy of the message, which shares what it holds with the original.
+    /// Creates a job from a clone of the message, which shares its data with the original.
     pub fn new(to: ServerId, message: &PeerMsg) -> Self {
         Self {
             to,
@@ -67,12 +78,12 @@ impl Encoding {
         }
     }
 
-    /// For whom it is.
+    /// Returns the recipient.
     pub fn to(&self) -> ServerId {
         self.to
     }
 
-    /// Encodes it. That may take seconds.
+    /// Encodes the message. This may take seconds.
     pub fn run(self) -> Encoded {
         Encoded {
             to: self.to,
@@ -81,28 +92,29 @@ impl Encoding {
     }
 }
 
-/// The bytes of a message, or `None` if there are too many.
-pub fn at_once(message: &PeerMsg) -> postcard::Result<Option<Vec<u8>>> {
-    // Before the first of a million siblings is written, all are sorted.
+/// Encodes a message, or returns `None` if it is too large for the event loop.
+pub(crate) fn encode_if_small(message: &PeerMsg) -> postcard::Result<Option<Vec<u8>>> {
+    // Check a snapshot's size first. Serialization sorts all children of a znode, possibly a
+    // million, before it writes any of them.
     let step = match message {
         PeerMsg::Zab(Message::Sync(zab::SyncStep { step, .. })) => Some(step),
         PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch { newer, .. })) => newer.as_deref(),
         _ => None,
     };
     if let Some(Difference::Snap { snapshot, .. }) = step
-        && snapshot.state.approximate_data_size() > AT_ONCE as u64
+        && snapshot.state.approximate_data_size() > MAX_INLINE_BYTES as u64
     {
         return Ok(None);
     }
-    let room = Bounded(Vec::with_capacity(ROOM));
-    match postcard::serialize_with_flavor(message, room) {
+    let buffer = Bounded(Vec::with_capacity(INITIAL_BUFFER_BYTES));
+    match postcard::serialize_with_flavor(message, buffer) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(postcard::Error::SerializeBufferFull) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Bytes that grow as they come, up to [`AT_ONCE`].
+/// A postcard output buffer that fails beyond [`MAX_INLINE_BYTES`].
 struct Bounded(Vec<u8>);
 
 impl Flavor for Bounded {
@@ -113,7 +125,7 @@ impl Flavor for Bounded {
     }
 
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        if self.0.len() + bytes.len() > AT_ONCE {
+        if self.0.len() + bytes.len() > MAX_INLINE_BYTES {
             return Err(postcard::Error::SerializeBufferFull);
         }
         self.0.extend_from_slice(bytes);
@@ -133,8 +145,8 @@ mod tests {
     use zab::{Entry, Payload};
 
     #[test]
-    fn what_is_said_to_several_is_what_each_alone_would_get() {
-        let txn = service::ZooKeeper::noop().expect("there is one");
+    fn cached_encoding_equals_a_fresh_one() {
+        let txn = service::ZooKeeper::noop().expect("the service has a no-op");
         let epoch = Epoch(1);
         let propose = |counter| {
             let [after, zxid] = [counter, counter + 1].map(|counter| Zxid::new(epoch, counter));
@@ -151,7 +163,7 @@ mod tests {
         let (one, next) = (propose(1), propose(2));
         let mut encoder = Encoder::default();
         for message in [&one, &one, &ack, &ack, &one, &next, &next] {
-            let alone = encode(message).expect("it is short");
+            let alone = encode(message).expect("the message is serializable");
             assert_eq!(encoder.encode(message), Ok(&*alone));
         }
     }

@@ -1,19 +1,25 @@
-//! Communication between the servers of an ensemble: UDP sockets, encryption, the message
-//! transport, flow control and retransmission.
+//! Communication between the servers of an ensemble.
+//!
+//! From top to bottom, the layers are:
+//!
+//! | module | job |
+//! | --- | --- |
+//! | [`link_layer`] | flow control, gap repair and leader-loss detection for the replica actor |
+//! | [`transport`] | packs messages into datagrams, fragments large ones, sends link heartbeats |
+//! | [`channel`] | authenticates peers and encrypts datagrams |
+//! | [`peers`] | UDP sockets and name resolution |
+//!
+//! Only [`peers`] does network I/O, so the other layers also run in a deterministic simulation.
 //!
 //! Spec: `spec/6-server.md`.
 
 mod backlog;
-mod batches;
 pub mod channel;
-pub mod edge;
 pub mod encoding;
-mod farewell;
-mod feed;
-mod patience;
+mod keepalive;
+pub mod link_layer;
+mod offload;
 pub mod peers;
-mod pulse;
-mod repair;
 pub mod resend;
 pub mod silence;
 mod sockets;

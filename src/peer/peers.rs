@@ -1,15 +1,15 @@
-//! The addresses of the peers, word of peers that are gone, and what changes while the server runs: its own address, and its keys.
+//! The peer sockets and their background tasks, which resolve peer names, detect closed ports, and
+//! apply changes to this server's address and credentials.
 //!
-//! Spec: `spec/6-server.md`, "Peers". What it must never do: stop the server because a name cannot be
-//! resolved.
+//! A peer name that cannot be resolved never stops the server.
 //!
-//! Departs from ZooKeeper: D23 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D23 in `spec/deviations.toml`.
 
-use crate::batches::Batch;
 use crate::channel::{Identity, system_random};
-use crate::pulse::Pulse;
-use crate::sockets::{Senders, Sockets};
-use crate::transport::Greeting;
+use crate::keepalive::Keepalive;
+use crate::offload::Batch;
+use crate::sockets::{Senders, SocketError, Sockets};
+use crate::transport::HeartbeatDatagram;
 use config::{Config, Credentials};
 use members::{Members, PeerAddress, QuorumAddress};
 use std::cell::{Cell, RefCell};
@@ -25,57 +25,80 @@ use tokio::task::JoinHandle;
 use types::ServerId;
 use types::quorum::ServerSet;
 
-/// How often the name of a peer that is not reached is looked up, and that of one that is.
-const UNRESOLVED: Duration = Duration::from_secs(1);
-const RESOLVED: Duration = Duration::from_secs(60);
-/// How often peers are asked whether anybody is there, and how long an answer may take. Those that are further away are missed a little later.
-const PROBE: Duration = Duration::from_millis(40);
+/// The intervals for resolving the name of an unreachable peer and of a reachable one. The first is
+/// also the interval of other periodic retries.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval and the timeout of port probes. The failure of a peer with a longer round trip is
+/// detected a little later.
+const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 
-/// What is learnt of a peer beside its messages, and of this server's own place.
+/// A notification from a background task.
 #[derive(Debug)]
 pub enum PeerEvent {
-    /// It is at these addresses; the first one is to be used.
+    /// A peer's name resolved to these addresses. Datagrams are sent to the first.
     Address(ServerId, Vec<SocketAddr>),
-    /// Its host says that nobody listens there.
-    Gone(ServerId),
-    /// This server is to prove itself by other keys.
+    /// A peer's host reported that its port is closed.
+    PortClosed(ServerId),
+    /// The credential files have changed, and this identity was loaded from them.
     Credentials(Box<Identity>),
-    /// This server listens at other places from now on.
-    Listens(Vec<QuorumAddress>, Sockets),
+    /// This server has opened sockets at its new addresses.
+    Rebound(Vec<QuorumAddress>, Sockets),
 }
 
-/// The sockets of a server, or nothing for one that stands alone.
+/// The reason why the peer sockets cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// This server's own address cannot be used.
+    #[error(
+        "{source}; correct server.{id} in the configuration, or stop the program that uses the port"
+    )]
+    Sockets {
+        /// The id of this server.
+        id: ServerId,
+        /// The underlying error.
+        source: SocketError,
+    },
+    /// The keepalive thread cannot be started.
+    #[error("cannot start the keepalive thread: {0}")]
+    Keepalive(io::Error),
+}
+
+/// The peer sockets of a server. A standalone server has no sockets.
 pub struct PeerSockets {
     me: ServerId,
-    own: Option<Own>,
+    own: Option<Listener>,
     buffer: RefCell<Vec<u8>>,
     batch: Batch,
-    /// Who looks for each peer, and where.
+    /// The configured addresses of each peer, and the task that resolves and probes them.
     watches: BTreeMap<ServerId, (Vec<QuorumAddress>, JoinHandle<()>)>,
     events: UnboundedSender<PeerEvent>,
-    /// Who hears this server and is heard.
-    reached: Rc<Cell<ServerSet>>,
-    /// For how long it may be busy without being missed.
-    patience: Duration,
-    /// Whether it listens at all addresses (`quorumListenOnAllIPs`).
+    /// The peers with a working link in both directions.
+    reachable: Rc<Cell<ServerSet>>,
+    /// The time for which heartbeats continue while the event loop is busy.
+    max_busy_time: Duration,
+    /// Whether this server listens on all addresses (`quorumListenOnAllIPs`).
     listen_on_all_ips: bool,
 }
 
-struct Own {
-    /// Where it listens, or is about to.
-    places: Vec<QuorumAddress>,
-    /// Who tries to listen there.
-    mover: Option<JoinHandle<()>>,
+struct Listener {
+    /// The addresses on which this server listens, or is about to listen.
+    addresses: Vec<QuorumAddress>,
+    /// The task that tries to bind new addresses.
+    rebind_task: Option<JoinHandle<()>>,
     sockets: Sockets,
-    pulse: Pulse,
+    keepalive: Keepalive,
 }
 
 impl PeerSockets {
-    /// Binds this server's own address.
+    /// Binds this server's peer addresses.
     ///
     /// # Errors
-    /// If the own address cannot be bound, in words that say what to do.
-    pub async fn open(config: &Config, events: UnboundedSender<PeerEvent>) -> Result<Self, String> {
+    /// Fails if an address cannot be resolved or bound, or if a thread cannot be started.
+    pub async fn open(
+        config: &Config,
+        events: UnboundedSender<PeerEvent>,
+    ) -> Result<Self, OpenError> {
         let mut peers = Self {
             me: config.my_id,
             own: None,
@@ -83,116 +106,118 @@ impl PeerSockets {
             batch: Batch::default(),
             watches: BTreeMap::new(),
             events,
-            reached: Rc::default(),
-            patience: config.tick_time * config.sync_limit,
+            reachable: Rc::default(),
+            max_busy_time: config.tick_time * config.sync_limit,
             listen_on_all_ips: config.peers.listen_on_all_ips,
         };
         let servers = config.members.as_ref().map(Members::servers);
         let Some(own) = servers.and_then(|servers| servers.get(&config.my_id)) else {
             return Ok(peers);
         };
-        let mend = |problem: String| {
-            format!(
-                "{problem}; mend server.{} in the configuration, or stop the program that uses the port",
-                config.my_id
-            )
-        };
-        let sockets = Sockets::open(own, peers.listen_on_all_ips, None)
-            .await
-            .map_err(mend)?;
-        let pulse = peers.pulse(&sockets).map_err(|error| error.to_string())?;
-        peers.own = Some(Own {
-            places: own.addresses.clone(),
-            mover: None,
+        let id = config.my_id;
+        let sockets = Sockets::open(own, peers.listen_on_all_ips, None).await;
+        let sockets = sockets.map_err(|source| OpenError::Sockets { id, source })?;
+        let keepalive = peers.keepalive(&sockets).map_err(OpenError::Keepalive)?;
+        peers.own = Some(Listener {
+            addresses: own.addresses.clone(),
+            rebind_task: None,
             sockets,
-            pulse,
+            keepalive,
         });
         Ok(peers)
     }
 
-    fn pulse(&self, sockets: &Sockets) -> io::Result<Pulse> {
-        Pulse::start(Arc::clone(&sockets.senders), self.patience)
+    fn keepalive(&self, sockets: &Sockets) -> io::Result<Keepalive> {
+        Keepalive::start(Arc::clone(&sockets.senders), self.max_busy_time)
     }
 
-    /// Looks for these peers from now on, and for no others; and listens where this server's own line says. Runs on a `LocalSet`.
+    /// Watches exactly these peers from now on, and rebinds if this server's own address has
+    /// changed. Must be called on a `LocalSet`.
     pub fn watch(&mut self, servers: &BTreeMap<ServerId, PeerAddress>) {
         let Some(own) = &mut self.own else { return };
         if let Some(line) = servers.get(&self.me)
-            && line.addresses != own.places
+            && line.addresses != own.addresses
         {
-            own.places.clone_from(&line.addresses);
+            own.addresses.clone_from(&line.addresses);
             let former = Arc::clone(&own.sockets.senders);
-            let mover = move_to(
+            let rebind_task = rebind(
                 line.clone(),
                 self.listen_on_all_ips,
                 former,
                 self.events.clone(),
             );
-            let former = own.mover.replace(tokio::task::spawn_local(mover));
+            let former = own
+                .rebind_task
+                .replace(tokio::task::spawn_local(rebind_task));
             former.inspect(JoinHandle::abort);
         }
-        self.watches.retain(|peer, (places, task)| {
-            let stays = servers.get(peer).is_some_and(|at| at.addresses == *places);
+        self.watches.retain(|peer, (addresses, task)| {
+            let stays = servers
+                .get(peer)
+                .is_some_and(|at| at.addresses == *addresses);
             if !stays {
                 task.abort();
             }
             stays
         });
         for (peer, server) in servers.iter().filter(|(id, _)| **id != self.me) {
-            let places = server.addresses.clone();
+            let addresses = server.addresses.clone();
             self.watches.entry(*peer).or_insert_with(|| {
-                let watch = Watch {
+                let watch = PeerWatch {
                     peer: *peer,
-                    places: places.clone(),
+                    addresses: addresses.clone(),
                     senders: Arc::clone(&own.sockets.senders),
                     events: self.events.clone(),
-                    reached: Rc::clone(&self.reached),
+                    reachable: Rc::clone(&self.reachable),
                 };
-                (places, tokio::task::spawn_local(watch.run()))
+                (addresses, tokio::task::spawn_local(watch.run()))
             });
         }
     }
 
-    /// Uses other sockets from now on, which are those of these places.
-    pub fn listen(&mut self, places: Vec<QuorumAddress>, sockets: Sockets) {
-        match self.pulse(&sockets) {
-            Ok(pulse) => {
-                // If it is to listen elsewhere by now, that begins anew: from these sockets.
-                let mover = self.own.take().and_then(|own| own.mover);
-                mover.inspect(JoinHandle::abort);
-                self.own = Some(Own {
-                    places,
-                    mover: None,
+    /// Switches to new sockets that are bound to these addresses.
+    pub fn listen(&mut self, addresses: Vec<QuorumAddress>, sockets: Sockets) {
+        match self.keepalive(&sockets) {
+            Ok(keepalive) => {
+                // If the address has changed again, the next rebind must start from these sockets.
+                let rebind_task = self.own.take().and_then(|own| own.rebind_task);
+                rebind_task.inspect(JoinHandle::abort);
+                self.own = Some(Listener {
+                    addresses,
+                    rebind_task: None,
                     sockets,
-                    pulse,
+                    keepalive,
                 });
-                // Those who look for peers do it by the old ones.
+                // The watch tasks still use the old sockets.
                 for (_, (_, task)) in std::mem::take(&mut self.watches) {
                     task.abort();
                 }
             }
-            Err(error) => tracing::error!("the old address stays in use: {error}"),
+            Err(error) => {
+                tracing::error!(%error, "failed to switch peer address; keeping the old one")
+            }
         }
     }
 
-    /// Says who hears this server and is heard: the names of the others are looked up again.
-    pub fn set_reached(&self, peers: ServerSet) {
-        self.reached.set(peers);
+    /// Sets the peers with a working link. The names of the other peers are resolved again.
+    pub fn set_reachable(&self, peers: ServerSet) {
+        self.reachable.set(peers);
     }
 
-    /// What the others are to hear while this server is busy (`pulse.rs`).
-    pub fn keep_saying(&self, hello: Greeting) {
+    /// Sets the heartbeat that the keepalive thread repeats while the event loop is busy.
+    pub fn set_keepalive(&self, heartbeat: HeartbeatDatagram) {
         if let Some(own) = &self.own {
-            own.pulse.on_hello(hello);
+            own.keepalive.on_heartbeat(heartbeat);
         }
     }
 
-    /// Tells when the files change by which this server proves itself, so that keys are replaced without a restart. Runs on a `LocalSet`.
+    /// Starts a task that reloads the credentials when their files change, so that keys can be
+    /// rotated without a restart. Must be called on a `LocalSet`.
     pub fn watch_credentials(&self, credentials: Credentials) {
         tokio::task::spawn_local(watch_credentials(credentials, self.events.clone()));
     }
 
-    /// Waits until there are datagrams.
+    /// Waits until a datagram can be received.
     pub async fn readable(&self) {
         match &self.own {
             Some(own) => own.sockets.readable().await,
@@ -200,7 +225,7 @@ impl PeerSockets {
         }
     }
 
-    /// Takes up to `limit` datagrams of each socket without waiting.
+    /// Passes about `limit` datagrams from each socket to `take`, without blocking.
     pub fn receive(&self, limit: usize, take: impl FnMut(SocketAddr, &[u8])) {
         if let Some(own) = &self.own {
             let mut buffer = self.buffer.borrow_mut();
@@ -208,7 +233,7 @@ impl PeerSockets {
         }
     }
 
-    /// Sends a datagram, or loses it. It leaves by the next [`Self::flush`], or before.
+    /// Queues a datagram. It is sent no later than the next [`Self::flush`], and may be lost.
     pub fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
         if !self.batch.add(to, datagram) {
             self.flush();
@@ -216,43 +241,44 @@ impl PeerSockets {
         }
     }
 
-    /// Sends what is still here.
+    /// Sends the queued datagrams.
     pub fn flush(&mut self) {
         let Self { own, batch, .. } = self;
-        batch.take(|to, datagrams, each| {
+        batch.take(|to, datagrams, segment_size| {
             if let Some(own) = own {
-                own.sockets.senders.send_all(to, datagrams, each);
+                own.sockets.senders.send_all(to, datagrams, segment_size);
             }
         });
     }
 }
 
-/// Listens where this line says, as soon as that can be done: a machine may get its address a moment after its line.
-async fn move_to(
+/// Binds the addresses in `line`, retrying until it succeeds. A machine may get a new address
+/// shortly after the configuration does.
+async fn rebind(
     line: PeerAddress,
     listen_on_all_ips: bool,
     former: Arc<Senders>,
     events: UnboundedSender<PeerEvent>,
 ) {
-    let mut complained = false;
+    let mut logged = false;
     while !events.is_closed() {
         match Sockets::open(&line, listen_on_all_ips, Some(&former)).await {
-            Ok(sockets) => return drop(events.send(PeerEvent::Listens(line.addresses, sockets))),
-            Err(problem) if !complained => {
-                tracing::error!("{problem}; trying on, and the old address stays in use");
-                complained = true;
+            Ok(sockets) => return drop(events.send(PeerEvent::Rebound(line.addresses, sockets))),
+            Err(error) if !logged => {
+                tracing::error!(%error, "failed to bind new peer address; keeping the old one and retrying");
+                logged = true;
             }
             Err(_) => {}
         }
-        tokio::time::sleep(UNRESOLVED).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Reads the files of a proof again when they have changed.
+/// Reloads the credentials whenever their files change.
 async fn watch_credentials(credentials: Credentials, events: UnboundedSender<PeerEvent>) {
     let mut known = credentials.modified();
     while !events.is_closed() {
-        tokio::time::sleep(UNRESOLVED).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
         let changed = credentials.modified();
         if std::mem::replace(&mut known, changed.clone()) == changed {
             continue;
@@ -262,80 +288,83 @@ async fn watch_credentials(credentials: Credentials, events: UnboundedSender<Pee
             .await
         {
             Ok(Ok(identity)) => drop(events.send(PeerEvent::Credentials(Box::new(identity)))),
-            Ok(Err(problem)) => tracing::error!("the old keys stay in use: {problem}"),
-            Err(_) => {} // The server stops.
+            Ok(Err(error)) => {
+                tracing::error!(%error, "failed to reload peer credentials; keeping the old ones")
+            }
+            Err(_) => {} // The server is shutting down.
         }
     }
 }
 
-/// Who looks for a peer.
-struct Watch {
+/// The task that resolves and probes one peer.
+struct PeerWatch {
     peer: ServerId,
-    places: Vec<QuorumAddress>,
+    addresses: Vec<QuorumAddress>,
     senders: Arc<Senders>,
     events: UnboundedSender<PeerEvent>,
-    reached: Rc<Cell<ServerSet>>,
+    reachable: Rc<Cell<ServerSet>>,
 }
 
-impl Watch {
-    /// Resolves the peer's names again and again, and asks its host whether anybody listens. Of several places another one is tried each
-    /// second as long as the peer is not reached.
+impl PeerWatch {
+    /// Periodically resolves the peer's names and probes its port. While a peer with several
+    /// addresses is unreachable, a different address is tried each second.
     async fn run(mut self) {
         let mut known = Vec::new();
-        let mut complained = false;
+        let mut logged = false;
         while !self.events.is_closed() {
             let (mut found, mut problem) = (Vec::new(), None);
-            for place in &self.places {
-                match self.resolve(place).await {
+            for entry in &self.addresses {
+                match self.resolve(entry).await {
                     Ok(address) => found.push(address),
-                    Err(error) => problem = Some(error),
+                    Err(error) => problem = Some((entry.peer.host.clone(), error)),
                 }
             }
             let peer = self.peer;
             if !found.is_empty() && known != found {
-                tracing::debug!("server {peer} is at {found:?}");
+                tracing::debug!(%peer, addresses = ?found, "resolved peer address");
                 known.clone_from(&found);
                 let _ = self.events.send(PeerEvent::Address(peer, found));
             }
-            if let Some(problem) = problem
-                && !complained
+            if let Some((host, error)) = problem
+                && !logged
             {
-                tracing::warn!("the address of server {peer} is not known ({problem}); trying on");
-                complained = true;
+                tracing::warn!(%peer, %host, %error, "cannot resolve peer address; retrying");
+                logged = true;
             }
             match known.first() {
                 Some(address) => {
                     tokio::select! {
                         () = probe(peer, *address, &self.events) => {}
-                        () = tokio::time::sleep(RESOLVED) => {}
-                        () = unreached(peer, &self.reached) => self.places.rotate_left(1),
+                        () = tokio::time::sleep(REFRESH_INTERVAL) => {}
+                        () = until_unreachable(peer, &self.reachable) => self.addresses.rotate_left(1),
                     }
                 }
-                None => tokio::time::sleep(UNRESOLVED).await,
+                None => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }
     }
 
-    async fn resolve(&self, place: &QuorumAddress) -> Result<SocketAddr, String> {
-        let (host, port) = (place.peer.host.as_str(), place.peer.port);
-        let found = lookup_host((host, port)).await;
-        let found = found.map_err(|error| format!("{host}: {error}"))?;
+    async fn resolve(&self, entry: &QuorumAddress) -> io::Result<SocketAddr> {
+        let found = lookup_host((entry.peer.host.as_str(), entry.peer.port)).await?;
         let chosen = self.senders.choose(found);
-        chosen.ok_or_else(|| format!("{host} has no address that this server can speak with"))
+        chosen.ok_or_else(|| io::Error::other("no address is in a family that this server uses"))
     }
 }
 
-/// Ends a second after the last moment in which a peer was reached: it may have another address by now.
-async fn unreached(peer: ServerId, reached: &Cell<ServerSet>) {
-    tokio::time::sleep(UNRESOLVED).await;
-    while reached.get().contains(peer) {
-        tokio::time::sleep(UNRESOLVED).await;
+/// Completes when a check, made once per second, finds the peer unreachable. Its address may have
+/// changed.
+async fn until_unreachable(peer: ServerId, reachable: &Cell<ServerSet>) {
+    tokio::time::sleep(RETRY_INTERVAL).await;
+    while reachable.get().contains(peer) {
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Sends empty datagrams from a socket of its own. Where the host is up and the server is not, the
-/// host says so (ICMP port unreachable), and a connected socket is told: so a server that was killed
-/// is noticed at once, and not after syncLimit ticks. Where nothing is said, nothing is lost.
+/// Probes a peer's port with empty datagrams from a separate connected socket.
+///
+/// If the host is up but the server is not, the host responds with ICMP port unreachable, which a
+/// connected socket reports. A killed server is thus detected immediately, instead of after
+/// `syncLimit` ticks. If no ICMP message arrives, the timeouts still apply.
 async fn probe(peer: ServerId, address: SocketAddr, events: &UnboundedSender<PeerEvent>) {
     let any: IpAddr = match address {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -349,28 +378,28 @@ async fn probe(peer: ServerId, address: SocketAddr, events: &UnboundedSender<Pee
         return std::future::pending().await;
     }
     loop {
-        let next = tokio::time::Instant::now() + PROBE;
-        let refused = async {
-            // What an earlier probe has brought is old: the peer may be back.
+        let next = tokio::time::Instant::now() + PROBE_INTERVAL;
+        let port_closed = async {
+            // Discard errors from earlier probes, because the peer may have restarted since.
             while socket
                 .try_recv(&mut [0])
-                .is_err_and(|error| is_refusal(&error))
+                .is_err_and(|error| is_port_closed(&error))
             {}
             match socket.send(&[]).await {
                 Ok(_) => socket
                     .recv(&mut [0])
                     .await
-                    .is_err_and(|error| is_refusal(&error)),
-                Err(error) => is_refusal(&error),
+                    .is_err_and(|error| is_port_closed(&error)),
+                Err(error) => is_port_closed(&error),
             }
         };
-        if tokio::time::timeout(PROBE, refused).await == Ok(true) {
-            let _ = events.send(PeerEvent::Gone(peer));
+        if tokio::time::timeout(PROBE_INTERVAL, port_closed).await == Ok(true) {
+            let _ = events.send(PeerEvent::PortClosed(peer));
         }
         tokio::time::sleep_until(next).await;
     }
 }
 
-fn is_refusal(error: &io::Error) -> bool {
+fn is_port_closed(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ConnectionRefused
 }

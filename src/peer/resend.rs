@@ -1,103 +1,113 @@
-//! When a server sends its clients' writes to the leader again.
+//! Decides when a server retransmits its clients' forwarded writes to the leader.
 //!
-//! Spec: `spec/6-server.md`, "Repair". The actor does it whenever a timer fires, and only some writes at a time. If that timer went by
-//! time alone, it would repeat what is only slow, and each gap in what has arrived would take a whole period. So it goes by what the
-//! leader says it has, and how long that takes. A timer may fire at any time: to the checker all this is one that does. What it must never do:
-//! wait for an answer that may not come.
+//! The actor retransmits a limited number of writes whenever its `Retransmit` timer fires. A fixed
+//! period would repeat writes that are only slow, and each gap would cost a whole period. This
+//! module therefore schedules the timer from the leader's acknowledgements and their latency, like
+//! TCP. The model checker covers every schedule, because its timers may fire at any time. A timeout
+//! always applies, so a lost acknowledgement cannot stall the stream.
+//!
+//! Spec: `spec/6-server.md`.
 
-use crate::transport::Timing;
+use crate::transport::RttEstimator;
 use service::requests::forward::StreamId;
 use std::time::{Duration, Instant};
 
-/// The leader repeats itself so often when something is missing. Datagrams may overtake each other, but not so far.
-const REPEATS: u32 = 3;
-/// It answers as soon as a write has come, and flushes nothing before. So it need not be waited for much longer than that takes.
-const LEAST: Duration = Duration::from_millis(5);
+/// The number of duplicate acknowledgements that indicates a loss. Reordering rarely causes as
+/// many.
+const DUPLICATE_ACK_THRESHOLD: u32 = 3;
+/// The minimum timeout. It is short, because the leader acknowledges a write without waiting for a
+/// flush.
+const MIN_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The writes that the leader is not known to have taken, by their numbers in the stream.
+/// The range of forwarded writes that the leader has not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unaccepted {
+    /// The stream to which the sequence numbers belong.
     pub stream: StreamId,
+    /// The sequence number of the first unacknowledged write.
     pub first: u64,
-    /// The number after the last one that was sent.
+    /// The sequence number after the last write that was sent.
     pub end: u64,
 }
 
-/// What the leader's answers have told so far.
+/// The retransmission state for forwarded writes.
 #[derive(Default)]
 pub struct Resend {
-    /// How long an answer takes.
-    timing: Timing,
-    /// When the timer was set, if no answer has come since, and what is sent then is no repetition.
-    asked: Option<Instant>,
+    /// The estimate of the round-trip time.
+    rtt: RttEstimator,
+    /// The start of the current round-trip measurement. It is `None` after an acknowledgement and
+    /// for retransmitted writes.
+    sample_start: Option<Instant>,
     stream: StreamId,
-    /// The first write that it lacked when it answered last, and how often it has said so.
+    /// The first missing write in the latest acknowledgement, and the number of duplicates of it.
     first: u64,
-    repeats: u32,
-    /// The same when the timer was set last.
-    at_set: u64,
-    /// What was sent before this one and is not taken yet is lost.
+    duplicates: u32,
+    /// The first missing write at the time when the timer was last set.
+    first_when_set: u64,
+    /// Unacknowledged writes below this sequence number count as lost.
     lost_before: u64,
 }
 
 impl Resend {
-    /// The leader has answered. Says whether writes are to be sent again at once.
-    pub fn on_answer(&mut self, at: Instant, now: Option<Unaccepted>) -> bool {
-        if now.is_none_or(|now| now.first != self.at_set) {
-            self.timing.on_progress();
-            if let Some(asked) = self.asked.take() {
-                self.timing.on_sample(at - asked);
+    /// Processes an acknowledgement from the leader. Returns whether to retransmit immediately.
+    pub fn on_ack(&mut self, at: Instant, pending: Option<Unaccepted>) -> bool {
+        if pending.is_none_or(|pending| pending.first != self.first_when_set) {
+            self.rtt.on_progress();
+            if let Some(sample_start) = self.sample_start.take() {
+                self.rtt.on_sample(at - sample_start);
             }
         }
-        let Some(now) = self.enter(now) else {
+        let Some(pending) = self.track_stream(pending) else {
             return false;
         };
-        if now.first != self.first {
-            (self.first, self.repeats) = (now.first, 0);
-            return now.first < self.lost_before;
+        if pending.first != self.first {
+            (self.first, self.duplicates) = (pending.first, 0);
+            return pending.first < self.lost_before;
         }
-        self.repeats += 1;
-        let is_lost = self.repeats == REPEATS && now.first >= self.lost_before;
+        self.duplicates += 1;
+        let is_lost =
+            self.duplicates == DUPLICATE_ACK_THRESHOLD && pending.first >= self.lost_before;
         if is_lost {
-            self.lost_before = now.end;
+            self.lost_before = pending.end;
         }
         is_lost
     }
 
-    /// The timer is set. Returns how long to wait.
-    pub fn on_set(&mut self, at: Instant, now: Option<Unaccepted>) -> Duration {
-        if let Some(now) = self.enter(now) {
-            self.at_set = now.first;
-            // An answer to what was sent twice does not tell how long it took.
-            self.asked = (now.first >= self.lost_before).then_some(at);
+    /// Records that the actor sets the timer. Returns the timeout to use.
+    pub fn on_set(&mut self, at: Instant, pending: Option<Unaccepted>) -> Duration {
+        if let Some(pending) = self.track_stream(pending) {
+            self.first_when_set = pending.first;
+            // The acknowledgement of a retransmitted write is not a valid round-trip sample.
+            self.sample_start = (pending.first >= self.lost_before).then_some(at);
         }
-        self.timing.timeout_from(LEAST)
+        self.rtt.timeout_from(MIN_TIMEOUT)
     }
 
-    /// The timer is due. Says whether it is to fire: if the leader has taken nothing since it was set. Otherwise it is to be set anew.
-    pub fn on_due(&mut self, now: Option<Unaccepted>) -> bool {
-        let Some(now) = self.enter(now) else {
+    /// Handles the expiry of the timer. Returns `true` if it should fire, because the leader has
+    /// acknowledged nothing since it was set. Otherwise the caller must set it again.
+    pub fn on_due(&mut self, pending: Option<Unaccepted>) -> bool {
+        let Some(pending) = self.track_stream(pending) else {
             return true;
         };
-        let is_stuck = self.at_set == now.first;
+        let is_stuck = self.first_when_set == pending.first;
         if is_stuck {
-            self.timing.on_timeout();
-            self.lost_before = now.end;
+            self.rtt.on_timeout();
+            self.lost_before = pending.end;
         }
         is_stuck
     }
 
-    /// `None` if nothing is missing.
-    fn enter(&mut self, now: Option<Unaccepted>) -> Option<Unaccepted> {
-        let now = now.filter(|now| now.first < now.end)?;
-        if now.stream != self.stream {
+    /// Resets the state for a new stream. Returns `None` if no write is unacknowledged.
+    fn track_stream(&mut self, pending: Option<Unaccepted>) -> Option<Unaccepted> {
+        let pending = pending.filter(|pending| pending.first < pending.end)?;
+        if pending.stream != self.stream {
             *self = Self {
-                stream: now.stream,
-                timing: std::mem::take(&mut self.timing),
+                stream: pending.stream,
+                rtt: std::mem::take(&mut self.rtt),
                 ..Self::default()
             };
         }
-        Some(now)
+        Some(pending)
     }
 }
 
@@ -114,82 +124,92 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_slowly_is_not_sent_again() {
+    fn slowly_acknowledged_writes_are_not_retransmitted() {
         let (mut resend, now) = (Resend::default(), Instant::now());
         for first in 1..100 {
             resend.on_set(now, at(first, first + 50));
-            assert!(!resend.on_answer(now, at(first + 1, first + 50)));
+            assert!(!resend.on_ack(now, at(first + 1, first + 50)));
             assert!(!resend.on_due(at(first + 1, first + 50)));
         }
-        assert!(!resend.on_answer(now, at(100, 100)), "nothing is missing");
+        assert!(!resend.on_ack(now, at(100, 100)), "nothing is missing");
     }
 
     #[test]
-    fn it_waits_a_little_longer_than_answers_take() {
+    fn timeout_is_slightly_longer_than_the_round_trip() {
         let (mut resend, mut now) = (Resend::default(), Instant::now());
-        let mut ask = |number, takes: u64| {
+        let mut request_retransmission = |number, takes: u64| {
             let timeout = resend.on_set(now, at(number, number + 1));
             now += Duration::from_millis(takes);
-            resend.on_answer(now, at(number + 1, number + 1));
+            resend.on_ack(now, at(number + 1, number + 1));
             timeout.as_millis()
         };
-        let near: Vec<u128> = (0..20).map(|number| ask(number, 1)).collect();
-        let far: Vec<u128> = (20..80).map(|number| ask(number, 80)).collect();
+        let near: Vec<u128> = (0..20)
+            .map(|number| request_retransmission(number, 1))
+            .collect();
+        let far: Vec<u128> = (20..80)
+            .map(|number| request_retransmission(number, 80))
+            .collect();
         assert_eq!((near[0], near[19]), (200, 5));
         assert!((80..100).contains(&far[59]), "{far:?}");
     }
 
     #[test]
-    fn an_answer_to_what_was_sent_twice_does_not_tell_how_long_it_takes() {
+    fn retransmitted_write_gives_no_round_trip_sample() {
         let (mut resend, now) = (Resend::default(), Instant::now());
         resend.on_set(now, at(1, 9));
-        assert!(resend.on_due(at(1, 9)), "nothing has come");
+        assert!(resend.on_due(at(1, 9)), "nothing was acknowledged");
         resend.on_set(now, at(1, 9));
-        resend.on_answer(now + Duration::from_millis(1), at(9, 9));
+        resend.on_ack(now + Duration::from_millis(1), at(9, 9));
         assert_eq!(resend.on_set(now, at(9, 10)).as_millis(), 200);
     }
 
     #[test]
-    fn what_is_missing_is_sent_gap_by_gap_as_the_answers_come() {
+    fn each_gap_is_retransmitted_as_acknowledgements_reveal_it() {
         let (mut resend, now) = (Resend::default(), Instant::now());
-        assert!(!resend.on_answer(now, at(10, 50)));
-        let repeated = [50, 55, 60, 65].map(|end| resend.on_answer(now, at(10, end)));
+        assert!(!resend.on_ack(now, at(10, 50)));
+        let repeated = [50, 55, 60, 65].map(|end| resend.on_ack(now, at(10, end)));
         assert_eq!(repeated, [false, false, true, false]);
-        assert!(resend.on_answer(now, at(30, 70)), "the next gap");
-        assert!(!resend.on_answer(now, at(60, 70)), "these are on their way");
+        assert!(resend.on_ack(now, at(30, 70)), "the next gap");
+        assert!(
+            !resend.on_ack(now, at(60, 70)),
+            "these writes are in flight"
+        );
     }
 
     #[test]
-    fn where_no_answer_comes_the_timer_fires() {
+    fn timer_fires_without_an_acknowledgement() {
         let (mut resend, now) = (Resend::default(), Instant::now());
         resend.on_set(now, at(1, 9));
         let fires = [1, 1, 5].map(|first| resend.on_due(at(first, 9)));
         assert_eq!(fires, [true, true, false]);
-        assert!(resend.on_answer(now, at(7, 9)), "the rest is lost as well");
-        assert!(resend.on_due(None), "it belongs to a period that is over");
+        assert!(resend.on_ack(now, at(7, 9)), "the rest is lost as well");
+        assert!(
+            resend.on_due(None),
+            "the timer belongs to an earlier serving period"
+        );
     }
 
     #[test]
-    fn what_the_timer_has_sent_again_is_not_sent_a_third_time_for_repeated_answers() {
+    fn duplicate_acknowledgements_after_a_timeout_cause_no_second_retransmission() {
         let (mut resend, now) = (Resend::default(), Instant::now());
-        resend.on_answer(now, at(1, 9));
+        resend.on_ack(now, at(1, 9));
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
-        assert!((0..9).all(|_| !resend.on_answer(now, at(1, 9))));
+        assert!((0..9).all(|_| !resend.on_ack(now, at(1, 9))));
         assert!(
-            (0..9).all(|_| !resend.on_answer(now, at(9, 9))),
+            (0..9).all(|_| !resend.on_ack(now, at(9, 9))),
             "nothing is missing"
         );
     }
 
     #[test]
-    fn in_a_new_stream_nothing_is_lost_and_answers_are_waited_for_as_long_as_before() {
+    fn new_stream_resets_losses_and_keeps_the_timeout() {
         let (mut resend, now) = (Resend::default(), Instant::now());
         resend.on_set(now, at(1, 9));
         assert!(resend.on_due(at(1, 9)));
         let mut next = at(2, 5).unwrap();
         next.stream.period += 1;
         assert_eq!(resend.on_set(now, Some(next)).as_millis(), 400);
-        assert!(!resend.on_answer(now, Some(next)));
+        assert!(!resend.on_ack(now, Some(next)));
     }
 }

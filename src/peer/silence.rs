@@ -1,6 +1,9 @@
-//! Members that no datagram comes from: most often a firewall that lets TCP through, as ZooKeeper needs it, and not UDP.
+//! Warns about members from which no datagram arrives.
 //!
-//! Spec: `spec/6-server.md`, "What the log says". What it must never do: name a member twice that was not heard in between.
+//! The usual cause is a firewall that allows TCP, which ZooKeeper needs, but blocks UDP. Each
+//! period of silence is reported once.
+//!
+//! Spec: `spec/6-server.md`.
 
 use members::PeerAddress;
 use std::collections::BTreeMap;
@@ -8,29 +11,33 @@ use std::time::{Duration, Instant};
 use types::ServerId;
 use types::quorum::ServerSet;
 
-/// How long a member may be silent before that is worth a line.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The time for which a member may be silent before a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// Since when each member is silent; without a moment if that was told.
+/// Tracks how long each member has been silent.
 #[derive(Debug, Default)]
-pub struct Silence {
+pub struct SilenceMonitor {
+    /// The start of each member's silence, or `None` once it has been reported.
     silent: BTreeMap<ServerId, Option<Instant>>,
 }
 
-impl Silence {
-    /// These of the others are heard at this moment. Returns those that have been silent for long, each once.
-    pub fn look(
+impl SilenceMonitor {
+    /// Records that this server currently receives from the members in `receiving_from`. Returns the members
+    /// in `others` whose silence is now due to be reported.
+    pub fn update(
         &mut self,
         now: Instant,
         others: impl Iterator<Item = ServerId>,
-        heard: ServerSet,
+        receiving_from: ServerSet,
     ) -> Vec<ServerId> {
-        let silent: Vec<ServerId> = others.filter(|peer| !heard.contains(*peer)).collect();
+        let silent: Vec<ServerId> = others
+            .filter(|peer| !receiving_from.contains(*peer))
+            .collect();
         self.silent.retain(|peer, _| silent.contains(peer));
         let mut due = Vec::new();
         for peer in silent {
             let since = self.silent.entry(peer).or_insert(Some(now));
-            if since.is_some_and(|since| now.duration_since(since) >= PATIENCE) {
+            if since.is_some_and(|since| now.duration_since(since) >= WARN_AFTER) {
                 *since = None;
                 due.push(peer);
             }
@@ -39,16 +46,19 @@ impl Silence {
     }
 }
 
-/// A line about a silent member.
-pub fn describe(peer: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) -> String {
-    let places = servers.get(&peer).map(|server| &server.addresses[..]);
-    let places = places.unwrap_or_default().iter();
-    let places: Vec<String> = places.map(|place| place.peer.to_string()).collect();
-    format!(
-        "no datagram has come from server {peer} for {} s: does it run at {}, and may UDP pass between here and there? (ZooKeeper uses TCP)",
-        PATIENCE.as_secs(),
-        places.join(" or ")
-    )
+/// Logs the warning about a silent member.
+pub fn warn(peer: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
+    let addresses = servers
+        .get(&peer)
+        .into_iter()
+        .flat_map(|server| &server.addresses);
+    let addresses: Vec<String> = addresses.map(|address| address.peer.to_string()).collect();
+    tracing::warn!(
+    %peer,
+    address = %addresses.join("|"),
+    silent_s = WARN_AFTER.as_secs(),
+    "no datagrams from peer; check that it is running and that firewalls allow UDP (ZooKeeper uses TCP)"
+    );
 }
 
 #[cfg(test)]
@@ -56,20 +66,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_named_once_each_time_that_it_falls_silent() {
+    fn member_is_reported_once_per_period_of_silence() {
         let start = Instant::now();
-        let mut silence = Silence::default();
-        let mut look = |seconds, heard: &[u8]| {
+        let mut silence = SilenceMonitor::default();
+        let mut update = |seconds, receiving_from: &[u8]| {
             let now = start + Duration::from_secs(seconds);
-            let heard = heard.iter().copied().map(ServerId).collect();
-            silence.look(now, [2, 3].map(ServerId).into_iter(), heard)
+            let receiving_from = receiving_from.iter().copied().map(ServerId).collect();
+            silence.update(now, [2, 3].map(ServerId).into_iter(), receiving_from)
         };
-        assert_eq!(look(0, &[3]), []);
-        assert_eq!(look(9, &[3]), []);
-        assert_eq!(look(10, &[]), [ServerId(2)]);
-        assert_eq!(look(15, &[]), []);
-        assert_eq!(look(20, &[2]), [ServerId(3)]);
-        assert_eq!(look(21, &[]), []);
-        assert_eq!(look(31, &[]), [ServerId(2)]);
+        assert_eq!(update(0, &[3]), []);
+        assert_eq!(update(9, &[3]), []);
+        assert_eq!(update(10, &[]), [ServerId(2)]);
+        assert_eq!(update(15, &[]), []);
+        assert_eq!(update(20, &[2]), [ServerId(3)]);
+        assert_eq!(update(21, &[]), []);
+        assert_eq!(update(31, &[]), [ServerId(2)]);
     }
 }

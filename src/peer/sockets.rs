@@ -1,35 +1,51 @@
-//! The UDP sockets of a server: where it listens, and from where it speaks with whom.
+//! Binds a server's UDP sockets, and chooses the socket for each peer.
 //!
-//! Spec: `spec/6-server.md`, "Peers". What it must never do: listen at fewer addresses than the configuration says.
+//! A server has one socket for each configured address, and fails if it cannot bind all of them.
+//! For a loopback or wildcard address it also binds the equivalent address of the other IP family,
+//! so that an ensemble can mix IPv4 and IPv6.
 //!
-//! A server has a socket for each of its addresses, and on loopback, or where it listens everywhere, one for each family, so that IPv4 and IPv6
-//! may stand in one list.
+//! Spec: `spec/6-server.md`.
 
 use crate::backlog::Backlog;
-use crate::batches::{self, Receiver};
+use crate::offload::{self, Receiver, receive, wait};
 use members::{Endpoint, PeerAddress};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::fmt;
-use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
-/// Room for datagrams in the kernel, in bytes; it may grant less.
-const BUFFER: usize = 8 << 20;
-/// If it grants less than this, they wait here instead.
-const ENOUGH: usize = 2 << 20;
-/// How often this server's own name is looked up before it is given up, and how long that is waited for each time.
-const TRIES: u32 = 6;
-const BETWEEN_TRIES: Duration = Duration::from_secs(1);
+/// The requested size of the kernel's socket buffers. The kernel may grant less.
+const SOCKET_BUFFER_BYTES: usize = 8 << 20;
+/// If the kernel grants less than this, datagrams are queued in a [`Backlog`] instead.
+const MIN_SOCKET_BUFFER_BYTES: usize = 2 << 20;
+/// The number of attempts to resolve this server's own name, and the delay between them.
+const RESOLVE_ATTEMPTS: u32 = 6;
+const RESOLVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The sockets, to read from.
+/// The reason why the sockets cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum SocketError {
+    /// An address cannot be resolved or bound.
+    #[error("cannot listen for peers on {address}: {source}")]
+    Bind {
+        /// The configured address.
+        address: Endpoint,
+        /// The error from the operating system.
+        source: io::Error,
+    },
+    /// The sockets cannot be registered for receiving.
+    #[error("cannot receive datagrams: {0}")]
+    Receive(io::Error),
+}
+
+/// The bound peer sockets of a server.
 pub struct Sockets {
     inbox: Inbox,
+    /// The sending side of the sockets.
     pub senders: Arc<Senders>,
 }
 
@@ -46,53 +62,56 @@ impl fmt::Debug for Sockets {
 
 impl Inbox {
     fn new(sockets: Vec<UdpSocket>) -> io::Result<Self> {
-        let room = sockets
+        let capacity = sockets
             .iter()
             .map(|socket| SockRef::from(socket).recv_buffer_size());
-        let least = room.collect::<io::Result<Vec<_>>>()?.into_iter().min();
-        if least.is_some_and(|room| room < ENOUGH) {
-            tracing::debug!("the system has little room for datagrams: a thread empties it");
-            return Backlog::start(sockets, BUFFER).map(Self::Backlog);
+        let least = capacity.collect::<io::Result<Vec<_>>>()?.into_iter().min();
+        if least.is_some_and(|capacity| capacity < MIN_SOCKET_BUFFER_BYTES) {
+            tracing::debug!("socket buffers are small; receiving on a dedicated thread");
+            return Backlog::start(sockets, SOCKET_BUFFER_BYTES).map(Self::Backlog);
         }
-        let sockets = sockets.into_iter().map(batches::receiver);
+        let sockets = sockets.into_iter().map(offload::receiver);
         sockets.collect::<io::Result<_>>().map(Self::Sockets)
     }
 }
 
-/// The same sockets, to send by from any thread.
+/// The sending side of the sockets, with their local addresses. Any thread can use it.
 #[derive(Debug)]
 pub struct Senders(Vec<(SocketAddr, UdpSocket)>);
 
 impl Sockets {
-    /// Listens where the line of a server says, or everywhere at its ports. Where it listens already, by `former`, it goes on: an address cannot
-    /// be had twice.
+    /// Binds the addresses in a server line, or their ports on all addresses. Reuses the matching
+    /// sockets in `former`, because an address cannot be bound twice.
     ///
     /// # Errors
-    /// If an address cannot be had.
+    /// Fails if an address cannot be resolved or bound.
     pub async fn open(
         own: &PeerAddress,
         listen_on_all_ips: bool,
         former: Option<&Senders>,
-    ) -> Result<Self, String> {
-        // Who listens somewhere already can try again later.
-        let tries = if former.is_some() { 1 } else { TRIES };
+    ) -> Result<Self, SocketError> {
+        // A server that already has sockets retries in its own loop.
+        let tries = if former.is_some() {
+            1
+        } else {
+            RESOLVE_ATTEMPTS
+        };
         let (mut sockets, mut senders) = (Vec::new(), Vec::new());
-        for place in &own.addresses {
-            let fail = |error: io::Error| {
-                format!(
-                    "cannot use {} to speak with the other servers: {error}",
-                    place.peer
-                )
+        for entry in &own.addresses {
+            let fail = |source| SocketError::Bind {
+                address: entry.peer.clone(),
+                source,
             };
-            let ip = match listen_on_all_ips {
-                true => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-                false => resolve(&place.peer, tries).await.map_err(fail)?,
+            let ip = if listen_on_all_ips {
+                IpAddr::V4(Ipv4Addr::UNSPECIFIED)
+            } else {
+                resolve(&entry.peer, tries).await.map_err(fail)?
             };
             let wanted = Some((ip, true));
-            // Without IPv6 there is nobody to speak with there.
+            // The other IP family is optional. If this host lacks it, no peer can use it here.
             let beside = counterpart(ip).map(|ip| (ip, false));
             for (ip, is_needed) in wanted.into_iter().chain(beside) {
-                let address = SocketAddr::new(ip, place.peer.port);
+                let address = SocketAddr::new(ip, entry.peer.port);
                 let bound = former
                     .and_then(|former| former.socket_at(address))
                     .map_or_else(|| bind(address), UdpSocket::try_clone);
@@ -102,18 +121,17 @@ impl Sockets {
                         senders.push((address, sender));
                     }
                     Err(error) if is_needed => return Err(fail(error)),
-                    Err(error) => tracing::debug!("no socket at {address}: {error}"),
+                    Err(error) => tracing::debug!(%address, %error, "skipped optional peer socket"),
                 }
             }
         }
         Ok(Self {
-            inbox: Inbox::new(sockets)
-                .map_err(|error| format!("datagrams cannot be received: {error}"))?,
+            inbox: Inbox::new(sockets).map_err(SocketError::Receive)?,
             senders: Arc::new(Senders(senders)),
         })
     }
 
-    /// Waits until there are datagrams.
+    /// Waits until a datagram can be received.
     pub async fn readable(&self) {
         match &self.inbox {
             Inbox::Sockets(sockets) => wait(sockets).await,
@@ -121,7 +139,7 @@ impl Sockets {
         }
     }
 
-    /// Takes up to `limit` datagrams of each socket without waiting.
+    /// Passes about `limit` datagrams from each socket to `take`, without blocking.
     pub fn receive(
         &self,
         limit: usize,
@@ -129,93 +147,58 @@ impl Sockets {
         mut take: impl FnMut(SocketAddr, &[u8]),
     ) {
         match &self.inbox {
-            Inbox::Sockets(sockets) => receive(sockets, limit, buffer, |from, datagrams, each| {
-                datagrams
-                    .chunks(each)
-                    .for_each(|datagram| take(from, datagram));
-            }),
+            Inbox::Sockets(sockets) => {
+                receive(sockets, limit, buffer, |from, datagrams, segment_size| {
+                    datagrams
+                        .chunks(segment_size)
+                        .for_each(|datagram| take(from, datagram));
+                })
+            }
             Inbox::Backlog(backlog) => backlog.receive(limit, take),
         }
     }
 }
 
-/// Waits until one of these sockets has datagrams.
-pub async fn wait(sockets: &[Receiver]) {
-    poll_fn(|context| {
-        // An error shows when the datagram is read.
-        let is_ready = |socket: &Receiver| socket.poll_read_ready(context).is_ready();
-        match sockets.iter().any(is_ready) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        }
-    })
-    .await;
-}
-
-/// Takes up to `limit` datagrams of each socket without waiting. Those that came together are handed on so, with the length of each but the
-/// last one.
-pub fn receive(
-    sockets: &[Receiver],
-    limit: usize,
-    buffer: &mut [u8],
-    mut take: impl FnMut(SocketAddr, &[u8], usize),
-) {
-    for socket in sockets {
-        let mut taken = 0;
-        while taken < limit {
-            match batches::receive(socket, buffer) {
-                Ok((from, length, each)) => {
-                    let each = each.max(1);
-                    take(from, &buffer[..length], each);
-                    taken += 1 + length / each;
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => {
-                    taken += 1;
-                    tracing::debug!("a datagram was not received: {error}");
-                }
-            }
-        }
-    }
-}
-
 impl Senders {
-    /// One socket.
+    /// Wraps a single socket.
     #[cfg(test)]
     pub fn of(socket: UdpSocket) -> Arc<Self> {
-        let address = socket.local_addr().expect("it is bound");
+        let address = socket.local_addr().expect("the socket is bound");
         Arc::new(Self(vec![(address, socket)]))
     }
 
-    /// Sends a datagram, or loses it: a full buffer is one more way for a network to lose.
+    /// Sends a datagram. If the send buffer is full, the datagram is dropped, as any network may
+    /// do.
     pub fn send(&self, to: SocketAddr, datagram: &[u8]) {
         self.send_all(to, datagram, datagram.len());
     }
 
-    /// The same with several datagrams of `each` bytes, of which the last one may be shorter.
-    pub fn send_all(&self, to: SocketAddr, datagrams: &[u8], each: usize) {
+    /// Like [`Self::send`], for concatenated datagrams of `segment_size` bytes. The last one may be
+    /// shorter.
+    pub fn send_all(&self, to: SocketAddr, datagrams: &[u8], segment_size: usize) {
         let Some(socket) = self.socket_for(to) else {
-            tracing::debug!("there is no socket to speak with {to}");
+            tracing::debug!(%to, "no socket for the address family of peer");
             return;
         };
-        if let Err(error) = batches::send(socket, to, datagrams, each) {
-            tracing::debug!("a datagram to {to} was not sent: {error}");
+        if let Err(error) = offload::send(socket, to, datagrams, segment_size) {
+            tracing::debug!(%to, %error, "failed to send datagram");
         }
     }
 
-    /// The first of the sockets whose addresses are most like this one: it is in the same network.
+    /// Returns the first socket whose address shares the longest prefix with `to`, because it is
+    /// probably in the same network.
     fn socket_for(&self, to: SocketAddr) -> Option<&UdpSocket> {
-        let likeness = |own: &SocketAddr| (bits(own.ip()) ^ bits(to.ip())).leading_zeros();
+        let common_prefix = |own: &SocketAddr| (bits(own.ip()) ^ bits(to.ip())).leading_zeros();
         let same_family = self
             .0
             .iter()
             .filter(|(own, _)| own.is_ipv4() == to.is_ipv4());
-        // Of equals `max_by_key` takes the last one.
-        let best = same_family.rev().max_by_key(|(own, _)| likeness(own));
+        // `max_by_key` returns the last maximum, so iterate in reverse.
+        let best = same_family.rev().max_by_key(|(own, _)| common_prefix(own));
         best.map(|(_, socket)| socket)
     }
 
-    /// The socket that gets what is sent to this address of the server.
+    /// Returns the socket that receives datagrams for this local address.
     fn socket_at(&self, address: SocketAddr) -> Option<&UdpSocket> {
         let gets = |own: &SocketAddr| {
             let all_of_family = own.ip().is_unspecified() && own.is_ipv4() == address.is_ipv4();
@@ -225,7 +208,8 @@ impl Senders {
         found.map(|(_, socket)| socket)
     }
 
-    /// An address by which this server can speak with a peer: one of the family of its own first address, if there is one.
+    /// Chooses one of a peer's addresses that this server can send to. Prefers the IP family of
+    /// this server's first address.
     pub fn choose(&self, addresses: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
         let canonical = addresses.map(|at| SocketAddr::new(at.ip().to_canonical(), at.port()));
         let reachable: Vec<_> = canonical
@@ -244,7 +228,8 @@ fn bits(ip: IpAddr) -> u128 {
     }
 }
 
-/// The address of this server's own name. Where containers are started, names are often known some seconds later.
+/// Resolves this server's own name. In a new container, the name often becomes resolvable only
+/// after a few seconds.
 async fn resolve(own: &Endpoint, tries: u32) -> io::Result<IpAddr> {
     let mut tried = 1;
     let mut found = loop {
@@ -252,9 +237,9 @@ async fn resolve(own: &Endpoint, tries: u32) -> io::Result<IpAddr> {
             Ok(found) => break found,
             Err(error) if tried >= tries => return Err(error),
             Err(error) => {
-                tracing::warn!("the own address {own} is not known yet ({error}); trying again");
+                tracing::warn!(address = %own, %error, "cannot resolve own address; retrying");
                 tried += 1;
-                sleep(BETWEEN_TRIES).await;
+                sleep(RESOLVE_RETRY_DELAY).await;
             }
         }
     };
@@ -262,7 +247,7 @@ async fn resolve(own: &Endpoint, tries: u32) -> io::Result<IpAddr> {
     Ok(found.next().ok_or_else(none)?.ip().to_canonical())
 }
 
-/// What means the same in the other family.
+/// Returns the loopback or wildcard address of the other IP family, if `ip` is such an address.
 fn counterpart(ip: IpAddr) -> Option<IpAddr> {
     match ip {
         IpAddr::V4(ip) if ip.is_loopback() => Some(Ipv6Addr::LOCALHOST.into()),
@@ -277,17 +262,17 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     if address.is_ipv6() {
-        socket.set_only_v6(true)?; // IPv4 has a socket of its own.
+        socket.set_only_v6(true)?; // IPv4 has its own socket.
     }
     socket.set_nonblocking(true)?;
-    // The kernel's limit may be lower, unless this server may pass over it.
-    if !batches::force_buffers(&socket, BUFFER) {
-        let _ = socket.set_recv_buffer_size(BUFFER);
-        let _ = socket.set_send_buffer_size(BUFFER);
+    // Without the privilege to exceed the kernel's limit, the buffers may end up smaller.
+    if !offload::force_buffers(&socket, SOCKET_BUFFER_BYTES) {
+        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+        let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
     }
     socket.bind(&address.into())?;
     let socket = socket.into();
-    batches::prepare(&socket);
+    offload::prepare(&socket);
     Ok(socket)
 }
 
@@ -295,18 +280,18 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
 mod tests {
     use super::*;
 
-    fn line(places: &[SocketAddr]) -> PeerAddress {
-        let places: Vec<String> = places.iter().map(|at| format!("{at}:1")).collect();
-        places.join("|").parse().expect("it is a line")
+    fn line(addresses: &[SocketAddr]) -> PeerAddress {
+        let addresses: Vec<String> = addresses.iter().map(|at| format!("{at}:1")).collect();
+        addresses.join("|").parse().expect("a valid server line")
     }
 
     fn free(ip: &str) -> SocketAddr {
-        let probe = UdpSocket::bind((ip, 0)).expect("there is a free port");
-        probe.local_addr().expect("it is bound")
+        let probe = UdpSocket::bind((ip, 0)).expect("a free port");
+        probe.local_addr().expect("the socket is bound")
     }
 
     #[tokio::test]
-    async fn another_address_beside_the_present_one_is_had_while_that_is_in_use() {
+    async fn second_address_can_be_added_while_the_first_is_in_use() {
         let (present, other) = (free("127.0.0.1"), free("127.0.0.2"));
         let former = Sockets::open(&line(&[present]), false, None).await.unwrap();
         let both = line(&[present, other]);

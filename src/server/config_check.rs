@@ -22,7 +22,7 @@ pub fn errors(config: &Config) -> Vec<String> {
     let peers = crate::runtime::transport(config, 0, system_random());
     [
         directories.map_err(|error| error.to_string()).err(),
-        peers.err(),
+        peers.err().map(|error| error.to_string()),
     ]
     .into_iter()
     .flatten()

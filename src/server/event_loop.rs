@@ -11,12 +11,12 @@ use crate::journal::Journal;
 use crate::state_log::StateLogger;
 use crate::timers::Timers;
 use members::PeerAddress;
-use peer::edge::{Arrival, Edge};
 use peer::encoding::Encoded;
+use peer::link_layer::{Arrival, LinkLayer};
 use peer::resend::{Resend, Unaccepted};
-use peer::silence::{self, Silence};
-use peer::transport::links::Hello;
-use peer::transport::{Greeting, Transport};
+use peer::silence::{self, SilenceMonitor};
+use peer::transport::links::LinkHeartbeat;
+use peer::transport::{HeartbeatDatagram, Transport};
 use port::ConnectionId;
 use service::Input;
 use service::clock::Time;
@@ -48,7 +48,7 @@ pub trait Io {
     fn flush(&mut self) {}
     /// Sets the link heartbeat that is repeated to the peers while a long iteration blocks the
     /// loop.
-    fn set_keepalive(&mut self, hello: Greeting);
+    fn set_keepalive(&mut self, hello: HeartbeatDatagram);
     /// Reports the peers whose links work in both directions.
     fn set_reachable_peers(&mut self, peers: ServerSet);
     /// Sends a response or a notification to a client.
@@ -86,7 +86,7 @@ pub struct EventLoop<S> {
     /// The machine that the server runs on.
     pub io: S,
     /// The peer link layer, which carries messages between the actor and the other servers.
-    pub edge: Edge,
+    pub link_layer: LinkLayer,
     me: ServerId,
     replica: Replica,
     /// The actor's state. It is `None` only before and during a step.
@@ -107,7 +107,7 @@ pub struct EventLoop<S> {
     /// The time at which the next link heartbeat is due.
     beat: Option<Instant>,
     state_logger: StateLogger,
-    silence: Silence,
+    silence: SilenceMonitor,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
     /// The zxids of the snapshot and of the last reconfiguration from which `servers` was computed.
@@ -129,7 +129,7 @@ impl<S: Io> EventLoop<S> {
             heartbeat: io.now(),
             sent_broadcast: false,
             io,
-            edge: Edge::new(transport),
+            link_layer: LinkLayer::new(transport),
             me,
             replica,
             state: None,
@@ -141,7 +141,7 @@ impl<S: Io> EventLoop<S> {
             time: Time::default(),
             beat: None,
             state_logger: StateLogger::new(me),
-            silence: Silence::default(),
+            silence: SilenceMonitor::default(),
             servers: BTreeMap::new(),
             members_version: None,
         };
@@ -189,7 +189,7 @@ impl<S: Io> EventLoop<S> {
         }
         self.execute(out, is_repeat, &description.unwrap_or_default());
         if let Some(state) = self.state.as_ref().filter(|_| is_repeat) {
-            self.edge.on_repeated(state.zab());
+            self.link_layer.on_repeated(state.zab());
         }
     }
 
@@ -279,7 +279,8 @@ impl<S: Io> EventLoop<S> {
         if let (Some(peer), Some(state)) = (ServerId::from_actor(to), &self.state) {
             self.sent_broadcast |= !is_repeat && is_broadcast(message);
             self.io.on_peer_message_sent(peer, message);
-            self.edge.send(now, state.zab(), peer, message, is_repeat);
+            self.link_layer
+                .send(now, state.zab(), peer, message, is_repeat);
         }
     }
 
@@ -287,7 +288,7 @@ impl<S: Io> EventLoop<S> {
     pub fn on_encoded(&mut self, encoded: Encoded) {
         if let Some(state) = &self.state {
             let now = self.io.now();
-            self.edge.on_encoded(now, state.zab(), encoded);
+            self.link_layer.on_encoded(now, state.zab(), encoded);
         }
     }
 
@@ -297,7 +298,9 @@ impl<S: Io> EventLoop<S> {
         let now = self.io.now();
         let mut clock_updated = false;
         while let Some(state) = &self.state
-            && let Some(arrival) = self.edge.next_arrival(now, self.replica.zab(), state.zab())
+            && let Some(arrival) =
+                self.link_layer
+                    .next_arrival(now, self.replica.zab(), state.zab())
         {
             if !std::mem::replace(&mut clock_updated, true) {
                 self.update_clock();
@@ -306,13 +309,13 @@ impl<S: Io> EventLoop<S> {
                 Arrival::Message(peer, message) => {
                     let is_accepted = matches!(message, PeerMsg::Accepted { .. });
                     self.step(Input::Peer(peer, message));
-                    if is_accepted && self.resend.on_answer(now, self.unaccepted()) {
+                    if is_accepted && self.resend.on_ack(now, self.unaccepted()) {
                         self.timers.cancel(&Timer::Retransmit);
                         self.step(Input::Timeout(Timer::Retransmit));
                     }
                 }
-                Arrival::Left(peer) => self.on_gone(peer, "the leader stepped down"),
-                Arrival::Alone => {
+                Arrival::LeaderLost(peer) => self.on_gone(peer, "the leader stepped down"),
+                Arrival::QuorumLost => {
                     tracing::info!("leader lost its quorum; starting an election");
                     self.expire(zab::Timer::Establish);
                 }
@@ -371,7 +374,7 @@ impl<S: Io> EventLoop<S> {
     /// sole voter is waiting for its disk.
     fn init_limit_extension(&self, now: Instant) -> Option<Instant> {
         let (zab, state) = (self.replica.zab(), self.state().zab());
-        let until = self.edge.waits_until(now, zab, state)?;
+        let until = self.link_layer.establish_deadline(now, zab, state)?;
         tracing::info!("extending initLimit: a state transfer or disk write is still in progress");
         Some(until)
     }
@@ -386,9 +389,10 @@ impl<S: Io> EventLoop<S> {
         if let Some(state) = &self.state {
             let (io, zab) = (&mut self.io, self.replica.zab());
             let now = io.now();
-            self.edge.transmit(now, zab, state.zab(), |to, datagram| {
-                io.send(to, datagram);
-            });
+            self.link_layer
+                .transmit(now, zab, state.zab(), |to, datagram| {
+                    io.send(to, datagram);
+                });
         }
         self.io.flush();
         // Queue the saves after sending. The log writer may take over this CPU, and the peers need
@@ -406,38 +410,40 @@ impl<S: Io> EventLoop<S> {
     /// Returns the time at which to call [`Self::on_timers`], unless another event occurs first.
     pub fn deadline(&self) -> Instant {
         let now = self.io.now();
-        let edge = self.edge.deadline(now, self.state().zab());
-        let deadlines = [self.timers.next(), edge];
+        let link_layer = self.link_layer.deadline(now, self.state().zab());
+        let deadlines = [self.timers.next(), link_layer];
         let idle = now + Duration::from_secs(60);
         deadlines.into_iter().flatten().min().unwrap_or(idle)
     }
 
     /// Does the periodic work that accompanies each link heartbeat.
     fn on_beat(&mut self) {
-        let transport = &self.edge.transport;
-        if std::mem::replace(&mut self.beat, transport.next_beat()) == transport.next_beat() {
+        let transport = &self.link_layer.transport;
+        if std::mem::replace(&mut self.beat, transport.next_heartbeat())
+            == transport.next_heartbeat()
+        {
             return;
         }
         self.io.set_reachable_peers(transport.links.up());
-        let heard = transport.links.audible();
+        let heard = transport.links.receiving_from();
         let others = self.servers.keys().copied().filter(|peer| *peer != self.me);
-        for peer in self.silence.look(self.io.now(), others, heard) {
-            tracing::warn!("{}", silence::describe(peer, &self.servers));
+        for peer in self.silence.update(self.io.now(), others, heard) {
+            silence::warn(peer, &self.servers);
         }
-        let hello = transport.greeting(transport.links.hello());
+        let hello = transport.heartbeat_datagram(transport.links.heartbeat());
         self.io.set_keepalive(hello);
     }
 
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     pub fn send_shutdown_notice(&mut self) {
-        self.io.set_keepalive(Greeting::default());
-        let notice = Hello {
-            hears: ServerSet::EMPTY,
-            stops: true,
-            ..self.edge.transport.links.hello()
+        self.io.set_keepalive(HeartbeatDatagram::default());
+        let notice = LinkHeartbeat {
+            receives_from: ServerSet::EMPTY,
+            shutting_down: true,
+            ..self.link_layer.transport.links.heartbeat()
         };
-        let notice = self.edge.transport.greeting(notice);
-        notice.say(|to, datagram| self.io.send(to, datagram));
+        let notice = self.link_layer.transport.heartbeat_datagram(notice);
+        notice.emit(|to, datagram| self.io.send(to, datagram));
         self.io.flush();
     }
 
@@ -467,7 +473,7 @@ impl<S: Io> EventLoop<S> {
             tracing::info!(members = members.join(", "), "peer addresses changed");
         }
         self.io.set_peers(self.me, &servers);
-        let transport = &mut self.edge.transport;
+        let transport = &mut self.link_layer.transport;
         transport.set_members(servers.keys().copied().collect());
         let hosts = servers.iter();
         transport.set_hosts(

@@ -16,10 +16,10 @@ use crate::systemd;
 use config::Config;
 use members::PeerAddress;
 use metrics::ProtocolTracker;
-use peer::channel::{Channels, Identity, Random, system_random};
+use peer::channel::{Channels, Identity, IdentityError, Random, system_random};
 use peer::encoding::Encoded;
 use peer::peers::{PeerEvent, PeerSockets};
-use peer::transport::{Greeting, Transport};
+use peer::transport::{HeartbeatDatagram, Transport};
 use port::audit;
 use port::{
     ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes, Status, StatusRequest, Threads,
@@ -324,7 +324,7 @@ fn end_iteration(server: &mut Server) {
         audit::on_applied(&server.state().zab().storage().history, audited, applied);
         server.io.audited = Some(applied.max(audited));
     }
-    for encoding in server.edge.take_encodings() {
+    for encoding in server.link_layer.take_encodings() {
         let sender = server.io.events.clone();
         // The receiver is dropped only during shutdown.
         spawn_blocking(move || drop(sender.send(Event::Encoded(encoding.run()))));
@@ -402,14 +402,18 @@ pub fn actor_configs(
 /// # Errors
 ///
 /// Returns an error if a key or certificate file is unreadable or invalid.
-pub fn transport(config: &Config, first_message: u64, random: Random) -> Result<Transport, String> {
+pub fn transport(
+    config: &Config,
+    first_message: u64,
+    random: Random,
+) -> Result<Transport, IdentityError> {
     let transport = Transport::new(config.my_id, first_message, config.service.reconfig);
     let Some(credentials) = &config.peers.credentials else {
         return Ok(transport);
     };
     let identity = Identity::load(credentials, random)?;
     let channels = Channels::new(config.my_id, identity, config.peers.allow_plaintext);
-    Ok(transport.over(channels))
+    Ok(transport.with_channels(channels))
 }
 
 /// The real implementation of [`Io`].
@@ -455,12 +459,12 @@ impl Io for Machine {
         self.sockets.flush();
     }
 
-    fn set_keepalive(&mut self, hello: Greeting) {
-        self.sockets.keep_saying(hello);
+    fn set_keepalive(&mut self, hello: HeartbeatDatagram) {
+        self.sockets.set_keepalive(hello);
     }
 
     fn set_reachable_peers(&mut self, peers: ServerSet) {
-        self.sockets.set_reached(peers);
+        self.sockets.set_reachable(peers);
     }
 
     fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
@@ -504,14 +508,14 @@ impl Io for Machine {
 }
 
 fn on_datagrams(server: &mut Server) {
-    let (edge, now) = (&mut server.edge, Instant::now());
+    let (link_layer, now) = (&mut server.link_layer, Instant::now());
     server
         .io
         .sockets
         .receive(MAX_DATAGRAMS_PER_ITERATION, |from, datagram| {
-            edge.on_datagram(now, from, datagram);
+            link_layer.on_datagram(now, from, datagram);
         });
-    let undecodable = edge.take_garbled();
+    let undecodable = link_layer.take_undecodable();
     if undecodable > 0 {
         tracing::warn!(
             count = undecodable,
@@ -558,12 +562,12 @@ fn response_size(server: &Server, input: &ClientInput) -> usize {
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
     let (replica, state) = (server.replica(), server.state());
-    let transport = &server.edge.transport;
+    let transport = &server.link_layer.transport;
     Status {
         flushes: server.io.flushes.times().clone(),
         slow_flushes: server.io.flushes.slow(),
         start: server.io.start,
-        valid_until: transport.proof_ends(),
+        valid_until: transport.certificate_expiry(),
         snapshots: server.io.log.snapshot_times(),
         protocol: server.io.progress.metrics().clone(),
         unsaved: server.io.flushes.pending(),
@@ -571,7 +575,7 @@ fn status(server: &Server) -> Status {
         quorum: replica.quorum(state),
         epoch: state.zab().epoch().unwrap_or(Epoch(0)),
         datagrams: transport.counters(),
-        links: transport.links.heard(),
+        links: transport.links.peer_views(),
         servers: server.servers().clone(),
         tree: state.service().tree().clone(),
         digests: state.service().digests().clone(),
@@ -582,20 +586,20 @@ fn status(server: &Server) -> Status {
 fn on_peer_event(server: &mut Server, event: PeerEvent) {
     match event {
         PeerEvent::Address(peer, addresses) => {
-            server.edge.transport.set_addresses(peer, addresses);
+            server.link_layer.transport.set_addresses(peer, addresses);
         }
-        PeerEvent::Listens(addresses, sockets) => {
+        PeerEvent::Rebound(addresses, sockets) => {
             let servers = server.servers().clone();
             server.io.sockets.listen(addresses, sockets);
             server.io.sockets.watch(&servers);
         }
         PeerEvent::Credentials(identity) => {
             tracing::info!("reloaded peer credentials");
-            let transport = &mut server.edge.transport;
+            let transport = &mut server.link_layer.transport;
             transport.set_identity(Instant::now(), *identity);
         }
-        PeerEvent::Gone(peer) => {
-            server.edge.transport.links.on_gone(peer);
+        PeerEvent::PortClosed(peer) => {
+            server.link_layer.transport.links.on_port_closed(peer);
             server.on_gone(peer, "its port is unreachable");
         }
     }

@@ -59,9 +59,11 @@ fn a_server_with_another_key_is_rejected_and_both_sides_log_it() {
     });
     for at in [0, 1] {
         ensemble.servers[at].wait_until(|server| server.word("srvr").contains("Mode: "));
-        ensemble.servers[at].wait_until(|server| server.log().contains("no channel to server 3"));
+        ensemble.servers[at]
+            .wait_until(|server| server.log().contains("peer authentication failed peer=3"));
     }
-    ensemble.servers[2].wait_until(|server| server.log().contains("no channel to server 1"));
+    ensemble.servers[2]
+        .wait_until(|server| server.log().contains("peer authentication failed peer=1"));
     assert!(
         ensemble.servers[2]
             .word("srvr")
@@ -121,7 +123,7 @@ fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
     let status = spawn(Command::new(PROGRAM), &dir).wait().unwrap();
     let log = fs::read_to_string(dir.path().join("log")).unwrap();
     assert!(
-        !status.success() && log.contains("line 2: that is no key"),
+        !status.success() && log.contains("line 2: invalid key"),
         "{log}"
     );
 }

@@ -74,9 +74,9 @@ impl World {
         match Identity::load(&proof, RANDOM) {
             Ok(identity) => self.iterate(sid, |server| {
                 let now = server.io.now;
-                server.edge.transport.set_identity(now, identity);
+                server.link_layer.transport.set_identity(now, identity);
             }),
-            Err(error) => self.fail(error),
+            Err(error) => self.fail(error.to_string()),
         }
     }
 

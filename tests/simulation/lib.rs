@@ -517,7 +517,7 @@ impl World {
             self.fingerprint.rotate_left(5) ^ bytes.len() as u64 ^ u64::from(from) << 32;
         self.iterate(to, |server| {
             let now = server.io.now;
-            server.edge.on_datagram(now, address(from), &bytes);
+            server.link_layer.on_datagram(now, address(from), &bytes);
             server.process_peer_messages();
         });
     }
@@ -537,9 +537,12 @@ impl World {
         (server.io.now, server.io.wall, server.io.true_time) = (now, wall, BEGINNING + elapsed);
         act(server);
         server.end_iteration();
-        let encodings = server.edge.take_encodings();
+        let encodings = server.link_layer.take_encodings();
         for peer in server.io.peers.take().into_iter().flatten() {
-            server.edge.transport.set_address(peer, address(peer.0));
+            server
+                .link_layer
+                .transport
+                .set_address(peer, address(peer.0));
         }
         process.wake = server.deadline();
         let io = &mut server.io;
@@ -557,7 +560,13 @@ impl World {
             Some(foreign) => foreign.check(sid, state),
         };
         let peers = sent.iter().map(|(to, _)| to);
-        let kept = peers.map(|to| process.event_loop.edge.transport.kept(sid_at(*to)));
+        let kept = peers.map(|to| {
+            process
+                .event_loop
+                .link_layer
+                .transport
+                .buffered_bytes(sid_at(*to))
+        });
         self.kept = kept.chain([self.kept]).max().unwrap_or_default();
         if let Err(error) = checked {
             self.fail(error);

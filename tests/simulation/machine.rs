@@ -12,7 +12,7 @@ use ::port::ConnectionId;
 use ::port::scheduler::Scheduler;
 use config::Config;
 use members::PeerAddress;
-use peer::transport::Greeting;
+use peer::transport::HeartbeatDatagram;
 use server::bootstrap;
 use server::clock::Clock;
 use server::event_loop::{EventLoop, Io};
@@ -150,7 +150,7 @@ impl Io for Around {
     }
 
     /// Simulated iterations take no time, so no background heartbeats are needed.
-    fn set_keepalive(&mut self, _: Greeting) {}
+    fn set_keepalive(&mut self, _: HeartbeatDatagram) {}
 
     fn set_reachable_peers(&mut self, _: ServerSet) {}
 
@@ -315,7 +315,8 @@ impl Machine {
             .as_ref()
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
-        let transport = server::runtime::transport(&config, rng.next_u64(), keys::RANDOM)?;
+        let transport = server::runtime::transport(&config, rng.next_u64(), keys::RANDOM)
+            .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
         let io = Around {
             now,

@@ -181,7 +181,7 @@ impl Ensemble {
         let (now, time) = (self.now, BEGINNING + self.elapsed);
         (server.io.now, server.io.wall, server.io.true_time) = (now, time, time);
         for (from, datagram) in datagrams.drain(..) {
-            server.edge.on_datagram(now, from, &datagram);
+            server.link_layer.on_datagram(now, from, &datagram);
         }
         server.process_peer_messages();
         if saved > 0 {
@@ -195,11 +195,14 @@ impl Ensemble {
             server.step(Input::Client(client, input));
         }
         server.end_iteration();
-        for encoding in server.edge.take_encodings() {
+        for encoding in server.link_layer.take_encodings() {
             server.on_encoded(encoding.run());
         }
         for peer in server.io.peers.take().into_iter().flatten() {
-            server.edge.transport.set_address(peer, address(peer.0));
+            server
+                .link_layer
+                .transport
+                .set_address(peer, address(peer.0));
         }
         let (sent, outputs) = (
             std::mem::take(&mut server.io.sent),

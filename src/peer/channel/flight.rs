@@ -1,64 +1,68 @@
-//! The datagrams of a handshake. TLS says three things, its flights; each is cut into parts that fit a datagram.
+//! The datagrams of a handshake.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: panic on bytes from the network, or keep more than a flight may have.
+//! A TLS 1.3 handshake has three flights, and each is split into parts that fit a datagram. The
+//! size of a flight is limited, and no datagram causes a panic.
 //!
-//! `H`, the version, the flight (1 to 3), the ids of who has begun and of who answers, the part's number and how many there are, an empty
-//! byte, both indices of the channel (`u32`, that of who answers 0 at first), and the bytes.
+//! A datagram consists of `H`, the version, the flight number (1 to 3), the ids of the initiator
+//! and the responder, the part's index, the number of parts, a zero byte, the channel indices of
+//! the initiator and the responder (`u32` each), and the TLS bytes.
+//!
+//! Spec: `spec/6-server.md`.
 
 use types::ServerId;
 
-pub(super) const MARK: u8 = b'H';
+pub(super) const MAGIC: u8 = b'H';
 const VERSION: u8 = 1;
-const HEAD: usize = 16;
-/// How many bytes of a flight a datagram holds, and how many of them there may be: 38 KB of certificates.
-const PART: usize = 1200;
-const PARTS: usize = 32;
+const HEADER_BYTES: usize = 16;
+/// The size of a part, and the maximum number of parts. Together they allow 38 KB of certificates.
+const PART_BYTES: usize = 1200;
+const MAX_PARTS: usize = 32;
 
-/// Where a flight belongs.
+/// Identifies a flight and the handshake to which it belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FlightHeader {
     pub number: u8,
     pub initiator: ServerId,
     pub responder: ServerId,
-    /// By what the initiator knows the channel.
-    pub initiators: u32,
-    /// By what the responder does; 0 in the first flight.
-    pub responders: u32,
+    /// The initiator's index for the channel.
+    pub initiator_index: u32,
+    /// The responder's index for the channel. It is 0 in the first flight.
+    pub responder_index: u32,
 }
 
 /// One datagram of a flight.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Part<'a> {
-    pub head: Head,
+pub(super) struct FlightPart<'a> {
+    pub head: FlightHeader,
     index: u8,
     count: u8,
     bytes: &'a [u8],
 }
 
-/// The datagrams of a flight; none if it is too long.
-pub(super) fn write(head: Head, flight: &[u8]) -> Vec<Vec<u8>> {
-    let parts = flight.chunks(PART);
+/// Splits a flight into datagrams. Returns no datagram if the flight is too long.
+pub(super) fn write(head: FlightHeader, flight: &[u8]) -> Vec<Vec<u8>> {
+    let parts = flight.chunks(PART_BYTES);
     let count = parts.len();
-    if count > PARTS {
+    if count > MAX_PARTS {
         return Vec::new();
     }
     let datagram = |(index, part): (usize, &[u8])| {
         let ids = [head.initiator.0, head.responder.0];
-        let mut datagram = vec![MARK, VERSION, head.number];
+        let mut datagram = vec![MAGIC, VERSION, head.number];
         datagram.extend(ids);
         datagram.extend([index as u8, count as u8, 0]);
-        datagram.extend(head.initiators.to_be_bytes());
-        datagram.extend(head.responders.to_be_bytes());
+        datagram.extend(head.initiator_index.to_be_bytes());
+        datagram.extend(head.responder_index.to_be_bytes());
         datagram.extend(part);
         datagram
     };
     parts.enumerate().map(datagram).collect()
 }
 
-pub(super) fn read(datagram: &[u8]) -> Option<Part<'_>> {
-    let (head, bytes) = datagram.split_first_chunk::<HEAD>()?;
+pub(super) fn read(datagram: &[u8]) -> Option<FlightPart<'_>> {
+    let (head, bytes) = datagram.split_first_chunk::<HEADER_BYTES>()?;
     let [
-        MARK,
+        MAGIC,
         VERSION,
         number,
         initiator,
@@ -72,15 +76,15 @@ pub(super) fn read(datagram: &[u8]) -> Option<Part<'_>> {
         return None;
     };
     let [a, b, c, d, e, f, g, h] = indices;
-    let head = Head {
+    let head = FlightHeader {
         number,
         initiator: ServerId(initiator),
         responder: ServerId(responder),
-        initiators: u32::from_be_bytes([a, b, c, d]),
-        responders: u32::from_be_bytes([e, f, g, h]),
+        initiator_index: u32::from_be_bytes([a, b, c, d]),
+        responder_index: u32::from_be_bytes([e, f, g, h]),
     };
-    let fits = index < count && usize::from(count) <= PARTS && bytes.len() <= PART;
-    fits.then_some(Part {
+    let fits = index < count && usize::from(count) <= MAX_PARTS && bytes.len() <= PART_BYTES;
+    fits.then_some(FlightPart {
         head,
         index,
         count,
@@ -88,13 +92,13 @@ pub(super) fn read(datagram: &[u8]) -> Option<Part<'_>> {
     })
 }
 
-/// What has come of a flight.
+/// The received parts of a flight.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Parts(Vec<Option<Vec<u8>>>);
+pub(super) struct PartialFlight(Vec<Option<Vec<u8>>>);
 
-impl Parts {
-    /// Takes a part; gives the flight when all are here.
-    pub(super) fn take(&mut self, part: &Part<'_>) -> Option<Vec<u8>> {
+impl PartialFlight {
+    /// Stores a part. Returns the flight when it is complete.
+    pub(super) fn take(&mut self, part: &FlightPart<'_>) -> Option<Vec<u8>> {
         let count = usize::from(part.count);
         if self.0.is_empty() {
             self.0.resize(count, None);
@@ -113,24 +117,24 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const FIRST: Head = Head {
+    const FIRST: FlightHeader = FlightHeader {
         number: 1,
         initiator: ServerId(1),
         responder: ServerId(2),
-        initiators: 77,
-        responders: 0,
+        initiator_index: 77,
+        responder_index: 0,
     };
 
     proptest! {
         #[test]
-        fn a_flight_is_put_together_whatever_the_order_of_its_parts(length in 1..PART * PARTS, seed: u64) {
+        fn flight_is_reassembled_in_any_order(length in 1..PART_BYTES * MAX_PARTS, seed: u64) {
             let flight: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut datagrams = write(FIRST, &flight);
             let count = datagrams.len();
             datagrams.rotate_left((seed % count as u64) as usize);
-            let mut parts = Parts::default();
+            let mut parts = PartialFlight::default();
             for (taken, datagram) in datagrams.iter().enumerate() {
-                let part = read(datagram).expect("as it was written");
+                let part = read(datagram).expect("a valid datagram");
                 prop_assert_eq!(part.head, FIRST);
                 let whole = parts.take(&part);
                 prop_assert_eq!(whole.as_ref(), (taken + 1 == count).then_some(&flight));
@@ -138,20 +142,23 @@ mod tests {
         }
 
         #[test]
-        fn no_datagram_makes_the_reader_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn parser_never_panics(mut bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let _ = read(&bytes);
-            bytes.splice(0..0, [MARK, VERSION]);
+            bytes.splice(0..0, [MAGIC, VERSION]);
             if let Some(part) = read(&bytes) {
-                let _ = Parts::default().take(&part);
+                let _ = PartialFlight::default().take(&part);
             }
         }
     }
 
     #[test]
     fn a_flight_that_is_too_long_is_not_sent() {
-        assert_eq!(write(FIRST, &vec![0; PART * PARTS]).len(), PARTS);
         assert_eq!(
-            write(FIRST, &vec![0; PART * PARTS + 1]),
+            write(FIRST, &vec![0; PART_BYTES * MAX_PARTS]).len(),
+            MAX_PARTS
+        );
+        assert_eq!(
+            write(FIRST, &vec![0; PART_BYTES * MAX_PARTS + 1]),
             Vec::<Vec<u8>>::new()
         );
     }
@@ -161,14 +168,18 @@ mod tests {
         let part = |index: u8, count: usize, length: usize| {
             let mut datagram = write(FIRST, &[7]).remove(0);
             (datagram[5], datagram[6]) = (index, count as u8);
-            datagram.resize(HEAD + length, 7);
+            datagram.resize(HEADER_BYTES + length, 7);
             datagram
         };
-        for wrong in [part(1, 1, 1), part(0, PARTS + 1, 1), part(0, 1, PART + 1)] {
+        for wrong in [
+            part(1, 1, 1),
+            part(0, MAX_PARTS + 1, 1),
+            part(0, 1, PART_BYTES + 1),
+        ] {
             assert_eq!(read(&wrong), None);
         }
-        let mut parts = Parts::default();
-        for datagram in [part(0, 2, 1), part(2, PARTS, PART)] {
+        let mut parts = PartialFlight::default();
+        for datagram in [part(0, 2, 1), part(2, MAX_PARTS, PART_BYTES)] {
             assert_eq!(parts.take(&read(&datagram).unwrap()), None);
         }
     }

@@ -1,11 +1,12 @@
-//! What a server proves to the others that it belongs to them by, and whom it believes.
+//! The credentials with which a server authenticates to its peers and verifies them.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: believe anybody whom the configured files do not vouch for.
+//! Either all servers share a secret key from a file, or each has a certificate, as with
+//! ZooKeeper's `sslQuorum`. TLS handles both: a secret key is used as an Ed25519 private key with a
+//! raw public key (RFC 7250). Only peers that the configured files vouch for are trusted.
 //!
-//! Either all servers hold the same secret key, from a file of theirs, or each has a certificate, as for ZooKeeper's `sslQuorum`. To TLS
-//! both are certificates: that of a secret key is the public key that belongs to it (RFC 7250).
+//! Spec: `spec/6-server.md`.
 
-use crate::transport::PROTOCOL;
+use crate::transport::wire::PROTOCOL;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::{Certificates, Credentials};
@@ -17,67 +18,103 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tls::pem::PemFile;
-use tls::{PeerVerifier, valid_until};
+use tls::{PeerVerifier, TlsError, valid_until};
 
-/// The bytes of a secret key.
-const SECRET: usize = 32;
-/// What stands before them in the format of private keys (RFC 8410).
+/// The length of a secret key.
+const SECRET_BYTES: usize = 32;
+/// The PKCS #8 prefix that turns a secret into an Ed25519 private key (RFC 8410).
 const PKCS8: [u8; 16] = [
     0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20,
 ];
-const REMEDY: &str = "write a key as `keepright keygen` prints it on a line of its own";
+const KEY_FILE_HINT: &str = "put each key from `keepright keygen` on its own line";
 
-/// Where the numbers of handshakes are drawn that nobody may foresee.
+/// The reason why a server's peer credentials cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The key file cannot be read.
+    #[error(
+"ensembleKeyFile {} cannot be read: {source}; create one with `keepright keygen`, and copy \
+         it to all servers",
+path.display()
+)]
+    Unreadable {
+        /// The key file.
+        path: PathBuf,
+        /// The error from the operating system.
+        source: std::io::Error,
+    },
+    /// A line of the key file is neither a key nor a comment.
+    #[error("ensembleKeyFile {}, line {line}: invalid key; {KEY_FILE_HINT}", path.display())]
+    InvalidKey {
+        /// The key file.
+        path: PathBuf,
+        /// The line number, starting at 1.
+        line: usize,
+    },
+    /// This key file contains no key.
+    #[error("ensembleKeyFile {} contains no key; {KEY_FILE_HINT}", .0.display())]
+    NoKey(PathBuf),
+    /// A PEM file is invalid, or TLS cannot be set up.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+/// The source of unpredictable numbers for handshakes. A simulation supplies a seeded one.
 pub type Random = &'static dyn SecureRandom;
 
-/// Those of the operating system.
+/// Returns the random number generator of the operating system.
 pub fn system_random() -> Random {
     ring::default_provider().secure_random
 }
 
-/// What TLS is told.
+/// The TLS configuration of a server for both roles of the handshake.
 #[derive(Clone, Debug)]
 pub struct Identity {
     random: Random,
     initiator: Arc<ClientConfig>,
     responder: Arc<ServerConfig>,
-    /// Whether a certificate must name the host of who has begun, and of who answers.
-    names: [bool; 2],
-    /// When its certificates end, if it has any, in seconds since the Unix epoch.
+    /// Whether the host name is verified for a peer that initiates, and for a peer that responds.
+    verify_hostnames: [bool; 2],
+    /// The earliest expiry time of this server's certificates, in seconds since the Unix epoch.
+    /// `None` for a secret key.
     pub valid_until: Option<i64>,
 }
 
 impl Identity {
-    /// Reads the files that the configuration names.
+    /// Loads the credential files.
     ///
     /// # Errors
-    /// If one cannot be used: which, and how to mend that.
-    pub fn load(credentials: &Credentials, random: Random) -> Result<Self, String> {
-        match credentials {
-            Credentials::Secret(file) => Self::of_secrets(&secrets(file)?, random),
-            Credentials::Certificates(files) => Self::of_certificates(files, random),
-        }
+    /// Fails if a file is unreadable or invalid.
+    pub fn load(credentials: &Credentials, random: Random) -> Result<Self, IdentityError> {
+        Ok(match credentials {
+            Credentials::Secret(file) => Self::of_secrets(&secrets(file)?, random)?,
+            Credentials::Certificates(files) => Self::of_certificates(files, random)?,
+        })
     }
 
-    /// A server that proves itself by the first secret, and believes who has any of them.
-    pub(super) fn of_secrets(secrets: &[[u8; SECRET]], random: Random) -> Result<Self, String> {
+    /// Creates an identity that authenticates with the first secret, and trusts peers that have any
+    /// of them.
+    pub(super) fn of_secrets(
+        secrets: &[[u8; SECRET_BYTES]],
+        random: Random,
+    ) -> Result<Self, TlsError> {
         let provider = provider(random);
         let keys = secrets.iter().map(|secret| {
             let pkcs8 = PrivatePkcs8KeyDer::from([&PKCS8[..], secret].concat());
-            ring::sign::any_eddsa_type(&pkcs8).map_err(|error| format!("a key is none: {error}"))
+            ring::sign::any_eddsa_type(&pkcs8)
         });
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let public = keys.iter().filter_map(|key| key.public_key());
         let public: Vec<SubjectPublicKeyInfoDer<'static>> =
             public.map(|key| key.as_ref().to_vec().into()).collect();
-        let (Some(own), Some(shown)) = (keys.first(), public.first()) else {
-            return Err("there is no key".to_owned());
+        let (Some(own), Some(presented)) = (keys.first(), public.first()) else {
+            return Err(rustls::Error::General("no key was given".to_owned()).into());
         };
-        let shown = CertificateDer::from(shown.as_ref().to_vec());
-        let own = Arc::new(CertifiedKey::new(vec![shown], Arc::clone(own)));
+        let presented = CertificateDer::from(presented.as_ref().to_vec());
+        let own = Arc::new(CertifiedKey::new(vec![presented], Arc::clone(own)));
         let verifier = PeerVerifier::of_keys(public, &provider);
         let initiator = rustls::client::AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&own));
         let responder = rustls::server::AlwaysResolvesServerRawPublicKeys::new(own);
@@ -85,25 +122,25 @@ impl Identity {
         Self::new(&provider, Arc::new(verifier), resolvers, [false; 2])
     }
 
-    /// That of servers with one key.
+    /// Returns an identity with a fixed secret key.
     #[cfg(test)]
     pub fn for_tests() -> Self {
-        Self::of_secrets(&[[7; SECRET]], system_random()).expect("it is a key")
+        Self::of_secrets(&[[7; SECRET_BYTES]], system_random()).expect("a valid key")
     }
 
-    /// That of a server with a certificate of `tests/tls`.
+    /// Returns an identity with a certificate from `tests/tls`.
     #[cfg(test)]
-    pub fn certified(key_store: &str, names: [bool; 2]) -> Self {
+    pub fn certified(key_store: &str, verify_hostnames: [bool; 2]) -> Self {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/tls");
         let files = Certificates {
             key_store: folder.join(key_store),
             trust_store: folder.join("ca.pem"),
-            verify_hostnames: names,
+            verify_hostnames,
         };
         Self::load(&Credentials::Certificates(files), system_random()).expect("PEM files")
     }
 
-    fn of_certificates(files: &Certificates, random: Random) -> Result<Self, String> {
+    fn of_certificates(files: &Certificates, random: Random) -> Result<Self, TlsError> {
         let provider = provider(random);
         let key_store = PemFile {
             option: "ssl.quorum.keyStore.location",
@@ -113,19 +150,15 @@ impl Identity {
             option: "ssl.quorum.trustStore.location",
             path: &files.trust_store,
         };
-        let own = key_store
-            .certified_key(&provider)
-            .map_err(|error| error.to_string())?;
+        let own = key_store.certified_key(&provider)?;
         let valid_until = valid_until(&own.cert);
         let own = Arc::new(SingleCertAndKey::from(own));
-        let (authorities, roots) = trust_store
-            .authorities()
-            .map_err(|error| error.to_string())?;
+        let (authorities, roots) = trust_store.authorities()?;
         let strict =
             WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
         let strict = strict
             .build()
-            .map_err(|error| trust_store.verifier_error(error).to_string())?;
+            .map_err(|error| trust_store.verifier_error(error))?;
         let verifier = PeerVerifier::of_certificates(strict, authorities, &provider);
         let resolvers = (Arc::clone(&own) as _, own as _);
         let identity = Self::new(
@@ -147,18 +180,15 @@ impl Identity {
             Arc<dyn rustls::client::ResolvesClientCert>,
             Arc<dyn rustls::server::ResolvesServerCert>,
         ),
-        names: [bool; 2],
-    ) -> Result<Self, String> {
-        let fail = |error| format!("TLS cannot be set up: {error}");
+        verify_hostnames: [bool; 2],
+    ) -> Result<Self, TlsError> {
         let mut initiator = ClientConfig::builder_with_provider(Arc::clone(provider))
-            .with_protocol_versions(&[&TLS13])
-            .map_err(fail)?
+            .with_protocol_versions(&[&TLS13])?
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier) as _)
             .with_client_cert_resolver(resolvers.0);
         let mut responder = ServerConfig::builder_with_provider(Arc::clone(provider))
-            .with_protocol_versions(&[&TLS13])
-            .map_err(fail)?
+            .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(resolvers.1);
         initiator.resumption = Resumption::disabled();
@@ -170,43 +200,44 @@ impl Identity {
             random: provider.secure_random,
             initiator: Arc::new(initiator),
             responder: Arc::new(responder),
-            names,
+            verify_hostnames,
             valid_until: None,
         })
     }
 
-    /// A number that nobody can foresee.
-    pub(super) fn draw(&self) -> u32 {
+    /// Returns an unpredictable number.
+    pub(super) fn random_u32(&self) -> u32 {
         let mut bytes = [0; 4];
-        // Without random bytes there is no handshake either.
+        // If the generator fails, the handshake fails too.
         let _ = self.random.fill(&mut bytes);
         u32::from_ne_bytes(bytes)
     }
 
     pub(super) fn initiate(&self) -> Result<ClientConnection, rustls::Error> {
-        // Who it must be is judged by `is_named`.
-        let anybody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
-        ClientConnection::new(Arc::clone(&self.initiator), anybody)
+        // This name is a placeholder. `verify_hostname` verifies the real one.
+        let placeholder = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
+        ClientConnection::new(Arc::clone(&self.initiator), placeholder)
     }
 
     pub(super) fn respond(&self) -> Result<ServerConnection, rustls::Error> {
         ServerConnection::new(Arc::clone(&self.responder))
     }
 
-    /// Whether a peer's certificate names the host that it is expected at, if it has to.
-    pub(super) fn is_named(
+    /// Checks that a peer's certificate matches its configured host, if verification is enabled for
+    /// its role.
+    pub(super) fn verify_hostname(
         &self,
-        shown: Option<&[CertificateDer<'_>]>,
-        has_begun: bool,
+        presented: Option<&[CertificateDer<'_>]>,
+        is_initiator: bool,
         host: Option<&str>,
     ) -> Result<(), rustls::Error> {
-        let is_checked = self.names[usize::from(!has_begun)];
-        let (Some(host), Some([shown, ..])) = (host.filter(|_| is_checked), shown) else {
+        let is_checked = self.verify_hostnames[usize::from(!is_initiator)];
+        let (Some(host), Some([presented, ..])) = (host.filter(|_| is_checked), presented) else {
             return Ok(());
         };
         let name = ServerName::try_from(host)
-            .map_err(|_| rustls::Error::General(format!("`{host}` is no name")))?;
-        verify_server_name(&ParsedCertificate::try_from(shown)?, &name)
+            .map_err(|_| rustls::Error::General(format!("`{host}` is not a valid host name")))?;
+        verify_server_name(&ParsedCertificate::try_from(presented)?, &name)
     }
 }
 
@@ -217,36 +248,34 @@ fn provider(random: Random) -> Arc<CryptoProvider> {
     })
 }
 
-/// The keys of a file: a line each, beside comments.
-fn secrets(file: &Path) -> Result<Vec<[u8; SECRET]>, String> {
-    let place = format!("ensembleKeyFile {}", file.display());
-    let text = fs::read_to_string(file).map_err(|error| {
-        format!("{place} cannot be read: {error}; make one with `keepright keygen`, and copy it to all servers")
+/// Reads a key file, which has one base64 key per line. Empty lines and comments are skipped.
+fn secrets(file: &Path) -> Result<Vec<[u8; SECRET_BYTES]>, IdentityError> {
+    let path = || file.to_owned();
+    let text = fs::read_to_string(file).map_err(|source| IdentityError::Unreadable {
+        path: path(),
+        source,
     })?;
-    let lines = text
-        .lines()
-        .enumerate()
-        .map(|(at, line)| (at + 1, line.trim()));
-    let keys = lines
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-        .map(|(number, line)| {
-            let key = BASE64_STANDARD.decode(line).ok();
-            let key = key.and_then(|key| <[u8; SECRET]>::try_from(key).ok());
-            key.ok_or_else(|| format!("{place}, line {number}: that is no key; {REMEDY}"))
+    let keys = (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
+        .map(|(line, text)| {
+            let key = BASE64_STANDARD.decode(text).ok();
+            let key = key.and_then(|key| <[u8; SECRET_BYTES]>::try_from(key).ok());
+            key.ok_or_else(|| IdentityError::InvalidKey { path: path(), line })
         });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    match keys.is_empty() {
-        true => Err(format!("{place} holds no key; {REMEDY}")),
-        false => Ok(keys),
+    if keys.is_empty() {
+        return Err(IdentityError::NoKey(path()));
     }
+    Ok(keys)
 }
 
-/// A new secret, as a line of such a file.
+/// Generates a secret key, encoded as a line for the key file.
 ///
 /// # Errors
-/// If the operating system has no random bytes.
+/// Fails if the operating system's random number generator fails.
 pub fn generate() -> std::io::Result<String> {
-    let mut secret = [0; SECRET];
+    let mut secret = [0; SECRET_BYTES];
     getrandom::fill(&mut secret)?;
     Ok(BASE64_STANDARD.encode(secret))
 }
@@ -256,23 +285,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_holds_keys_as_they_are_generated_beside_comments_and_nothing_else() {
+    fn key_file_contains_only_generated_keys_and_comments() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let [one, other] = [generate().unwrap(), generate().unwrap()];
         let text = format!("# Keys\n{one}\n\n {other}\n");
         fs::write(&file, &text).unwrap();
         assert!(matches!(secrets(file.path()).unwrap()[..], [one, other] if one != other));
         fs::write(&file, text + "rubbish").unwrap();
-        assert!(secrets(file.path()).unwrap_err().contains("line 5"));
+        assert!(
+            secrets(file.path())
+                .unwrap_err()
+                .to_string()
+                .contains("line 5")
+        );
     }
 
     #[test]
-    fn the_name_of_who_has_begun_and_of_who_answers_are_checked_each_by_its_own_switch() {
+    fn host_names_of_initiators_and_responders_are_verified_separately() {
         let identity = Identity::certified("server.pem", [true, false]);
-        let shown = [CertificateDer::from(Vec::new())];
-        let passes = |has_begun| {
+        let presented = [CertificateDer::from(Vec::new())];
+        let passes = |is_initiator| {
             identity
-                .is_named(Some(&shown), has_begun, Some("host"))
+                .verify_hostname(Some(&presented), is_initiator, Some("host"))
                 .is_ok()
         };
         assert!(!passes(true) && passes(false));

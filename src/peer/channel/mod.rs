@@ -1,65 +1,67 @@
-//! Encrypted channels to the other servers, which prove that they belong to the ensemble.
+//! Authenticated and encrypted channels between the servers of an ensemble.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: hand on a datagram whose sender is not proved, or let a stranger take
-//! time or memory without bound.
+//! A TLS 1.3 handshake over datagrams (`flight.rs`) gives two servers the keys for a channel. Each
+//! datagram is then encrypted separately (`seal.rs`), so datagrams may still be lost, duplicated
+//! and reordered.
 //!
-//! A handshake of TLS 1.3 in datagrams (`flight.rs`) gives two servers the keys of a channel, with which each datagram is sealed by
-//! itself (`seal.rs`): those may be lost, repeated and reordered, as without. A server begins one with each peer that it does not
-//! hear, so either side's attempt is enough, and one that was restarted is known within a round trip.
+//! A server starts a handshake with every peer from which it receives nothing. An attempt from
+//! either side is enough, so a restarted server is recognized within a round trip.
 //!
-//! It does no I/O: datagrams and the time go in, datagrams come out.
+//! Unless plaintext is allowed, only authenticated datagrams are delivered. An unauthenticated
+//! sender can consume only a bounded amount of time and memory. This module does no I/O: datagrams
+//! and the time go in, and datagrams come out.
+//!
+//! Spec: `spec/6-server.md`.
 
 mod flight;
 mod identity;
 mod seal;
 #[cfg(test)]
-mod step_tests;
-#[cfg(test)]
 mod tests;
 
-use flight::{Head, Part, Parts};
-pub use identity::{Identity, Random, generate, system_random};
-use rustls::pki_types::CertificateDer;
+use flight::{FlightHeader, FlightPart, PartialFlight};
+pub use identity::{Identity, IdentityError, Random, generate, system_random};
 use rustls::{ClientConnection, ConnectionCommon, ServerConnection, SideData};
 pub use seal::Sealer;
-use seal::{KEY, Opener};
+use seal::{KEY_BYTES, Opener};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use types::ServerId;
 
-/// Who says nothing for so long may have lost its keys.
-const SILENCE: Duration = Duration::from_millis(250);
-/// How often a flight is repeated, and after what time another attempt is made.
-const REPEAT: Duration = Duration::from_millis(100);
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long keys are used, and how long those that came before are still accepted.
-const RENEW: Duration = Duration::from_secs(600);
-const GRACE: Duration = Duration::from_secs(10);
-/// A channel by which nothing has come for so long is forgotten.
-const UNUSED: Duration = Duration::from_secs(60);
-/// How many handshakes are answered from one beat to the next, and how many of them may be unfinished.
-const ANSWERS: u32 = 16;
-const UNFINISHED: usize = 256;
-/// How often the same is said about a peer.
-const REMINDER: Duration = Duration::from_secs(60);
-/// Says what the keys are for.
+/// A peer that is silent for this long may have lost its keys.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The interval for retransmitting a flight, and the time after which a new handshake starts.
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(100);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The lifetime of channel keys, and the time for which old keys are still accepted.
+const KEY_LIFETIME: Duration = Duration::from_secs(600);
+const OLD_KEY_GRACE: Duration = Duration::from_secs(10);
+/// A channel that receives nothing for this long is removed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limits on incoming handshakes: new ones per heartbeat interval, and unfinished ones in
+/// total.
+const MAX_HANDSHAKES_PER_TICK: u32 = 16;
+const MAX_PENDING_HANDSHAKES: usize = 256;
+/// The minimum interval between warnings about the same peer.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The label for exporting the channel keys from TLS.
 const LABEL: &[u8] = b"EXPORTER-keepright-channel";
 
 /// The channels of one server.
 pub struct Channels {
     own: ServerId,
     identity: Identity,
-    /// Whether who has no channel may speak in clear.
+    /// Whether a peer without a channel may use plaintext.
     allow_plaintext: bool,
-    /// Where members are expected.
+    /// The host name of each member, which its certificate must match.
     hosts: BTreeMap<ServerId, String>,
-    lines: BTreeMap<ServerId, Line>,
-    /// By this server's index.
+    peers: BTreeMap<ServerId, PeerChannels>,
+    /// The established channels, keyed by this server's channel index.
     channels: BTreeMap<u32, Channel>,
     responses: BTreeMap<u32, Response>,
-    answers: u32,
+    handshake_budget: u32,
     outbox: Vec<(SocketAddr, Vec<u8>)>,
 }
 
@@ -67,99 +69,108 @@ struct Channel {
     peer: ServerId,
     opener: Opener,
     sealer: Arc<Sealer>,
-    /// When it was agreed on, and when something has come by it last.
+    /// The times at which the channel was established and last received a datagram.
     begun: Instant,
     used: Instant,
-    /// It is not accepted after that.
+    /// The time after which the channel is no longer accepted.
     ends: Option<Instant>,
 }
 
-/// What this server knows of a peer.
+/// The channel state for one peer.
 #[derive(Default)]
-struct Line {
-    /// By what datagrams for it are sealed, and since when those keys are there.
+struct PeerChannels {
+    /// The key for sending to the peer, and the time at which it was established.
     sealer: Option<(Instant, Arc<Sealer>)>,
-    heard: Option<Instant>,
-    /// When there are to be new keys.
+    last_received: Option<Instant>,
+    /// The time at which new keys are due.
     renewal: Option<Instant>,
     attempt: Option<Attempt>,
-    complained: Option<Instant>,
+    last_logged: Option<Instant>,
 }
 
-/// A handshake that this server has begun.
+/// A handshake that this server has initiated.
 struct Attempt {
     tls: ClientConnection,
     index: u32,
     begun: Instant,
-    said: Instant,
-    /// What is repeated until there is an answer.
+    sent_at: Instant,
+    /// The datagrams to retransmit until the peer responds.
     flight: Vec<Vec<u8>>,
-    answer: Parts,
+    reply: PartialFlight,
 }
 
-/// A handshake that a peer has begun.
+/// A handshake that a peer has initiated.
 struct Response {
     tls: ServerConnection,
-    head: Head,
+    head: FlightHeader,
     begun: Instant,
     flight: Vec<Vec<u8>>,
-    rest: Parts,
+    rest: PartialFlight,
 }
 
-/// What a datagram was.
+/// The result of processing a received datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opened {
-    /// It was for the channels alone.
+    /// The datagram was part of a handshake and has no payload.
     Handshake,
-    /// This server has sent it, and it was opened.
+    /// The datagram was decrypted and comes from this server.
     From(ServerId),
-    /// It is not sealed, and may be taken as it is.
-    Clear,
-    Refused,
+    /// The datagram is plaintext, which the configuration allows.
+    Plaintext,
+    /// The datagram is malformed, replayed or not authenticated.
+    Rejected,
 }
 
 impl Channels {
+    /// Creates the channel state of server `own`. If `allow_plaintext` is true, peers without a
+    /// channel may use plaintext.
     pub fn new(own: ServerId, identity: Identity, allow_plaintext: bool) -> Self {
         Self {
             own,
             identity,
             allow_plaintext,
             hosts: BTreeMap::new(),
-            lines: BTreeMap::new(),
+            peers: BTreeMap::new(),
             channels: BTreeMap::new(),
             responses: BTreeMap::new(),
-            answers: ANSWERS,
+            handshake_budget: MAX_HANDSHAKES_PER_TICK,
             outbox: Vec::new(),
         }
     }
 
-    /// Says at which hosts the members are: their certificates have to name them.
+    /// Sets the host name of each member, which its certificate must match.
     pub fn set_hosts(&mut self, hosts: BTreeMap<ServerId, String>) {
         self.hosts = hosts;
     }
 
-    /// When the certificate of this server ends, in seconds since the Unix epoch.
-    pub fn proof_ends(&self) -> Option<i64> {
+    /// Returns the expiry time of this server's certificate, in seconds since the Unix epoch.
+    pub fn certificate_expiry(&self) -> Option<i64> {
         self.identity.valid_until
     }
 
-    /// From now on this server proves itself by something else, and believes others. Who is not believed any more is cut off after 10 s:
-    /// until then the others may have their new files, too.
+    /// Replaces this server's credentials and trust settings. Existing channels stay valid for 10
+    /// seconds, which gives the peers time to load their new files too.
     pub fn set_identity(&mut self, now: Instant, identity: Identity) {
         self.identity = identity;
         self.responses.clear();
         for channel in self.channels.values_mut() {
-            channel.ends = channel.ends.or(Some(now + GRACE));
+            channel.ends = channel.ends.or(Some(now + OLD_KEY_GRACE));
         }
-        for line in self.lines.values_mut() {
-            line.attempt = None;
-            line.renewal = Some(now);
+        for state in self.peers.values_mut() {
+            state.attempt = None;
+            state.renewal = Some(now);
         }
     }
 
-    /// By what datagrams for a peer are sealed; an error if nothing may be sent to it.
+    /// Returns the key for sending to a peer, or `None` if plaintext is to be used.
+    ///
+    /// # Errors
+    /// Fails if there is no channel to the peer and plaintext is not allowed.
     pub fn sealer(&self, peer: ServerId) -> Result<Option<&Arc<Sealer>>, NoChannel> {
-        let sealer = self.lines.get(&peer).and_then(|line| line.sealer.as_ref());
+        let sealer = self
+            .peers
+            .get(&peer)
+            .and_then(|state| state.sealer.as_ref());
         match sealer {
             Some((_, sealer)) => Ok(Some(sealer)),
             None if self.allow_plaintext => Ok(None),
@@ -167,7 +178,7 @@ impl Channels {
         }
     }
 
-    /// Takes a datagram. What was in it is written over `opened`.
+    /// Processes a received datagram. A decrypted payload replaces the content of `opened`.
     pub fn open(
         &mut self,
         now: Instant,
@@ -176,16 +187,16 @@ impl Channels {
         opened: &mut Vec<u8>,
     ) -> Opened {
         match datagram.first() {
-            Some(&seal::MARK) => self.unseal(now, datagram, opened),
-            Some(&flight::MARK) => match flight::read(datagram) {
+            Some(&seal::MAGIC) => self.unseal(now, datagram, opened),
+            Some(&flight::MAGIC) => match flight::read(datagram) {
                 Some(part) => {
                     self.on_flight(now, from, &part);
                     Opened::Handshake
                 }
-                None => Opened::Refused,
+                None => Opened::Rejected,
             },
-            _ if self.allow_plaintext => Opened::Clear,
-            _ => Opened::Refused,
+            _ if self.allow_plaintext => Opened::Plaintext,
+            _ => Opened::Rejected,
         }
     }
 
@@ -194,61 +205,65 @@ impl Channels {
         let channel = index.and_then(|index| self.channels.get_mut(&index));
         let Some(channel) = channel.filter(|channel| channel.ends.is_none_or(|end| now < end))
         else {
-            return Opened::Refused;
+            return Opened::Rejected;
         };
         if !channel.opener.open(datagram, opened) {
-            return Opened::Refused;
+            return Opened::Rejected;
         }
         channel.used = now;
-        let line = self.lines.entry(channel.peer).or_default();
-        line.heard = Some(now);
-        // The peer has these keys, which the initiator does not know before.
+        let state = self.peers.entry(channel.peer).or_default();
+        state.last_received = Some(now);
+        // This datagram proves that the peer has these keys, which the initiator could not know
+        // before.
         let is_newer = |(begun, _): &(Instant, _)| *begun < channel.begun;
-        if line.sealer.as_ref().is_none_or(is_newer) {
-            line.sealer = Some((channel.begun, Arc::clone(&channel.sealer)));
+        if state.sealer.as_ref().is_none_or(is_newer) {
+            state.sealer = Some((channel.begun, Arc::clone(&channel.sealer)));
         }
-        if line.attempt.as_ref().map(|attempt| attempt.index) == index {
-            line.attempt = None;
-            line.renewal = Some(now + RENEW);
+        if state.attempt.as_ref().map(|attempt| attempt.index) == index {
+            state.attempt = None;
+            state.renewal = Some(now + KEY_LIFETIME);
         }
         Opened::From(channel.peer)
     }
 
-    /// Begins and repeats handshakes with those who need one. Call it with each beat.
-    pub fn beat(&mut self, now: Instant, peers: impl Iterator<Item = (ServerId, SocketAddr)>) {
-        self.answers = ANSWERS;
+    /// Starts and retransmits handshakes with the peers that need one. Call it once per heartbeat
+    /// interval.
+    pub fn tick(&mut self, now: Instant, peers: impl Iterator<Item = (ServerId, SocketAddr)>) {
+        self.handshake_budget = MAX_HANDSHAKES_PER_TICK;
         self.responses
-            .retain(|_, response| now < response.begun + PATIENCE);
+            .retain(|_, response| now < response.begun + HANDSHAKE_TIMEOUT);
         self.sweep(now);
         for (peer, address) in peers {
-            let line = self.lines.entry(peer).or_default();
-            let is_silent = line.heard.is_none_or(|heard| heard + SILENCE < now);
-            let is_due = line.renewal.is_some_and(|renewal| renewal <= now);
+            let state = self.peers.entry(peer).or_default();
+            let is_silent = state
+                .last_received
+                .is_none_or(|last_received| last_received + SILENCE_TIMEOUT < now);
+            let is_due = state.renewal.is_some_and(|renewal| renewal <= now);
             if is_silent && self.allow_plaintext {
-                line.sealer = None; // It may speak in clear again.
+                state.sealer = None; // The peer may have switched back to plaintext.
             }
-            match &mut line.attempt {
-                Some(attempt) if now < attempt.begun + PATIENCE => {
-                    if attempt.said + REPEAT <= now {
-                        attempt.said = now;
+            match &mut state.attempt {
+                Some(attempt) if now < attempt.begun + HANDSHAKE_TIMEOUT => {
+                    if attempt.sent_at + RETRANSMIT_INTERVAL <= now {
+                        attempt.sent_at = now;
                         let again = attempt.flight.iter().cloned();
                         self.outbox
                             .extend(again.map(|datagram| (address, datagram)));
                     }
                 }
                 Some(attempt) if !attempt.tls.is_handshaking() && is_silent => {
-                    line.attempt = None;
-                    self.complain(now, peer, "it does not answer to the proof of this one; do both have a key in common?");
+                    state.attempt = None;
+                    self.log_failure(now, peer, None, &"the peer ignores this server's credentials; check that both have a key in common");
                 }
                 _ if is_silent || is_due => self.begin(now, peer, address),
-                _ => line.attempt = None,
+                _ => state.attempt = None,
             }
         }
     }
 
-    /// Forgets channels that are over or not used, but for those that the peers are written to by.
+    /// Removes expired channels, and unused channels that are not needed for sending.
     fn sweep(&mut self, now: Instant) {
-        for line in self.lines.values_mut() {
+        for state in self.peers.values_mut() {
             let is_over = |(_, sealer): &(_, Arc<Sealer>)| {
                 let mut channels = self.channels.values();
                 channels.any(|channel| {
@@ -256,13 +271,14 @@ impl Channels {
                         && channel.ends.is_some_and(|end| end <= now)
                 })
             };
-            if line.sealer.as_ref().is_some_and(is_over) {
-                line.sealer = None;
+            if state.sealer.as_ref().is_some_and(is_over) {
+                state.sealer = None;
             }
         }
         self.channels.retain(|_, channel| {
             let is_over = channel.ends.is_some_and(|end| end <= now);
-            let is_used = now < channel.used + UNUSED || Arc::strong_count(&channel.sealer) > 1;
+            let is_used =
+                now < channel.used + IDLE_TIMEOUT || Arc::strong_count(&channel.sealer) > 1;
             !is_over && is_used
         });
     }
@@ -270,33 +286,36 @@ impl Channels {
     fn begin(&mut self, now: Instant, peer: ServerId, address: SocketAddr) {
         let index = self.new_index();
         let Ok(mut tls) = self.identity.initiate() else {
-            return; // No random bytes.
+            return; // The random number generator failed.
         };
-        let head = Head {
+        let head = FlightHeader {
             number: 1,
             initiator: self.own,
             responder: peer,
-            initiators: index,
-            responders: 0,
+            initiator_index: index,
+            responder_index: 0,
         };
-        let flight = flight::write(head, &said(&mut tls));
+        let flight = flight::write(head, &write_handshake(&mut tls));
         let datagrams = flight.iter().cloned();
         self.outbox
             .extend(datagrams.map(|datagram| (address, datagram)));
-        self.lines.entry(peer).or_default().attempt = Some(Attempt {
+        self.peers.entry(peer).or_default().attempt = Some(Attempt {
             tls,
             index,
             begun: now,
-            said: now,
+            sent_at: now,
             flight,
-            answer: Parts::default(),
+            reply: PartialFlight::default(),
         });
     }
 
     fn new_index(&self) -> u32 {
         loop {
-            let index = self.identity.draw();
-            let attempts = self.lines.values().filter_map(|line| line.attempt.as_ref());
+            let index = self.identity.random_u32();
+            let attempts = self
+                .peers
+                .values()
+                .filter_map(|state| state.attempt.as_ref());
             let mut attempts = attempts.map(|attempt| attempt.index);
             let is_taken = self.channels.contains_key(&index)
                 || self.responses.contains_key(&index)
@@ -307,7 +326,7 @@ impl Channels {
         }
     }
 
-    fn on_flight(&mut self, now: Instant, from: SocketAddr, part: &Part<'_>) {
+    fn on_flight(&mut self, now: Instant, from: SocketAddr, part: &FlightPart<'_>) {
         let head = part.head;
         let is_for_us = match head.number {
             1 | 3 => head.responder == self.own && head.initiator != self.own,
@@ -316,8 +335,8 @@ impl Channels {
         let problem = match head.number {
             _ if !is_for_us => return,
             1 => self.respond(now, from, part),
-            2 => self.conclude(now, from, part),
-            3 => self.admit(now, part),
+            2 => self.on_second_flight(now, from, part),
+            3 => self.on_third_flight(now, part),
             _ => return,
         };
         if let Err(error) = problem {
@@ -325,50 +344,51 @@ impl Channels {
                 2 => head.responder,
                 _ => head.initiator,
             };
-            let why = format!("who says so at {from} does not prove it: {error}");
-            self.complain(now, peer, &why);
+            self.log_failure(now, peer, Some(from), &error);
         }
     }
 
-    /// The first flight: a peer, or somebody who says so, wants a channel.
+    /// Handles the first flight, in which a sender that is not yet authenticated requests a
+    /// channel.
     fn respond(
         &mut self,
         now: Instant,
         from: SocketAddr,
-        part: &Part<'_>,
+        part: &FlightPart<'_>,
     ) -> Result<(), rustls::Error> {
-        if self.answers == 0 {
+        if self.handshake_budget == 0 {
             return Ok(());
         }
-        self.answers -= 1;
+        self.handshake_budget -= 1;
         let mut known = self.responses.values();
         let known = known.find(|response| {
             let head = response.head;
-            (head.initiator, head.initiators) == (part.head.initiator, part.head.initiators)
+            (head.initiator, head.initiator_index)
+                == (part.head.initiator, part.head.initiator_index)
         });
         let flight = match known {
             Some(response) => response.flight.clone(),
-            None if self.responses.len() >= UNFINISHED => return Ok(()),
+            None if self.responses.len() >= MAX_PENDING_HANDSHAKES => return Ok(()),
             None => {
-                // It fits one datagram, so nothing has to be kept for who sends only a part.
-                let Some(hello) = Parts::default().take(part) else {
+                // The first flight fits in one datagram, so no state is kept for a partial one.
+                let Some(hello) = PartialFlight::default().take(part) else {
                     return Ok(());
                 };
                 let mut tls = self.identity.respond()?;
-                hear(&mut tls, &hello)?;
+                read_handshake(&mut tls, &hello)?;
                 let index = self.new_index();
-                let head = Head {
+                let head = FlightHeader {
                     number: 2,
-                    responders: index,
+                    responder_index: index,
                     ..part.head
                 };
-                let flight = flight::write(head, &said(&mut tls));
+                let flight = flight::write(head, &write_handshake(&mut tls));
                 let response = Response {
                     tls,
                     head,
                     begun: now,
                     flight: flight.clone(),
-                    rest: Parts::default(),
+                    rest: PartialFlight::default(),
                 };
                 self.responses.insert(index, response);
                 flight
@@ -379,57 +399,65 @@ impl Channels {
         Ok(())
     }
 
-    /// The second flight: the peer has proved itself, and this server proves itself in the third.
-    fn conclude(
+    /// Handles the second flight, which authenticates the responder. Sends the third, which
+    /// authenticates this server.
+    fn on_second_flight(
         &mut self,
         now: Instant,
         from: SocketAddr,
-        part: &Part<'_>,
+        part: &FlightPart<'_>,
     ) -> Result<(), rustls::Error> {
         let peer = part.head.responder;
-        let line = self.lines.entry(peer).or_default();
-        let attempt = line.attempt.as_mut();
+        let state = self.peers.entry(peer).or_default();
+        let attempt = state.attempt.as_mut();
         let Some(attempt) = attempt.filter(|attempt| {
-            attempt.index == part.head.initiators && attempt.tls.is_handshaking()
+            attempt.index == part.head.initiator_index && attempt.tls.is_handshaking()
         }) else {
-            return Ok(()); // An answer that comes late or again.
+            return Ok(()); // The response is late or a duplicate.
         };
-        let Some(answer) = attempt.answer.take(part) else {
+        let Some(reply) = attempt.reply.take(part) else {
             return Ok(());
         };
-        attempt.answer = Parts::default();
-        hear(&mut attempt.tls, &answer)?;
+        attempt.reply = PartialFlight::default();
+        read_handshake(&mut attempt.tls, &reply)?;
         let host = self.hosts.get(&peer).map(String::as_str);
-        let shown = attempt.tls.peer_certificates();
-        self.identity.is_named(shown, false, host)?;
-        let head = Head {
+        let presented = attempt.tls.peer_certificates();
+        self.identity.verify_hostname(presented, false, host)?;
+        let head = FlightHeader {
             number: 3,
             ..part.head
         };
-        attempt.flight = flight::write(head, &said(&mut attempt.tls));
-        attempt.said = now;
+        attempt.flight = flight::write(head, &write_handshake(&mut attempt.tls));
+        attempt.sent_at = now;
         let datagrams = attempt.flight.iter().cloned();
         self.outbox
             .extend(datagrams.map(|datagram| (from, datagram)));
         let [ours, theirs] = keys(&attempt.tls, head)?;
-        let sealer = Arc::new(Sealer::new(&ours, head.responders));
-        // The peer may not have the keys yet. As long as it speaks by others, it hears by them.
-        let is_silent = line.heard.is_none_or(|heard| heard + SILENCE < now);
-        if line.sealer.is_none() || is_silent {
-            line.sealer = Some((now, Arc::clone(&sealer)));
+        let sealer = Arc::new(Sealer::new(&ours, head.responder_index));
+        // The peer may not have the new keys yet. While it still sends with the old keys, it also
+        // accepts them.
+        let is_silent = state
+            .last_received
+            .is_none_or(|last_received| last_received + SILENCE_TIMEOUT < now);
+        if state.sealer.is_none() || is_silent {
+            state.sealer = Some((now, Arc::clone(&sealer)));
         }
         let channel = Channel::new(now, peer, Opener::new(&theirs), sealer);
-        self.channels.insert(head.initiators, channel);
+        self.channels.insert(head.initiator_index, channel);
         Ok(())
     }
 
-    /// The third flight: who has begun has proved itself.
-    fn admit(&mut self, now: Instant, part: &Part<'_>) -> Result<(), rustls::Error> {
-        let index = part.head.responders;
+    /// Handles the third flight, which authenticates the initiator.
+    fn on_third_flight(
+        &mut self,
+        now: Instant,
+        part: &FlightPart<'_>,
+    ) -> Result<(), rustls::Error> {
+        let index = part.head.responder_index;
         let Some(response) = self.responses.get_mut(&index) else {
-            return Ok(()); // It comes again.
+            return Ok(()); // The flight is a duplicate.
         };
-        let expected = Head {
+        let expected = FlightHeader {
             number: 3,
             ..response.head
         };
@@ -439,39 +467,51 @@ impl Channels {
         let Some(credentials) = response.rest.take(part) else {
             return Ok(());
         };
-        let mut response = self.responses.remove(&index).expect("it is there");
-        hear(&mut response.tls, &credentials)?;
+        let mut response = self
+            .responses
+            .remove(&index)
+            .expect("the response was found above");
+        read_handshake(&mut response.tls, &credentials)?;
         let peer = part.head.initiator;
         let host = self.hosts.get(&peer).map(String::as_str);
         self.identity
-            .is_named(certificates(&response.tls), true, host)?;
+            .verify_hostname(response.tls.peer_certificates(), true, host)?;
         let [theirs, ours] = keys(&response.tls, part.head)?;
-        let sealer = Arc::new(Sealer::new(&ours, part.head.initiators));
-        let line = self.lines.entry(peer).or_default();
-        line.sealer = Some((now, Arc::clone(&sealer)));
-        line.heard = Some(now);
-        // The other one does it first.
-        line.renewal = Some(now + RENEW + GRACE);
+        let sealer = Arc::new(Sealer::new(&ours, part.head.initiator_index));
+        let state = self.peers.entry(peer).or_default();
+        state.sealer = Some((now, Arc::clone(&sealer)));
+        state.last_received = Some(now);
+        // Let the initiator renew the keys first.
+        state.renewal = Some(now + KEY_LIFETIME + OLD_KEY_GRACE);
         let channel = Channel::new(now, peer, Opener::new(&theirs), sealer);
         self.channels.insert(index, channel);
         Ok(())
     }
 
-    /// Datagrams of handshakes that are to be sent.
+    /// Takes the handshake datagrams that are ready to be sent.
     pub fn take_outbox(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         std::mem::take(&mut self.outbox)
     }
 
-    fn complain(&mut self, now: Instant, peer: ServerId, why: &str) {
-        let line = self.lines.entry(peer).or_default();
-        if line.complained.is_none_or(|at| at + REMINDER <= now) {
-            line.complained = Some(now);
-            tracing::warn!("no channel to server {peer}: {why}");
+    /// Logs a failed handshake, at most once per [`LOG_INTERVAL`] and peer. `peer` is only the id that
+    /// the sender claims.
+    fn log_failure(
+        &mut self,
+        now: Instant,
+        peer: ServerId,
+        from: Option<SocketAddr>,
+        error: &dyn std::fmt::Display,
+    ) {
+        let state = self.peers.entry(peer).or_default();
+        if state.last_logged.is_none_or(|at| at + LOG_INTERVAL <= now) {
+            state.last_logged = Some(now);
+            let from = from.map(tracing::field::display);
+            tracing::warn!(%peer, from, %error, "peer authentication failed");
         }
     }
 }
 
-/// Nothing may be sent to a peer yet.
+/// The error for a peer to which nothing may be sent until a handshake completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoChannel;
 
@@ -488,18 +528,17 @@ impl Channel {
     }
 }
 
-fn certificates(tls: &ServerConnection) -> Option<&[CertificateDer<'static>]> {
-    tls.peer_certificates()
-}
-
-/// Gives TLS what a peer has said.
-fn hear<D: SideData>(tls: &mut ConnectionCommon<D>, mut bytes: &[u8]) -> Result<(), rustls::Error> {
+/// Passes received handshake bytes to TLS.
+fn read_handshake<D: SideData>(
+    tls: &mut ConnectionCommon<D>,
+    mut bytes: &[u8],
+) -> Result<(), rustls::Error> {
     while !bytes.is_empty() {
         let taken = tls.read_tls(&mut bytes);
         let taken = taken.map_err(|error| rustls::Error::General(error.to_string()))?;
         if taken == 0 {
             return Err(rustls::Error::General(
-                "it goes on after it has closed".to_owned(),
+                "the peer sent data after closing the connection".to_owned(),
             ));
         }
         tls.process_new_packets()?;
@@ -507,22 +546,22 @@ fn hear<D: SideData>(tls: &mut ConnectionCommon<D>, mut bytes: &[u8]) -> Result<
     Ok(())
 }
 
-/// What TLS says next.
-fn said<D: SideData>(tls: &mut ConnectionCommon<D>) -> Vec<u8> {
+/// Returns the next handshake bytes that TLS wants to send.
+fn write_handshake<D: SideData>(tls: &mut ConnectionCommon<D>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    // A vector takes everything.
+    // Writing to a vector cannot fail.
     while tls.wants_write() && tls.write_tls(&mut bytes).is_ok() {}
     bytes
 }
 
-/// The keys for what the initiator sends, and for what the responder does. Both ids are part of them, so a handshake that was led to
-/// somebody else ends with keys that nobody shares.
+/// Derives the sending keys of the initiator and of the responder. Both server ids are inputs, so a
+/// handshake that was redirected to another server yields keys that do not match.
 fn keys<D: SideData>(
     tls: &ConnectionCommon<D>,
-    head: Head,
-) -> Result<[[u8; KEY]; 2], rustls::Error> {
+    head: FlightHeader,
+) -> Result<[[u8; KEY_BYTES]; 2], rustls::Error> {
     let ids = [head.initiator.0, head.responder.0];
-    let material = tls.export_keying_material([0; 2 * KEY], LABEL, Some(&ids))?;
-    let (one, other) = material.split_at(KEY);
-    Ok([one, other].map(|key| key.try_into().expect("half of it is a key")))
+    let material = tls.export_keying_material([0; 2 * KEY_BYTES], LABEL, Some(&ids))?;
+    let (one, other) = material.split_at(KEY_BYTES);
+    Ok([one, other].map(|key| key.try_into().expect("each half has the length of a key")))
 }

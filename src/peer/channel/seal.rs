@@ -1,29 +1,32 @@
-//! Sealed datagrams: encrypted, and known to come from who has the other half of the keys.
+//! Encrypts and authenticates datagrams with AES-256-GCM.
 //!
-//! Spec: `spec/6-server.md`, "Strangers". What it must never do: use a number twice under one key, or open a datagram twice.
+//! A sealed datagram consists of `S`, the receiver's channel index (`u32`), a sequence number
+//! (`u64`), the ciphertext, and a 16-byte tag that authenticates all of it.
 //!
-//! `S`, the receiver's index of the channel (`u32`), the datagram's number (`u64`), and the encrypted datagram with 16 bytes that prove
-//! all of it. The number is the nonce of AES-256-GCM; each direction of a channel has a key of its own.
+//! The sequence number is the nonce. Each direction of a channel has its own key, so a nonce is
+//! never reused. A replay window ensures that no datagram is accepted twice.
+//!
+//! Spec: `spec/6-server.md`.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-pub(super) const MARK: u8 = b'S';
-/// The bytes of a key.
-pub(super) const KEY: usize = 32;
-/// Bytes before the encrypted ones.
-const HEAD: usize = 13;
-/// Seals what goes to a peer.
+pub(super) const MAGIC: u8 = b'S';
+/// The length of a key.
+pub(super) const KEY_BYTES: usize = 32;
+/// The size of the header before the ciphertext.
+const HEADER_BYTES: usize = 13;
+/// Encrypts the datagrams for one peer.
 #[derive(Debug)]
 pub struct Sealer {
     key: LessSafeKey,
-    /// The peer's index of the channel.
+    /// The peer's index for the channel.
     index: u32,
     next: AtomicU64,
 }
 
 impl Sealer {
-    pub(super) fn new(key: &[u8; KEY], index: u32) -> Self {
+    pub(super) fn new(key: &[u8; KEY_BYTES], index: u32) -> Self {
         Self {
             key: aead(key),
             index,
@@ -31,42 +34,42 @@ impl Sealer {
         }
     }
 
-    /// Writes the sealed datagram over `sealed`.
+    /// Encrypts `datagram`. The result replaces the content of `sealed`.
     pub fn seal(&self, datagram: &[u8], sealed: &mut Vec<u8>) {
         let number = self.next.fetch_add(1, Relaxed);
-        let mut head = [MARK; HEAD];
+        let mut head = [MAGIC; HEADER_BYTES];
         head[1..5].copy_from_slice(&self.index.to_be_bytes());
         head[5..].copy_from_slice(&number.to_be_bytes());
         sealed.clear();
         sealed.extend(head);
         sealed.extend(datagram);
-        let content = &mut sealed[HEAD..];
+        let content = &mut sealed[HEADER_BYTES..];
         let tag = self
             .key
             .seal_in_place_separate_tag(nonce(number), Aad::from(head), content);
-        // It fails for more than 64 GB.
+        // Encryption fails only for more than 64 GB.
         sealed.extend(tag.expect("a datagram is short").as_ref());
     }
 }
 
-/// Opens what comes from a peer.
+/// Decrypts the datagrams from one peer.
 #[derive(Debug)]
 pub(super) struct Opener {
     key: LessSafeKey,
-    window: Window,
+    window: ReplayWindow,
 }
 
 impl Opener {
-    pub(super) fn new(key: &[u8; KEY]) -> Self {
+    pub(super) fn new(key: &[u8; KEY_BYTES]) -> Self {
         Self {
             key: aead(key),
-            window: Window::default(),
+            window: ReplayWindow::default(),
         }
     }
 
-    /// Writes the datagram over `opened`; `false` if the peer has not sealed it, or it has come before.
+    /// Decrypts a datagram into `opened`. Returns `false` if it is not authentic or is a replay.
     pub(super) fn open(&mut self, sealed: &[u8], opened: &mut Vec<u8>) -> bool {
-        let Some((head, content)) = sealed.split_first_chunk::<HEAD>() else {
+        let Some((head, content)) = sealed.split_first_chunk::<HEADER_BYTES>() else {
             return false;
         };
         let [.., a, b, c, d, e, f, g, h] = *head;
@@ -78,17 +81,17 @@ impl Opener {
             .open_in_place(nonce(number), Aad::from(head), opened)
             .map(|plain| plain.len());
         opened.truncate(length.unwrap_or(0));
-        length.is_ok() && self.window.takes(number)
+        length.is_ok() && self.window.accept(number)
     }
 }
 
-/// The index of the channel by which this datagram is to be opened.
+/// Returns the channel index in the header of a sealed datagram.
 pub(super) fn index(sealed: &[u8]) -> Option<u32> {
     let index = sealed.get(1..5)?.first_chunk()?;
     Some(u32::from_be_bytes(*index))
 }
 
-fn aead(key: &[u8; KEY]) -> LessSafeKey {
+fn aead(key: &[u8; KEY_BYTES]) -> LessSafeKey {
     let key = UnboundKey::new(&AES_256_GCM, key);
     LessSafeKey::new(key.expect("a key of this algorithm has 32 bytes"))
 }
@@ -100,19 +103,20 @@ fn nonce(number: u64) -> Nonce {
 }
 
 const BLOCKS: u64 = 64;
-/// So many numbers below the highest one are told apart; those below are refused (RFC 6479).
-const SPAN: u64 = (BLOCKS - 1) * 64;
+/// The size of the replay window. Sequence numbers further below the highest one are rejected (RFC
+/// 6479).
+const WINDOW_SIZE: u64 = (BLOCKS - 1) * 64;
 
-/// Which numbers have come.
+/// The replay window, which records the received sequence numbers.
 #[derive(Debug)]
-struct Window {
-    /// The number after the highest that has come.
+struct ReplayWindow {
+    /// The sequence number after the highest one received.
     next: u64,
-    /// A bit for each of the latest numbers.
+    /// A bitmap of the most recent sequence numbers.
     seen: [u64; BLOCKS as usize],
 }
 
-impl Default for Window {
+impl Default for ReplayWindow {
     fn default() -> Self {
         Self {
             next: 0,
@@ -121,10 +125,10 @@ impl Default for Window {
     }
 }
 
-impl Window {
-    /// Notes a number; `false` if it has come before, or is too old to tell.
-    fn takes(&mut self, number: u64) -> bool {
-        if number.saturating_add(SPAN) < self.next {
+impl ReplayWindow {
+    /// Records a sequence number. Returns `false` if it is a duplicate or is below the window.
+    fn accept(&mut self, number: u64) -> bool {
+        if number.saturating_add(WINDOW_SIZE) < self.next {
             return false;
         }
         let block = number / 64;
@@ -150,35 +154,38 @@ mod tests {
 
     #[test]
     fn the_same_bytes_are_encrypted_differently_each_time() {
-        let (sealer, mut opener) = (Sealer::new(&[7; KEY], 3), Opener::new(&[7; KEY]));
+        let (sealer, mut opener) = (
+            Sealer::new(&[7; KEY_BYTES], 3),
+            Opener::new(&[7; KEY_BYTES]),
+        );
         let (mut sealed, mut opened) = (Vec::new(), Vec::new());
         let mut encrypted = || {
             sealer.seal(b"hello", &mut sealed);
             assert!(opener.open(&sealed, &mut opened));
-            sealed[HEAD..][..5].to_vec()
+            sealed[HEADER_BYTES..][..5].to_vec()
         };
         assert_ne!(encrypted(), encrypted());
     }
 
     proptest! {
         #[test]
-        fn each_number_is_taken_once_unless_it_is_too_old(steps in prop::collection::vec((any::<bool>(), 0..5000u64), 1..500)) {
-            let (mut window, mut taken, mut next) = (Window::default(), BTreeSet::new(), 0);
+        fn each_number_is_accepted_once_unless_it_is_too_old(steps in prop::collection::vec((any::<bool>(), 0..5000u64), 1..500)) {
+            let (mut window, mut taken, mut next) = (ReplayWindow::default(), BTreeSet::new(), 0);
             for (is_ahead, distance) in steps {
                 let number = if is_ahead { next + distance } else { next.saturating_sub(distance) };
-                let is_young = number + SPAN >= next;
-                prop_assert_eq!(window.takes(number), is_young && taken.insert(number), "{}", number);
+                let is_young = number + WINDOW_SIZE >= next;
+                prop_assert_eq!(window.accept(number), is_young && taken.insert(number), "{}", number);
                 next = next.max(number + 1);
             }
         }
 
         #[test]
-        fn what_was_sealed_is_opened_once_and_nothing_else_is(datagram in prop::collection::vec(any::<u8>(), 0..99), at: prop::sample::Index, bit in 0..8u32) {
-            let key = [7; KEY];
+        fn only_unmodified_datagrams_are_opened_and_only_once(datagram in prop::collection::vec(any::<u8>(), 0..99), at: prop::sample::Index, bit in 0..8u32) {
+            let key = [7; KEY_BYTES];
             let (sealer, mut opener) = (Sealer::new(&key, 3), Opener::new(&key));
             let (mut sealed, mut opened) = (Vec::new(), Vec::new());
             sealer.seal(&datagram, &mut sealed);
-            prop_assert_eq!(sealed.len(), datagram.len() + HEAD + 16);
+            prop_assert_eq!(sealed.len(), datagram.len() + HEADER_BYTES + 16);
             prop_assert_eq!(index(&sealed), Some(3));
             let mut changed = sealed.clone();
             changed[at.index(sealed.len())] ^= 1u8 << bit;
@@ -186,8 +193,8 @@ mod tests {
             prop_assert!(!opener.open(&sealed[..sealed.len() - 1], &mut opened));
             prop_assert!(opener.open(&sealed, &mut opened));
             prop_assert_eq!(&opened, &datagram);
-            prop_assert!(!opener.open(&sealed, &mut opened), "it comes again");
-            prop_assert!(!Opener::new(&[8; KEY]).open(&sealed, &mut opened), "another key");
+            prop_assert!(!opener.open(&sealed, &mut opened), "a replay");
+            prop_assert!(!Opener::new(&[8; KEY_BYTES]).open(&sealed, &mut opened), "another key");
         }
     }
 }

@@ -1,77 +1,88 @@
-//! Putting together messages that came in fragments.
+//! Reassembles fragmented messages.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: keep more than a bounded amount for
-//! a peer, set memory aside for bytes that have not come, or hand on a message that nobody has sent.
+//! Memory grows only with the bytes that were received, not with the length that a fragment claims.
+//! Apart from one message of any length, the memory per peer is bounded. A message is delivered
+//! only if its checksum matches.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::progress::Progress;
-use super::wire::{ACK_SPAN, Ack, Fragment, MessageId, Whole, checksum};
+use super::wire::{ACK_SPAN_FRAGMENTS, Ack, Fragment, MessageId, MessageInfo, checksum};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-/// Messages that may be incomplete at one time, and the room for all but the oldest, in bytes. What is forgotten the
-/// sender has to give up, so both are more than a sender has in its queue.
-const MESSAGES: usize = 8192;
-const ROOM: usize = 64 << 20;
-/// How far a fragment may lie beyond the bytes that are here, in bytes.
-const AHEAD: u64 = 16 << 20;
-/// An incomplete message to which nothing is added for so long is forgotten.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How often it is looked for those.
-const SWEEP: Duration = Duration::from_secs(1);
-/// Complete messages that are remembered, so that late fragments are acknowledged and not kept.
-const REMEMBERED: usize = 8192;
+/// The limits on the number and the total size of incomplete messages. A single message may be
+/// larger. An evicted message is lost, so both limits exceed the capacity of a sender's queue.
+const MAX_INCOMPLETE_MESSAGES: usize = 8192;
+const MAX_INCOMPLETE_BYTES: usize = 64 << 20;
+/// The maximum distance between the end of a fragment and the number of bytes received so far.
+const MAX_AHEAD_BYTES: u64 = 16 << 20;
+/// An incomplete message is dropped after this time without a fragment.
+const REASSEMBLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval between checks for such messages.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of completed message ids to remember, so that late fragments are acknowledged but not
+/// stored.
+const REMEMBERED_IDS: usize = 8192;
 
-/// The incomplete messages of one peer.
+/// A fragment that is inconsistent with its message, or a message with a wrong checksum.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct InvalidFragment;
+
+/// The incomplete messages from one peer.
 #[derive(Default)]
 pub(super) struct Incoming {
     messages: BTreeMap<MessageId, Assembly>,
-    /// The room that the incomplete messages take, in bytes.
-    room: usize,
+    /// The total size of the incomplete messages, in bytes.
+    total_bytes: usize,
     swept: Option<Instant>,
     complete: BTreeMap<MessageId, u32>,
     order: VecDeque<MessageId>,
-    /// Those of which the sender is to be told.
+    /// The messages for which an acknowledgement is due.
     to_ack: BTreeSet<MessageId>,
     progress: Progress,
 }
 
 struct Assembly {
-    whole: Whole,
+    info: MessageInfo,
     bytes: Vec<u8>,
-    here: Vec<bool>,
-    /// Every fragment below is here.
+    present: Vec<bool>,
+    /// All fragments below this index have arrived.
     base: u32,
-    /// How many bytes are here.
+    /// The number of bytes that have arrived.
     received: u64,
     touched: Instant,
 }
 
 impl Incoming {
-    /// Takes a fragment. Returns the message if it is complete, or an error if the fragment
-    /// contradicts others or lies too far ahead, or if all of them do not make the message that was sent. Then the message is
-    /// lost: it counts as one that has come, so that its sender does not go on with it.
+    /// Stores a fragment. Returns the message if the fragment completes it.
+    ///
+    /// Fails if the fragment contradicts earlier ones or is too far ahead, or if the complete
+    /// message has a wrong checksum. In the last case the message is lost but acknowledged, so that
+    /// the sender stops retransmitting it.
     pub(super) fn on_fragment(
         &mut self,
         now: Instant,
         fragment: &Fragment<'_>,
-    ) -> Result<Option<Vec<u8>>, ()> {
+    ) -> Result<Option<Vec<u8>>, InvalidFragment> {
         let id = fragment.id;
         if self.complete.contains_key(&id) {
             self.to_ack.insert(id);
             return Ok(None);
         }
-        let end = u64::from(fragment.index) * u64::from(fragment.whole.chunk)
+        let end = u64::from(fragment.index) * u64::from(fragment.info.chunk)
             + fragment.bytes.len() as u64;
-        // It is judged before anything is kept: whoever sends nothing but such fragments would fill the memory.
+        // Validate before storing anything. Otherwise a stream of invalid fragments could fill
+        // memory.
         let known = self.messages.get(&id);
-        let contradicts = known.is_some_and(|known| known.whole != fragment.whole);
-        if contradicts || end > known.map_or(0, |known| known.received) + AHEAD {
-            return Err(());
+        let contradicts = known.is_some_and(|known| known.info != fragment.info);
+        if contradicts || end > known.map_or(0, |known| known.received) + MAX_AHEAD_BYTES {
+            return Err(InvalidFragment);
         }
         let assembly = self.messages.entry(id).or_insert_with(|| Assembly {
-            whole: fragment.whole,
+            info: fragment.info,
             bytes: Vec::new(),
-            here: Vec::new(),
+            present: Vec::new(),
             base: 0,
             received: 0,
             touched: now,
@@ -79,82 +90,84 @@ impl Incoming {
         assembly.touched = now;
         let before = assembly.bytes.len();
         if assembly.put(fragment, end as usize) {
-            self.progress.on_part(now, fragment.whole);
+            self.progress.on_part(now, fragment.info);
         }
-        self.room += assembly.bytes.len() - before;
+        self.total_bytes += assembly.bytes.len() - before;
         self.to_ack.insert(id);
-        let message = (assembly.received == assembly.whole.total)
+        let message = (assembly.received == assembly.info.total)
             .then(|| self.messages.remove(&id))
             .flatten()
             .map(|assembly| {
-                self.room -= assembly.bytes.len();
+                self.total_bytes -= assembly.bytes.len();
                 self.remember(id, assembly.base);
-                self.progress.on_whole(assembly.whole);
-                let is_sound = checksum(&assembly.bytes) == assembly.whole.checksum;
-                is_sound.then_some(assembly.bytes).ok_or(())
+                self.progress.on_complete(assembly.info);
+                let is_valid = checksum(&assembly.bytes) == assembly.info.checksum;
+                is_valid.then_some(assembly.bytes).ok_or(InvalidFragment)
             });
-        self.forget_some(now);
+        self.evict(now);
         message.transpose()
     }
 
-    /// When something has come that had not come before.
+    /// Returns the last time at which new data arrived.
     pub(super) fn progress(&self) -> Option<Instant> {
         self.progress.at()
     }
 
-    /// The bytes of the messages that are not complete.
+    /// Returns the total size of the incomplete messages, in bytes.
     pub(super) fn incomplete(&self) -> usize {
-        self.room
+        self.total_bytes
     }
 
-    /// How many messages are not complete.
+    /// Returns the number of incomplete messages.
     #[cfg(test)]
     pub(super) fn begun(&self) -> usize {
         self.messages.len()
     }
 
-    /// Forgets them.
+    /// Drops all incomplete messages.
     pub(super) fn clear(&mut self) {
         self.messages.clear();
-        self.room = 0;
+        self.total_bytes = 0;
     }
 
     fn remember(&mut self, id: MessageId, count: u32) {
         self.complete.insert(id, count);
         self.order.push_back(id);
-        if self.order.len() > REMEMBERED
+        if self.order.len() > REMEMBERED_IDS
             && let Some(oldest) = self.order.pop_front()
         {
             self.complete.remove(&oldest);
         }
     }
 
-    fn forget_some(&mut self, now: Instant) {
-        let is_due = |swept: Instant| now.saturating_duration_since(swept) >= SWEEP;
+    fn evict(&mut self, now: Instant) {
+        let is_due = |swept: Instant| now.saturating_duration_since(swept) >= SWEEP_INTERVAL;
         if self.swept.is_none_or(is_due) {
             self.swept = Some(now);
-            self.messages
-                .retain(|_, assembly| now.saturating_duration_since(assembly.touched) < PATIENCE);
+            self.messages.retain(|_, assembly| {
+                now.saturating_duration_since(assembly.touched) < REASSEMBLY_TIMEOUT
+            });
             let left = self.messages.values();
-            self.room = left.map(|assembly| assembly.bytes.len()).sum();
+            self.total_bytes = left.map(|assembly| assembly.bytes.len()).sum();
         }
-        // Not by their ids: those of a sender's next life may be smaller.
-        while (self.messages.len() > MESSAGES || self.room > ROOM)
+        // Evict by age and not by id, because a restarted sender may use smaller ids.
+        while (self.messages.len() > MAX_INCOMPLETE_MESSAGES
+            || self.total_bytes > MAX_INCOMPLETE_BYTES)
             && self.messages.len() > 1
             && let Some(oldest) = self.messages.iter().min_by_key(|(_, m)| m.touched)
         {
             let id = *oldest.0;
             let removed = self.messages.remove(&id);
-            self.room -= removed.map_or(0, |assembly| assembly.bytes.len());
+            self.total_bytes -= removed.map_or(0, |assembly| assembly.bytes.len());
         }
     }
 
-    /// Whether [`Self::acks`] has any.
+    /// Returns whether an acknowledgement is due.
     pub(super) fn owes_acks(&self) -> bool {
         !self.to_ack.is_empty()
     }
 
-    /// The acknowledgements that are due.
+    /// Takes the acknowledgements that are due.
     pub(super) fn acks(&mut self) -> Vec<Ack> {
         let due = std::mem::take(&mut self.to_ack);
         due.into_iter().filter_map(|id| self.ack(id)).collect()
@@ -166,14 +179,14 @@ impl Incoming {
             return Some(Ack { id, base, bits });
         }
         let assembly = self.messages.get(&id)?;
-        let beyond = &assembly.here[assembly.base as usize..];
-        let beyond = &beyond[..beyond.len().min(ACK_SPAN as usize)];
+        let beyond = &assembly.present[assembly.base as usize..];
+        let beyond = &beyond[..beyond.len().min(ACK_SPAN_FRAGMENTS as usize)];
         let bits = beyond
             .chunks(8)
             .map(|bits| {
                 bits.iter()
                     .rev()
-                    .fold(0, |byte, here| byte << 1 | u8::from(*here))
+                    .fold(0, |byte, present| byte << 1 | u8::from(*present))
             })
             .collect();
         Some(Ack {
@@ -185,13 +198,13 @@ impl Incoming {
 }
 
 impl Assembly {
-    /// Adds a fragment. Says whether it was missing.
+    /// Stores a fragment. Returns `false` if it is a duplicate.
     fn put(&mut self, fragment: &Fragment<'_>, end: usize) -> bool {
         let index = fragment.index as usize;
-        if self.here.len() <= index {
-            self.here.resize(index + 1, false);
+        if self.present.len() <= index {
+            self.present.resize(index + 1, false);
         }
-        if std::mem::replace(&mut self.here[index], true) {
+        if std::mem::replace(&mut self.present[index], true) {
             return false;
         }
         if self.bytes.len() < end {
@@ -199,7 +212,7 @@ impl Assembly {
         }
         self.bytes[end - fragment.bytes.len()..end].copy_from_slice(fragment.bytes);
         self.received += fragment.bytes.len() as u64;
-        while self.here.get(self.base as usize) == Some(&true) {
+        while self.present.get(self.base as usize) == Some(&true) {
             self.base += 1;
         }
         true
@@ -210,25 +223,31 @@ impl Assembly {
 pub(super) mod tests {
     use super::*;
 
-    /// The second fragment of a message without an end, which takes so much room.
+    /// Returns the second fragment of an endless message. Storing it takes `end` bytes.
     pub fn ending_at(id: usize, end: u64) -> Fragment<'static> {
-        let whole = Whole {
+        let info = MessageInfo {
             total: u64::MAX,
             checksum: 0,
             chunk: end as u32 - 1,
         };
         Fragment {
             id: MessageId(id as u64),
-            whole,
+            info,
             index: 1,
             bytes: &[7],
         }
     }
 
     #[test]
-    fn one_incomplete_message_too_many_takes_the_place_of_another() {
+    fn exceeding_a_limit_evicts_one_incomplete_message() {
         let now = Instant::now();
-        for (most, each) in [(MESSAGES, 2), (ROOM / AHEAD as usize, AHEAD)] {
+        for (most, each) in [
+            (MAX_INCOMPLETE_MESSAGES, 2),
+            (
+                MAX_INCOMPLETE_BYTES / MAX_AHEAD_BYTES as usize,
+                MAX_AHEAD_BYTES,
+            ),
+        ] {
             let mut incoming = Incoming::default();
             for id in 0..=most {
                 incoming.on_fragment(now, &ending_at(id, each)).unwrap();
@@ -241,20 +260,20 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn one_message_alone_may_take_any_room_until_patience_ends() {
+    fn single_message_may_exceed_the_size_limit_until_it_times_out() {
         let (mut incoming, now) = (Incoming::default(), Instant::now());
         incoming.on_fragment(now, &ending_at(1, 2)).unwrap();
-        incoming.room += ROOM;
-        incoming.forget_some(now);
-        assert!(incoming.begun() == 1 && incoming.incomplete() > ROOM);
-        incoming.forget_some(now + PATIENCE);
+        incoming.total_bytes += MAX_INCOMPLETE_BYTES;
+        incoming.evict(now);
+        assert!(incoming.begun() == 1 && incoming.incomplete() > MAX_INCOMPLETE_BYTES);
+        incoming.evict(now + REASSEMBLY_TIMEOUT);
         assert_eq!(incoming.begun(), 0);
     }
 
     #[test]
-    fn a_late_fragment_of_a_message_that_is_remembered_is_answered_and_not_kept() {
+    fn late_fragment_of_a_completed_message_is_acknowledged_but_not_stored() {
         let (mut incoming, now) = (Incoming::default(), Instant::now());
-        (0..=REMEMBERED as u64).for_each(|id| incoming.remember(MessageId(id), 2));
+        (0..=REMEMBERED_IDS as u64).for_each(|id| incoming.remember(MessageId(id), 2));
         for (id, base, begun) in [(1, 2, 0), (0, 0, 1)] {
             assert!(!incoming.owes_acks());
             incoming.on_fragment(now, &ending_at(id, 2)).unwrap();

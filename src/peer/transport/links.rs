@@ -1,95 +1,101 @@
-//! Who hears whom: the failure detector of a server.
+//! The failure detector, which tracks the links between this server and its peers.
 //!
-//! Spec: `spec/6-server.md`, "Links". Every server says hello to every other one with each [`BEAT`], and whom it hears. A link is up
-//! while the two hear each other. What it must never do: take time in which this server itself stood still for
-//! silence of the others. So silence is counted in beats of its own, and a turn of the event loop that takes long is one beat.
+//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the servers it receives
+//! from. A link is up while both ends receive from each other.
 //!
-//! Departs from ZooKeeper: D97 in `spec/deviations.toml`.
+//! A pause of this server must not look like silence of its peers. Time is therefore measured in
+//! this server's own heartbeat intervals, and a long loop iteration counts as one interval.
+//!
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 use types::ServerId;
 use types::quorum::ServerSet;
 
-/// How often a server says hello.
-pub const BEAT: Duration = Duration::from_millis(50);
-/// After so many beats without a hello a link is down, at least: half a second.
-const SILENCE: u32 = 10;
-/// At most: ten seconds, ZooKeeper's syncLimit.
-const LONGEST_SILENCE: u32 = 200;
-/// After so many hellos in a row that do not name this server, the sender does not hear it. One that stood still for a while is
-/// heard again sooner.
-const OMISSIONS: u32 = 4;
-/// After so many beats the longest pause of a network that was busy counts half: a minute.
-const MEMORY: u32 = 1200;
+/// The interval between link heartbeats.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+/// The minimum number of silent intervals after which a link is down (half a second).
+const MIN_SILENT_INTERVALS: u32 = 10;
+/// The maximum number of silent intervals (ten seconds, the usual `syncLimit` of ZooKeeper).
+const MAX_SILENT_INTERVALS: u32 = 200;
+/// A link is down after this many consecutive heartbeats that omit this server. A server that only
+/// paused briefly reappears in them sooner.
+const MAX_OMISSIONS: u32 = 4;
+/// The number of intervals after which the longest observed pause is halved (one minute).
+const PAUSE_DECAY_INTERVALS: u32 = 1200;
 
-/// What is said in a hello.
+/// The content of a link heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hello {
-    /// Its number: a hello with each beat of the sender. So what the network has lost is told from what the sender has not said.
-    pub beat: u32,
-    /// Whom the sender hears.
-    pub hears: ServerSet,
-    /// Whether the sender stops: nobody is to wait for it.
-    pub stops: bool,
+pub struct LinkHeartbeat {
+    /// The sequence number. It lets the receiver distinguish lost heartbeats from a pause of the
+    /// sender.
+    pub sequence: u32,
+    /// The servers from which the sender currently receives datagrams.
+    pub receives_from: ServerSet,
+    /// Whether the sender is shutting down, so that peers need not wait for a timeout.
+    pub shutting_down: bool,
 }
 
-/// The links of one server to the others.
+/// The state of this server's links to its peers.
 #[derive(Debug, Default)]
 pub struct Links {
     links: BTreeMap<ServerId, Link>,
-    /// Beats since the start.
-    beats: u32,
-    /// The peers whose links have gone down, until that is taken.
+    /// The number of intervals since startup.
+    intervals: u32,
+    /// The peers whose links went down since the last [`Self::take_lost`].
     lost: ServerSet,
 }
 
 #[derive(Debug)]
 struct Link {
-    /// Beats since its last hello.
+    /// The number of intervals since the peer's last heartbeat.
     silent: u32,
-    /// Beats since that, or since another datagram of it if one has come later.
+    /// The number of intervals since the peer's last datagram of any kind.
     quiet: u32,
-    /// The number of its last hello.
-    beat: u32,
-    /// The longest time of late in which it said nothing, in beats.
+    /// The sequence number of the peer's last heartbeat.
+    sequence: u32,
+    /// The peer's longest recent pause, in intervals.
     pause: u32,
-    /// Hellos in a row that did not name this server.
+    /// The number of consecutive heartbeats that omitted this server.
     omissions: u32,
-    /// Whom it hears.
-    hears: ServerSet,
+    /// The servers from which the peer receives.
+    receives_from: ServerSet,
 }
 
 impl Link {
-    fn is_heard(&self) -> bool {
-        self.quiet < (3 * self.pause).clamp(SILENCE, LONGEST_SILENCE)
+    fn is_receiving(&self) -> bool {
+        self.quiet < (3 * self.pause).clamp(MIN_SILENT_INTERVALS, MAX_SILENT_INTERVALS)
     }
 
     fn is_up(&self) -> bool {
-        self.is_heard() && self.omissions < OMISSIONS
+        self.is_receiving() && self.omissions < MAX_OMISSIONS
     }
 }
 
 impl Links {
-    /// A peer says hello to server `me`.
-    pub(super) fn on_hello(&mut self, me: ServerId, peer: ServerId, hello: Hello) {
+    /// Processes a heartbeat from `peer`. `me` is the id of this server.
+    pub(super) fn on_heartbeat(&mut self, me: ServerId, peer: ServerId, heartbeat: LinkHeartbeat) {
         let link = self.links.entry(peer).or_insert(Link {
             silent: 0,
             quiet: 0,
-            beat: hello.beat,
+            sequence: heartbeat.sequence,
             pause: 0,
             omissions: 0,
-            hears: ServerSet::EMPTY,
+            receives_from: ServerSet::EMPTY,
         });
         let was_up = link.is_up();
-        if link.is_heard() {
-            let lost = hello.beat.wrapping_sub(link.beat).saturating_sub(1);
+        if link.is_receiving() {
+            let lost = heartbeat
+                .sequence
+                .wrapping_sub(link.sequence)
+                .saturating_sub(1);
             link.pause = link.pause.max(link.silent.saturating_sub(lost));
         }
-        (link.silent, link.quiet, link.beat) = (0, 0, hello.beat);
-        link.hears = hello.hears;
-        link.omissions = match hello.hears.contains(me) {
-            _ if hello.stops => OMISSIONS,
+        (link.silent, link.quiet, link.sequence) = (0, 0, heartbeat.sequence);
+        link.receives_from = heartbeat.receives_from;
+        link.omissions = match heartbeat.receives_from.contains(me) {
+            _ if heartbeat.shutting_down => MAX_OMISSIONS,
             true => 0,
             false => link.omissions.saturating_add(1),
         };
@@ -98,30 +104,31 @@ impl Links {
         }
     }
 
-    /// A datagram of a peer has come that is no hello. Where much is sent by a narrow link, hellos are late or lost behind that.
+    /// Records a datagram other than a heartbeat. On a saturated link, heartbeats are delayed or
+    /// lost behind such traffic.
     pub(super) fn on_datagram(&mut self, peer: ServerId) {
-        if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_heard()) {
+        if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_receiving()) {
             link.quiet = 0;
         }
     }
 
-    /// A peer's host says that nobody listens there.
-    pub fn on_gone(&mut self, peer: ServerId) {
+    /// Marks a link as down because the peer's host reported that its port is closed.
+    pub fn on_port_closed(&mut self, peer: ServerId) {
         if let Some(link) = self.links.get_mut(&peer).filter(|link| link.is_up()) {
-            link.omissions = OMISSIONS;
+            link.omissions = MAX_OMISSIONS;
             self.lost.insert(peer);
         }
     }
 
-    /// A beat has passed.
-    pub(super) fn beat(&mut self) {
-        self.beats = self.beats.saturating_add(1);
-        let forgets = self.beats.is_multiple_of(MEMORY);
+    /// Advances time by one heartbeat interval.
+    pub(super) fn tick(&mut self) {
+        self.intervals = self.intervals.saturating_add(1);
+        let decays = self.intervals.is_multiple_of(PAUSE_DECAY_INTERVALS);
         for (peer, link) in &mut self.links {
             let was_up = link.is_up();
             link.silent = link.silent.saturating_add(1);
             link.quiet = link.quiet.saturating_add(1);
-            if forgets {
+            if decays {
                 link.pause /= 2;
             }
             if was_up && !link.is_up() {
@@ -130,49 +137,52 @@ impl Links {
         }
     }
 
-    /// What this server has to say.
-    pub fn hello(&self) -> Hello {
-        Hello {
-            beat: self.beats,
-            hears: self.audible(),
-            stops: false,
+    /// Returns the heartbeat that this server should send now.
+    pub fn heartbeat(&self) -> LinkHeartbeat {
+        LinkHeartbeat {
+            sequence: self.intervals,
+            receives_from: self.receiving_from(),
+            shutting_down: false,
         }
     }
 
-    /// The peers that hear this server, and that it hears.
+    /// Returns the peers whose links work in both directions.
     pub fn up(&self) -> ServerSet {
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         up.map(|(peer, _)| *peer).collect()
     }
 
-    /// Whether the peers have had the time to say hello.
+    /// Returns whether enough time has passed since startup for every live peer to send a
+    /// heartbeat.
     pub fn are_known(&self) -> bool {
-        self.beats > SILENCE
+        self.intervals > MIN_SILENT_INTERVALS
     }
 
-    /// Whom each peer hears that is heard itself.
-    pub fn heard(&self) -> BTreeMap<ServerId, ServerSet> {
-        let heard = self.links.iter().filter(|(_, link)| link.is_heard());
-        heard.map(|(peer, link)| (*peer, link.hears)).collect()
+    /// Maps each peer from which this server receives to the servers from which that peer receives.
+    pub fn peer_views(&self) -> BTreeMap<ServerId, ServerSet> {
+        let received = self.links.iter().filter(|(_, link)| link.is_receiving());
+        received
+            .map(|(peer, link)| (*peer, link.receives_from))
+            .collect()
     }
 
-    /// The peers that this server hears.
-    pub fn audible(&self) -> ServerSet {
-        let heard = self.links.iter().filter(|(_, link)| link.is_heard());
-        heard.map(|(peer, _)| *peer).collect()
+    /// Returns the peers from which this server currently receives datagrams.
+    pub fn receiving_from(&self) -> ServerSet {
+        let received = self.links.iter().filter(|(_, link)| link.is_receiving());
+        received.map(|(peer, _)| *peer).collect()
     }
 
-    /// Whether [`Self::take_lost`] has something to tell.
+    /// Returns whether [`Self::take_lost`] would return any peer.
     pub fn has_lost(&self) -> bool {
         !self.lost.is_empty()
     }
 
-    /// The peers whose links have gone down since this was last asked.
+    /// Returns the peers whose links went down since the previous call.
     pub fn take_lost(&mut self) -> ServerSet {
         std::mem::take(&mut self.lost)
     }
 
-    /// Keeps the links to these peers.
+    /// Removes the links to all servers except `peers`.
     pub(super) fn retain(&mut self, peers: ServerSet) {
         self.links.retain(|peer, _| peers.contains(*peer));
     }
@@ -185,24 +195,24 @@ mod tests {
     const ME: ServerId = ServerId(1);
     const PEER: ServerId = ServerId(2);
 
-    /// A hello that follows the last one.
-    fn hello(hears_me: bool) -> Hello {
-        let hears = if hears_me {
+    /// Returns a heartbeat whose sequence number indicates no loss.
+    fn heartbeat(lists_me: bool) -> LinkHeartbeat {
+        let receives_from = if lists_me {
             ServerSet::of(ME)
         } else {
             ServerSet::EMPTY
         };
-        Hello {
-            beat: 1,
-            hears,
-            stops: false,
+        LinkHeartbeat {
+            sequence: 1,
+            receives_from,
+            shutting_down: false,
         }
     }
 
-    /// Links of which one is up.
+    /// Returns a failure detector with one working link.
     fn up() -> Links {
         let mut links = Links::default();
-        links.on_hello(ME, PEER, hello(true));
+        links.on_heartbeat(ME, PEER, heartbeat(true));
         assert_eq!(links.up(), ServerSet::of(PEER));
         links
     }
@@ -210,35 +220,38 @@ mod tests {
     #[test]
     fn silence_takes_a_link_down_once() {
         let mut links = up();
-        for _ in 1..SILENCE {
-            links.beat();
+        for _ in 1..MIN_SILENT_INTERVALS {
+            links.tick();
             assert_eq!(links.take_lost(), ServerSet::EMPTY);
         }
         assert!(!links.has_lost());
-        links.beat();
+        links.tick();
         assert!(links.has_lost());
         assert_eq!(links.take_lost(), ServerSet::of(PEER));
-        links.beat();
+        links.tick();
         assert_eq!(links.take_lost(), ServerSet::EMPTY);
         assert_eq!(links.up(), ServerSet::EMPTY);
     }
 
     #[test]
-    fn who_does_not_listen_any_more_is_missed_at_once_and_once() {
+    fn closed_port_takes_a_link_down_immediately_and_once() {
         let mut links = up();
         for lost in [ServerSet::of(PEER), ServerSet::EMPTY] {
-            links.on_gone(PEER);
+            links.on_port_closed(PEER);
             assert_eq!((links.take_lost(), links.up()), (lost, ServerSet::EMPTY));
         }
         links.retain(ServerSet::EMPTY);
-        assert!(links.heard().is_empty(), "it is no member any more");
+        assert!(
+            links.peer_views().is_empty(),
+            "the peer is no longer a member"
+        );
     }
 
     #[test]
-    fn links_are_known_when_who_is_silent_would_be_missed() {
+    fn links_are_known_after_the_minimum_timeout() {
         let mut links = Links::default();
-        let known = (0..=SILENCE + 1).filter(|_| {
-            links.beat();
+        let known = (0..=MIN_SILENT_INTERVALS + 1).filter(|_| {
+            links.tick();
             links.are_known()
         });
         assert_eq!(known.count(), 2);
@@ -247,84 +260,90 @@ mod tests {
     #[test]
     fn a_long_pause_is_forgotten_after_some_minutes() {
         let mut links = up();
-        let mut pause = |beats| {
-            (0..beats).for_each(|_| links.beat());
-            links.on_hello(ME, PEER, hello(true));
+        let mut pause = |intervals| {
+            (0..intervals).for_each(|_| links.tick());
+            links.on_heartbeat(ME, PEER, heartbeat(true));
             !links.take_lost().is_empty()
         };
-        assert!(!pause(SILENCE - 1));
-        assert!(!pause(2 * SILENCE), "it has paused before");
-        for _ in 0..MEMORY {
+        assert!(!pause(MIN_SILENT_INTERVALS - 1));
+        assert!(
+            !pause(2 * MIN_SILENT_INTERVALS),
+            "an earlier pause extends the timeout"
+        );
+        for _ in 0..PAUSE_DECAY_INTERVALS {
             pause(1);
         }
-        assert!(!pause(2 * SILENCE), "of that a half counts");
-        for _ in 0..8 * MEMORY {
+        assert!(
+            !pause(2 * MIN_SILENT_INTERVALS),
+            "half of the earlier pause still counts"
+        );
+        for _ in 0..8 * PAUSE_DECAY_INTERVALS {
             pause(1);
         }
-        assert!(pause(SILENCE));
+        assert!(pause(MIN_SILENT_INTERVALS));
     }
 
     #[test]
-    fn whom_a_peer_hears_is_what_it_said_last() {
+    fn peer_view_comes_from_its_latest_heartbeat() {
         let mut links = up();
-        assert_eq!(links.heard()[&PEER], ServerSet::of(ME));
-        links.on_hello(ME, PEER, hello(false));
-        assert_eq!(links.heard()[&PEER], ServerSet::EMPTY);
+        assert_eq!(links.peer_views()[&PEER], ServerSet::of(ME));
+        links.on_heartbeat(ME, PEER, heartbeat(false));
+        assert_eq!(links.peer_views()[&PEER], ServerSet::EMPTY);
     }
 
     #[test]
-    fn who_is_not_heard_any_more_learns_it_from_the_others() {
+    fn link_goes_down_when_the_peer_stops_receiving() {
         let mut links = up();
-        for _ in 1..OMISSIONS {
-            links.on_hello(ME, PEER, hello(false));
+        for _ in 1..MAX_OMISSIONS {
+            links.on_heartbeat(ME, PEER, heartbeat(false));
             assert_eq!(links.take_lost(), ServerSet::EMPTY);
         }
         for lost in [ServerSet::of(PEER), ServerSet::EMPTY] {
-            links.on_hello(ME, PEER, hello(false));
+            links.on_heartbeat(ME, PEER, heartbeat(false));
             assert_eq!(links.take_lost(), lost);
         }
     }
 
     #[test]
-    fn who_stops_is_missed_at_once() {
+    fn shutdown_notice_takes_a_link_down_immediately() {
         let mut links = up();
-        let stops = Hello {
-            stops: true,
-            ..hello(true)
+        let shutting_down = LinkHeartbeat {
+            shutting_down: true,
+            ..heartbeat(true)
         };
-        links.on_hello(ME, PEER, stops);
+        links.on_heartbeat(ME, PEER, shutting_down);
         assert_eq!(links.take_lost(), ServerSet::of(PEER));
-        links.on_hello(ME, PEER, hello(true));
-        assert_eq!(links.up(), ServerSet::of(PEER), "it is back");
+        links.on_heartbeat(ME, PEER, heartbeat(true));
+        assert_eq!(links.up(), ServerSet::of(PEER), "the peer has restarted");
     }
 
     #[test]
-    fn a_link_that_was_cut_for_a_moment_is_missed_as_soon_as_any() {
+    fn lost_heartbeats_do_not_extend_the_timeout() {
         let mut links = up();
-        for _ in 1..SILENCE {
-            links.beat();
+        for _ in 1..MIN_SILENT_INTERVALS {
+            links.tick();
         }
-        let next = Hello {
-            beat: 1 + SILENCE,
-            ..hello(true)
+        let next = LinkHeartbeat {
+            sequence: 1 + MIN_SILENT_INTERVALS,
+            ..heartbeat(true)
         };
-        links.on_hello(ME, PEER, next);
-        for _ in 0..SILENCE {
-            links.beat();
+        links.on_heartbeat(ME, PEER, next);
+        for _ in 0..MIN_SILENT_INTERVALS {
+            links.tick();
         }
         assert_eq!(links.take_lost(), ServerSet::of(PEER));
     }
 
     #[test]
-    fn a_server_that_was_restarted_counts_from_the_beginning_and_is_heard() {
+    fn restarted_sequence_numbers_keep_the_link_up() {
         let mut links = Links::default();
-        for beat in (1000..1010).chain(0..2 * SILENCE) {
-            links.beat();
-            let hello = Hello {
-                beat,
-                ..hello(true)
+        for sequence in (1000..1010).chain(0..2 * MIN_SILENT_INTERVALS) {
+            links.tick();
+            let heartbeat = LinkHeartbeat {
+                sequence,
+                ..heartbeat(true)
             };
-            links.on_hello(ME, PEER, hello);
+            links.on_heartbeat(ME, PEER, heartbeat);
             assert_eq!(links.take_lost(), ServerSet::EMPTY);
         }
     }
@@ -332,16 +351,16 @@ mod tests {
     #[test]
     fn a_server_with_long_pauses_is_given_more_time() {
         let mut links = up();
-        for _ in 1..SILENCE {
-            links.beat();
+        for _ in 1..MIN_SILENT_INTERVALS {
+            links.tick();
         }
-        links.on_hello(ME, PEER, hello(true));
-        for _ in 1..2 * SILENCE {
-            links.beat();
+        links.on_heartbeat(ME, PEER, heartbeat(true));
+        for _ in 1..2 * MIN_SILENT_INTERVALS {
+            links.tick();
         }
         assert_eq!(links.take_lost(), ServerSet::EMPTY);
-        for _ in 0..SILENCE {
-            links.beat();
+        for _ in 0..MIN_SILENT_INTERVALS {
+            links.tick();
         }
         assert_eq!(links.take_lost(), ServerSet::of(PEER));
     }

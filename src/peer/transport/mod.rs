@@ -1,44 +1,40 @@
-//! Messages between servers over UDP.
+//! Sends messages between servers over UDP.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: panic on a datagram, or hand on one
-//! that does not come from the member that it names: who that is says the channel (`channel`), or without one the address. It promises
-//! nothing else: messages may be lost, repeated and reordered, as the actor expects.
+//! The transport guarantees only that a delivered message comes from the member that it names. The
+//! encrypted [`channel`](crate::channel) establishes that; without one, the source address does.
+//! Messages may be lost, duplicated and reordered, as the actor expects. No datagram causes a
+//! panic.
 //!
-//! A server that is no member is a guest: one that is about to join, or has left. Where members may be replaced
-//! guests are heard, and answered where they send from.
+//! This module does no I/O: datagrams and the time go in, and messages and datagrams come out.
 //!
-//! This module does no I/O: datagrams and the time go in, messages and datagrams come out. Small
-//! messages to the same server share a datagram. A message that does not fit is split; its fragments
-//! are acknowledged, paced and sent again when they are lost, for without that a message of
-//! thousands of fragments would never arrive whole. Small messages are not: the actor's own
-//! retransmission takes care of them.
+//! Small messages to the same peer share a datagram, and only the actor retransmits them. A large
+//! message is split into fragments, which the transport acknowledges, paces and retransmits.
+//! Otherwise a message with thousands of fragments would never arrive complete.
 //!
-//! A datagram holds up to 1,400 bytes, which fits the networks that there are without fragmentation
-//! by IP, where one lost piece loses everything; on loopback, whose packets hold 64 KB, it holds 32
-//! KB: that is a twentieth of the system calls, and six of them still fit a default socket buffer.
+//! A datagram holds up to 1,400 bytes. That avoids IP fragmentation on common networks, where
+//! losing one IP fragment loses the whole datagram. On loopback, whose MTU is 64 KB, a datagram
+//! holds 32 KB. That needs a twentieth of the system calls, and six such datagrams fit in a default
+//! socket buffer.
 //!
-//! Departs from ZooKeeper: D15 in `spec/deviations.toml`.
+//! If reconfiguration is enabled, the transport also accepts datagrams from non-members, such as a
+//! server that is joining or has left. It responds to their source address.
+//!
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D15 in `spec/deviations.toml`.
 
 mod incoming;
 pub mod links;
 mod outgoing;
 mod progress;
-mod wire;
+pub(crate) mod wire;
 
-#[cfg(test)]
-mod golden;
-#[cfg(test)]
-mod part_tests;
-#[cfg(test)]
-mod peer_tests;
 #[cfg(test)]
 mod tests;
 
 use crate::channel::{Channels, Identity, Opened, Sealer};
-use incoming::Incoming;
-use links::{BEAT, Hello, Links};
+use incoming::{Incoming, InvalidFragment};
+use links::{HEARTBEAT_INTERVAL, LinkHeartbeat, Links};
 use outgoing::Outgoing;
-pub use outgoing::Timing;
+pub use outgoing::RttEstimator;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -46,25 +42,27 @@ use std::sync::Arc;
 use std::time::Instant;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use wire::{Datagram, FRAGMENT_HEADER, MESSAGE_OVERHEAD};
+use wire::{Datagram, FRAGMENT_HEADER_BYTES, MESSAGE_OVERHEAD_BYTES};
 pub use wire::{PROTOCOL, Request};
 
-/// The largest datagram that is sent, in bytes.
-const DATAGRAM: usize = 1400;
-const LOOPBACK_DATAGRAM: usize = 32 << 10;
-/// What one turn of the event loop sends to a peer in small messages, and what waits for a peer in large ones, in
-/// bytes. What comes beyond is lost; but a large message of any length goes where less than that waits.
-const READY: usize = 2 << 20;
-const QUEUE: usize = 16 << 20;
-/// What is kept of incomplete messages of all guests together with whom this server has nothing to do, in bytes.
-const FROM_STRANGERS: usize = 64 << 20;
+/// The maximum size of a datagram before encryption, on a network and on loopback.
+const MAX_DATAGRAM_BYTES: usize = 1400;
+const MAX_LOOPBACK_DATAGRAM_BYTES: usize = 32 << 10;
+/// The limits per peer on small messages in one loop iteration, and on queued large messages.
+/// Further messages are dropped. A large message of any length is accepted while the queue is below
+/// its limit.
+const MAX_SMALL_BYTES: usize = 2 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
+/// The total limit on incomplete messages from non-members that are neither this server's leader
+/// nor its learners.
+const MAX_NON_MEMBER_BYTES: usize = 64 << 20;
 
-/// How many datagrams and messages came to nothing.
+/// Counts of discarded datagrams and messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Datagrams that no configured server sent, or that make no sense.
+    /// The number of received datagrams that were invalid or did not come from a known server.
     pub garbage: u64,
-    /// Messages that were not sent, or given up.
+    /// The number of outgoing messages that were dropped or abandoned.
     pub dropped: u64,
 }
 
@@ -73,111 +71,118 @@ pub struct Transport {
     own: ServerId,
     first_id: u64,
     peers: BTreeMap<ServerId, Peer>,
-    /// Those whose addresses are agreed on.
+    /// The members of the ensemble, whose addresses come from the configuration.
     members: ServerSet,
-    admits_guests: bool,
+    admits_non_members: bool,
     counters: Counters,
-    /// What the peers have asked for and was not taken yet: the latest word of each.
+    /// The latest unprocessed retransmission request from each peer.
     requests: BTreeMap<ServerId, Request>,
-    /// The epochs that peers have led and do not any more, as far as they have said so and it was not taken yet.
-    over: BTreeMap<ServerId, Epoch>,
-    /// Who hears whom.
+    /// The latest unprocessed epoch-ended notice from each peer.
+    ended_epochs: BTreeMap<ServerId, Epoch>,
+    /// The failure detector.
     pub links: Links,
-    /// When the next hello is due.
-    next_beat: Option<Instant>,
-    /// `None` where everything is said in clear.
+    /// The time at which the next heartbeat is due.
+    next_heartbeat: Option<Instant>,
+    /// The encrypted channels, or `None` if all traffic is plaintext.
     channels: Option<Channels>,
 }
 
 struct Peer {
     address: SocketAddr,
-    /// Where it may speak from as well.
+    /// The other addresses from which this peer may send.
     others: Vec<SocketAddr>,
     limit: usize,
-    /// Sealed datagrams of small messages.
+    /// The finished datagrams of small messages.
     ready: Vec<Vec<u8>>,
-    /// How many bytes they are.
+    /// Their total size in bytes.
     ready_bytes: usize,
-    /// What the peer is to be asked for.
+    /// The retransmission request to send to this peer.
     request: Option<Request>,
-    /// The epoch that it is to be told is over.
-    over: Option<Epoch>,
-    /// The one that is being filled, if it is not empty.
+    /// The epoch-ended notice to send to this peer.
+    ended_epoch: Option<Epoch>,
+    /// The datagram that is being filled with small messages.
     open: Vec<u8>,
     outgoing: Outgoing,
     incoming: Incoming,
 }
 
 impl Transport {
-    /// A transport without peers. `first_id` must be random: a message that bears an id of this server's earlier life is
-    /// taken for that one, which has arrived.
-    pub fn new(own: ServerId, first_id: u64, admits_guests: bool) -> Self {
+    /// Creates a transport without peers.
+    ///
+    /// `first_id` is the first message id, and must be random. If an id from before a restart is
+    /// reused, the receiver treats the new message as already delivered.
+    pub fn new(own: ServerId, first_id: u64, admits_non_members: bool) -> Self {
         Self {
             own,
             first_id,
             peers: BTreeMap::new(),
             members: ServerSet::EMPTY,
-            admits_guests,
+            admits_non_members,
             counters: Counters::default(),
             requests: BTreeMap::new(),
-            over: BTreeMap::new(),
+            ended_epochs: BTreeMap::new(),
             links: Links::default(),
-            next_beat: None,
+            next_heartbeat: None,
             channels: None,
         }
     }
 
-    /// The same transport over encrypted channels.
-    pub fn over(self, channels: Channels) -> Self {
+    /// Returns this transport with authentication and encryption.
+    pub fn with_channels(self, channels: Channels) -> Self {
         Self {
             channels: Some(channels),
             ..self
         }
     }
 
-    /// When the certificate ends by which this server proves itself to the others, in seconds since the Unix epoch; `None` if it has none.
-    pub fn proof_ends(&self) -> Option<i64> {
-        self.channels.as_ref().and_then(Channels::proof_ends)
+    /// Returns the expiry time of this server's certificate in seconds since the Unix epoch, or
+    /// `None` if it has no certificate.
+    pub fn certificate_expiry(&self) -> Option<i64> {
+        self.channels
+            .as_ref()
+            .and_then(Channels::certificate_expiry)
     }
 
-    /// Says by what this server proves itself from now on. Without channels that changes nothing.
+    /// Replaces this server's credentials. Has no effect on a plaintext transport.
     pub fn set_identity(&mut self, now: Instant, identity: Identity) {
         if let Some(channels) = &mut self.channels {
             channels.set_identity(now, identity);
         }
     }
 
-    /// The server that this transport belongs to.
+    /// Returns the id of this server.
     pub fn own(&self) -> ServerId {
         self.own
     }
 
-    /// Says who the members are. Where a guest is its own datagrams tell.
+    /// Sets the members of the ensemble. The address of a non-member is learned from its datagrams.
     ///
-    /// The links to those of before stay until the next change: it takes them to agree on this one, above all a leader that is removed.
+    /// Links to the previous members stay until the next change, because committing this change
+    /// needs them, above all a leader that is being removed.
     pub fn set_members(&mut self, members: ServerSet) {
         self.links.retain(self.members.union(&members));
         self.members = members;
     }
 
-    /// Says at which hosts the members are, whose certificates have to name them.
+    /// Sets the host name of each member, which its certificate must match.
     pub fn set_hosts(&mut self, hosts: BTreeMap<ServerId, String>) {
         if let Some(channels) = &mut self.channels {
             channels.set_hosts(hosts);
         }
     }
 
-    /// Says where a peer is. Until then what is sent to it is lost.
+    /// Sets the address of a peer. Messages to a peer without an address are dropped.
     pub fn set_address(&mut self, peer: ServerId, address: SocketAddr) {
         let limit = if address.ip().to_canonical().is_loopback() {
-            LOOPBACK_DATAGRAM
+            MAX_LOOPBACK_DATAGRAM_BYTES
         } else {
-            DATAGRAM
+            MAX_DATAGRAM_BYTES
         };
         match self.peers.get_mut(&peer) {
             Some(known) if known.limit == limit => known.address = address,
             known => {
-                // The peer remembers which ids have arrived.
+                // Continue the id sequence, because the peer remembers the ids that it has
+                // received.
                 let next_id = known.map_or(self.first_id, |known| known.outgoing.next_id());
                 let known = Peer {
                     address,
@@ -186,9 +191,9 @@ impl Transport {
                     ready: Vec::new(),
                     ready_bytes: 0,
                     request: None,
-                    over: None,
+                    ended_epoch: None,
                     open: Vec::new(),
-                    outgoing: Outgoing::new(limit - FRAGMENT_HEADER, next_id),
+                    outgoing: Outgoing::new(limit - FRAGMENT_HEADER_BYTES, next_id),
                     incoming: Incoming::default(),
                 };
                 self.peers.insert(peer, known);
@@ -196,7 +201,7 @@ impl Transport {
         }
     }
 
-    /// Says where a peer is that has several addresses: it is spoken with at the first one.
+    /// Sets the addresses of a peer. Datagrams are sent to the first and accepted from all.
     pub fn set_addresses(&mut self, peer: ServerId, addresses: Vec<SocketAddr>) {
         if let Some(first) = addresses.first() {
             self.set_address(peer, *first);
@@ -206,8 +211,8 @@ impl Transport {
         }
     }
 
-    /// Queues a message; [`Self::transmit`] sends it. While a large one is on its way, [`Self::carries`] knows it by
-    /// its tag.
+    /// Queues a message for [`Self::transmit`]. While a large message is in flight,
+    /// [`Self::is_in_flight`] finds it by its `tag`.
     pub fn send<'a>(
         &mut self,
         now: Instant,
@@ -221,107 +226,112 @@ impl Transport {
             return;
         };
         if peer.is_large(message.len()) {
-            if peer.outgoing.queued() < QUEUE {
+            if peer.outgoing.queued() < MAX_QUEUED_BYTES {
                 peer.outgoing.push(now, tag, message.into_owned());
             } else {
                 self.counters.dropped += 1;
             }
             return;
         }
-        if peer.ready_bytes >= READY {
+        if peer.ready_bytes >= MAX_SMALL_BYTES {
             self.counters.dropped += 1;
             return;
         }
-        if peer.open.len() + message.len() + MESSAGE_OVERHEAD > peer.limit {
+        if peer.open.len() + message.len() + MESSAGE_OVERHEAD_BYTES > peer.limit {
             peer.seal();
         }
         if peer.open.is_empty() {
-            // Most often nothing else comes before it is sent.
-            peer.open.reserve(message.len() + MESSAGE_OVERHEAD);
+            // Usually no second message follows before the datagram is sent.
+            peer.open.reserve(message.len() + MESSAGE_OVERHEAD_BYTES);
             wire::begin_messages(&mut peer.open, self.own);
         } else {
-            // Where a second one comes, more do.
+            // If there is a second message, more are likely to follow.
             peer.open.reserve_exact(peer.limit - peer.open.len());
         }
         wire::push_message(&mut peer.open, &message);
     }
 
-    /// Whether a message of whatever length to this peer would be sent, and not lost here.
-    pub fn has_room(&self, to: ServerId) -> bool {
+    /// Returns whether a message of any length to this peer would be queued rather than dropped.
+    pub fn has_capacity(&self, to: ServerId) -> bool {
         let peer = self.peers.get(&to);
-        peer.is_some_and(|peer| peer.ready_bytes < READY && peer.outgoing.queued() < QUEUE)
+        peer.is_some_and(|peer| {
+            peer.ready_bytes < MAX_SMALL_BYTES && peer.outgoing.queued() < MAX_QUEUED_BYTES
+        })
     }
 
-    /// Whether a message of this length to a peer is sent no faster than the peer takes it.
+    /// Returns whether a message of this length is fragmented, and therefore paced by
+    /// acknowledgements.
     pub fn is_paced(&self, to: ServerId, length: usize) -> bool {
         self.peers
             .get(&to)
             .is_some_and(|peer| peer.is_large(length))
     }
 
-    /// When something new of a large message has last come from a peer, or has arrived there.
+    /// Returns the last time at which a large message to or from this peer made progress.
     pub fn progress(&self, peer: ServerId) -> Option<Instant> {
         let peer = self.peers.get(&peer)?;
         peer.incoming.progress().max(peer.outgoing.progress())
     }
 
-    /// Whether a large message with this tag is on its way to a peer.
-    pub fn carries(&self, to: ServerId, tag: u64) -> bool {
+    /// Returns whether a large message with this tag is queued or in flight to this peer.
+    pub fn is_in_flight(&self, to: ServerId, tag: u64) -> bool {
         let peer = self.peers.get(&to);
-        peer.is_some_and(|peer| peer.outgoing.carries(tag))
+        peer.is_some_and(|peer| peer.outgoing.is_in_flight(tag))
     }
 
-    /// Forgets the large messages for those with whom this server has nothing to do, and what has come of large messages of
-    /// guests among them, if it is too much in all: anybody can say to be one.
-    pub fn forget(&mut self, is_stranger: impl Fn(ServerId) -> bool) {
+    /// Drops the queued large messages for the peers that match `is_unrelated`.
+    ///
+    /// Also drops the incomplete incoming messages from the non-members among them if their total
+    /// is too large, because any sender can claim to be a non-member.
+    pub fn discard(&mut self, is_unrelated: impl Fn(ServerId) -> bool) {
         let Self { peers, members, .. } = self;
         let holds = |peer: &Peer| peer.outgoing.queued() + peer.incoming.incomplete() > 0;
         if !peers.values().any(holds) {
             return;
         }
-        let mut strangers: Vec<_> = peers
+        let mut unrelated: Vec<_> = peers
             .iter_mut()
-            .filter(|(id, _)| is_stranger(**id))
+            .filter(|(id, _)| is_unrelated(**id))
             .collect();
-        for (_, peer) in &mut strangers {
+        for (_, peer) in &mut unrelated {
             if peer.outgoing.queued() > 0 {
                 peer.outgoing.clear();
             }
         }
-        strangers.retain(|(id, _)| !members.contains(**id));
-        let incomplete = strangers.iter().map(|(_, peer)| peer.incoming.incomplete());
-        if incomplete.sum::<usize>() > FROM_STRANGERS {
-            for (_, peer) in strangers {
+        unrelated.retain(|(id, _)| !members.contains(**id));
+        let incomplete = unrelated.iter().map(|(_, peer)| peer.incoming.incomplete());
+        if incomplete.sum::<usize>() > MAX_NON_MEMBER_BYTES {
+            for (_, peer) in unrelated {
                 peer.incoming.clear();
             }
         }
     }
 
-    /// Asks a peer to send again what has been lost.
-    pub fn ask(&mut self, peer: ServerId, request: Request) {
+    /// Queues a retransmission request for a peer.
+    pub fn request_retransmission(&mut self, peer: ServerId, request: Request) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.request = Some(request);
         }
     }
 
-    /// What peers have asked for.
+    /// Takes the retransmission requests that peers have sent.
     pub fn take_requests(&mut self) -> BTreeMap<ServerId, Request> {
         std::mem::take(&mut self.requests)
     }
 
-    /// Tells a peer that an epoch that this server has led is over.
-    pub fn say_over(&mut self, peer: ServerId, epoch: Epoch) {
+    /// Queues a notice that this server no longer leads `epoch`.
+    pub fn send_epoch_ended(&mut self, peer: ServerId, epoch: Epoch) {
         if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.over = Some(epoch);
+            peer.ended_epoch = Some(epoch);
         }
     }
 
-    /// An epoch that a peer has led, and has said is over.
-    pub fn take_over(&mut self) -> Option<(ServerId, Epoch)> {
-        self.over.pop_first()
+    /// Takes one received epoch-ended notice, with its sender.
+    pub fn take_epoch_ended(&mut self) -> Option<(ServerId, Epoch)> {
+        self.ended_epochs.pop_first()
     }
 
-    /// Takes a datagram; hands on the messages that it completes.
+    /// Processes a datagram, and calls `deliver` for each message that it completes.
     pub fn on_datagram(
         &mut self,
         now: Instant,
@@ -330,7 +340,7 @@ impl Transport {
         deliver: impl FnMut(ServerId, &[u8]),
     ) {
         if datagram.is_empty() {
-            return; // A peer asks whether anybody is here: the system has answered.
+            return; // This is a port probe. It needs no response, because the port is open.
         }
         let Some(channels) = &mut self.channels else {
             return self.on_content(now, from, None, datagram, deliver);
@@ -338,18 +348,19 @@ impl Transport {
         let mut opened = Vec::new();
         match channels.open(now, from, datagram, &mut opened) {
             Opened::From(peer) => self.on_content(now, from, Some(peer), &opened, deliver),
-            Opened::Clear => self.on_content(now, from, None, datagram, deliver),
+            Opened::Plaintext => self.on_content(now, from, None, datagram, deliver),
             Opened::Handshake => {}
-            Opened::Refused => self.counters.garbage += 1,
+            Opened::Rejected => self.counters.garbage += 1,
         }
     }
 
-    /// Takes a datagram in clear. Its sender is `proved`, or has to be at the address that is known of it.
+    /// Processes a plaintext or decrypted datagram. Its sender must equal `authenticated`, the
+    /// authenticated peer. Without one, `from` must be a known address of the sender.
     fn on_content(
         &mut self,
         now: Instant,
         from: SocketAddr,
-        proved: Option<ServerId>,
+        authenticated: Option<ServerId>,
         datagram: &[u8],
         mut deliver: impl FnMut(ServerId, &[u8]),
     ) {
@@ -357,17 +368,18 @@ impl Transport {
             self.counters.garbage += 1;
             return;
         };
-        let is_guest = !self.members.contains(sender) && sender != self.own;
-        if is_guest && self.admits_guests && !self.is_at(sender, from) {
+        let is_non_member = !self.members.contains(sender) && sender != self.own;
+        if is_non_member && self.admits_non_members && !self.is_at(sender, from) {
             self.set_address(sender, from);
         }
-        let is_sender = proved.map_or_else(|| self.is_at(sender, from), |peer| peer == sender);
-        let admitted = is_sender && (!is_guest || self.admits_guests);
+        let is_sender =
+            authenticated.map_or_else(|| self.is_at(sender, from), |peer| peer == sender);
+        let admitted = is_sender && (!is_non_member || self.admits_non_members);
         let Some(peer) = self.peers.get_mut(&sender).filter(|_| admitted) else {
             self.counters.garbage += 1;
             return;
         };
-        if !matches!(content, Datagram::Hello(_)) {
+        if !matches!(content, Datagram::LinkHeartbeat(_)) {
             self.links.on_datagram(sender);
         }
         match content {
@@ -379,16 +391,18 @@ impl Transport {
             Datagram::Fragment(fragment) => match peer.incoming.on_fragment(now, &fragment) {
                 Ok(Some(message)) => deliver(sender, &message),
                 Ok(None) => {}
-                Err(()) => self.counters.garbage += 1,
+                Err(InvalidFragment) => self.counters.garbage += 1,
             },
             Datagram::Ack(ack) => peer.outgoing.on_ack(now, &ack),
             Datagram::Request(request) => {
                 self.requests.insert(sender, request);
             }
-            Datagram::Over(epoch) => {
-                self.over.insert(sender, epoch);
+            Datagram::EpochEnded(epoch) => {
+                self.ended_epochs.insert(sender, epoch);
             }
-            Datagram::Hello(hello) => self.links.on_hello(self.own, sender, hello),
+            Datagram::LinkHeartbeat(heartbeat) => {
+                self.links.on_heartbeat(self.own, sender, heartbeat)
+            }
         }
     }
 
@@ -400,48 +414,49 @@ impl Transport {
         known.any(|known| is_same(*known, address))
     }
 
-    /// Sends everything that may be sent now: call it after each round of events, and at
+    /// Emits all datagrams that are due. Call it after each loop iteration and at
     /// [`Self::deadline`].
     pub fn transmit(&mut self, now: Instant, mut emit: impl FnMut(SocketAddr, &[u8])) {
         let own = self.own;
         let (mut datagram, mut sealed) = (Vec::new(), Vec::new());
-        // With most turns there is nothing to say to most peers.
+        // In most loop iterations, most peers are idle.
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| !peer.is_idle()) {
             let recipient = Recipient::of(self.channels.as_ref(), *id, peer.address);
-            let mut say = |datagram: &[u8]| {
+            let mut send_to = |datagram: &[u8]| {
                 if let Some(recipient) = &recipient {
-                    recipient.say(datagram, &mut sealed, &mut emit);
+                    recipient.send_to(datagram, &mut sealed, &mut emit);
                 }
             };
             for ack in peer.incoming.acks() {
                 wire::write_ack(&mut datagram, own, &ack);
-                say(&datagram);
+                send_to(&datagram);
             }
             if let Some(request) = peer.request.take() {
                 wire::write_request(&mut datagram, own, &request);
-                say(&datagram);
+                send_to(&datagram);
             }
-            if let Some(epoch) = peer.over.take() {
-                wire::write_over(&mut datagram, own, epoch);
-                say(&datagram);
+            if let Some(epoch) = peer.ended_epoch.take() {
+                wire::write_epoch_ended(&mut datagram, own, epoch);
+                send_to(&datagram);
             }
             peer.seal();
             peer.ready_bytes = 0;
             for ready in peer.ready.drain(..) {
-                say(&ready);
+                send_to(&ready);
             }
             peer.outgoing.transmit(now, |fragment| {
                 wire::write_fragment(&mut datagram, own, fragment);
-                say(&datagram);
+                send_to(&datagram);
             });
         }
-        if self.next_beat.is_none_or(|at| at <= now) {
-            self.next_beat = Some(now + BEAT);
-            self.links.beat();
-            self.greeting(self.links.hello()).say(&mut emit);
+        if self.next_heartbeat.is_none_or(|at| at <= now) {
+            self.next_heartbeat = Some(now + HEARTBEAT_INTERVAL);
+            self.links.tick();
+            self.heartbeat_datagram(self.links.heartbeat())
+                .emit(&mut emit);
             let peers = self.peers.iter().map(|(id, peer)| (*id, peer.address));
             if let Some(channels) = &mut self.channels {
-                channels.beat(now, peers);
+                channels.tick(now, peers);
             }
         }
         let handshakes = self.channels.as_mut().map(Channels::take_outbox);
@@ -450,72 +465,75 @@ impl Transport {
         }
     }
 
-    /// When the next hello is due, if there is anybody to say it to.
-    pub fn next_beat(&self) -> Option<Instant> {
-        self.next_beat.filter(|_| !self.peers.is_empty())
+    /// Returns the time at which the next heartbeat is due, or `None` if there are no peers.
+    pub fn next_heartbeat(&self) -> Option<Instant> {
+        self.next_heartbeat.filter(|_| !self.peers.is_empty())
     }
 
-    /// A hello to every peer.
-    pub fn greeting(&self, hello: Hello) -> Greeting {
+    /// Prepares a heartbeat for sending to every peer.
+    pub fn heartbeat_datagram(&self, heartbeat: LinkHeartbeat) -> HeartbeatDatagram {
         let mut datagram = Vec::new();
-        wire::write_hello(&mut datagram, self.own, hello);
+        wire::write_heartbeat(&mut datagram, self.own, heartbeat);
         let channels = self.channels.as_ref();
         let peers = self.peers.iter();
         let to = peers.filter_map(|(id, peer)| Recipient::of(channels, *id, peer.address));
-        Greeting {
+        HeartbeatDatagram {
             to: to.collect(),
             datagram,
         }
     }
 
-    /// The bytes of large messages that are on their way to a peer.
+    /// Returns the total size in bytes of the unacknowledged large messages to a peer.
     pub fn queued(&self, peer: ServerId) -> usize {
         self.peers
             .get(&peer)
             .map_or(0, |peer| peer.outgoing.queued())
     }
 
-    /// The bytes that are kept because of a peer: what is not sent, or not known to have arrived, and messages of it that are not complete.
-    pub fn kept(&self, peer: ServerId) -> usize {
+    /// Returns the bytes that are buffered for a peer: unsent, unacknowledged and incomplete
+    /// incoming messages.
+    pub fn buffered_bytes(&self, peer: ServerId) -> usize {
         self.peers.get(&peer).map_or(0, |peer| {
             let ready = peer.ready_bytes + peer.open.len();
             ready + peer.outgoing.queued() + peer.incoming.incomplete()
         })
     }
 
-    /// When [`Self::transmit`] must be called again even if nothing happens, but for the next hello.
+    /// Returns the time at which [`Self::transmit`] must be called even without new events.
+    /// Heartbeats are not included.
     pub fn deadline(&self) -> Option<Instant> {
         let outgoing = self.peers.values().map(|peer| &peer.outgoing);
         outgoing.filter_map(Outgoing::deadline).min()
     }
 
-    /// How many datagrams and messages came to nothing so far.
+    /// Returns the numbers of datagrams and messages discarded so far.
     pub fn counters(&self) -> Counters {
-        let given_up: u64 = self.peers.values().map(|peer| peer.outgoing.dropped).sum();
+        let abandoned: u64 = self.peers.values().map(|peer| peer.outgoing.dropped).sum();
         Counters {
-            dropped: self.counters.dropped + given_up,
+            dropped: self.counters.dropped + abandoned,
             ..self.counters
         }
     }
 }
 
-/// A datagram that every peer gets, which may be said again.
+/// An encoded heartbeat and its recipients. It can be sent repeatedly, from any thread.
 #[derive(Debug, Default)]
-pub struct Greeting {
+pub struct HeartbeatDatagram {
     to: Vec<Recipient>,
     datagram: Vec<u8>,
 }
 
-impl Greeting {
-    pub fn say(&self, mut emit: impl FnMut(SocketAddr, &[u8])) {
+impl HeartbeatDatagram {
+    /// Emits the heartbeat to each recipient, encrypted if there is a channel.
+    pub fn emit(&self, mut emit: impl FnMut(SocketAddr, &[u8])) {
         let mut sealed = Vec::new();
         for recipient in &self.to {
-            recipient.say(&self.datagram, &mut sealed, &mut emit);
+            recipient.send_to(&self.datagram, &mut sealed, &mut emit);
         }
     }
 }
 
-/// Where a peer is, and what seals the datagrams for it.
+/// The address of a peer and its encryption key, if it has one.
 #[derive(Debug)]
 struct Recipient {
     address: SocketAddr,
@@ -523,15 +541,20 @@ struct Recipient {
 }
 
 impl Recipient {
-    /// `None` if nothing may be said to it yet.
+    /// Returns `None` if encryption is required and there is no channel to the peer yet.
     fn of(channels: Option<&Channels>, peer: ServerId, address: SocketAddr) -> Option<Self> {
         let sealer = channels.map(|channels| channels.sealer(peer));
         let sealer = sealer.transpose().ok()?.flatten().cloned();
         Some(Self { address, sealer })
     }
 
-    /// Sends it a datagram. What is sealed is written over `sealed`, so that its memory serves many times.
-    fn say(&self, datagram: &[u8], sealed: &mut Vec<u8>, mut emit: impl FnMut(SocketAddr, &[u8])) {
+    /// Emits a datagram to this recipient. `sealed` is a reusable buffer for the ciphertext.
+    fn send_to(
+        &self,
+        datagram: &[u8],
+        sealed: &mut Vec<u8>,
+        mut emit: impl FnMut(SocketAddr, &[u8]),
+    ) {
         let Some(sealer) = &self.sealer else {
             return emit(self.address, datagram);
         };
@@ -542,15 +565,15 @@ impl Recipient {
 
 impl Peer {
     fn is_large(&self, length: usize) -> bool {
-        length + MESSAGE_OVERHEAD > self.limit
+        length + MESSAGE_OVERHEAD_BYTES > self.limit
     }
 
-    /// Whether there is nothing to be sent to it, or to be looked at by the time.
+    /// Returns whether there is nothing to send to this peer and no timer to check.
     fn is_idle(&self) -> bool {
         self.open.is_empty()
             && self.ready.is_empty()
             && self.request.is_none()
-            && self.over.is_none()
+            && self.ended_epoch.is_none()
             && !self.incoming.owes_acks()
             && self.outgoing.is_idle()
     }
@@ -565,8 +588,8 @@ impl Peer {
     }
 }
 
-/// Whether two addresses are the same, be it written as IPv4 or as IPv6. All loopback addresses are of one machine, and which one a
-/// datagram comes from the system chooses.
+/// Returns whether two addresses are equal, treating IPv4-mapped IPv6 addresses as IPv4. All
+/// loopback addresses count as equal, because the kernel chooses the source address among them.
 fn is_same(one: SocketAddr, other: SocketAddr) -> bool {
     let (ip, other_ip) = (one.ip().to_canonical(), other.ip().to_canonical());
     one.port() == other.port() && (ip == other_ip || ip.is_loopback() && other_ip.is_loopback())

@@ -1,87 +1,91 @@
-//! Sending messages that do not fit into a datagram.
+//! Sends fragmented messages, with congestion control and retransmission.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: send faster than acknowledgements
-//! allow, or keep what nobody takes.
+//! A congestion window limits the fragments in flight. It grows with each acknowledgement and
+//! halves on a loss.
 //!
-//! Fragments of the queued messages are in flight up to a window, which grows with every
-//! acknowledgement and halves at a loss. A fragment is lost when one that was sent more than three places
-//! after it is acknowledged, and its own answer is late by a quarter of the usual time: networks change the
-//! order a little. Then it alone is sent again. Where answers stay out for too long the latest one is sent
-//! again to get them. A message on which there is no progress for [`PATIENCE`] is given up: the actor will
-//! say again what its peer still lacks.
+//! Networks reorder datagrams slightly. A fragment therefore counts as lost only when a fragment
+//! sent more than three positions later is acknowledged, and its own acknowledgement is late by a
+//! quarter of the round-trip time. Only that fragment is retransmitted. If no acknowledgement
+//! arrives at all, the latest fragment is retransmitted as a probe.
+//!
+//! A message that makes no progress for [`STALL_TIMEOUT`] is abandoned. The actor will retransmit
+//! whatever its peer still lacks.
+//!
+//! Spec: `spec/6-server.md`.
 
 use super::progress::Progress;
-use super::wire::{Ack, Fragment, MessageId, Whole, checksum};
+use super::wire::{Ack, Fragment, MessageId, MessageInfo, checksum};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-/// How long a message is tried without any progress.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// What is in flight to one peer at most, in bytes.
-const FLIGHT: u32 = 4 << 20;
-/// Bounds of the time in which an answer is expected.
-const LEAST_TIMEOUT: Duration = Duration::from_millis(20);
-const MOST_TIMEOUT: Duration = Duration::from_secs(1);
+/// A message is abandoned after this time without progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum congestion window per peer.
+const MAX_WINDOW_BYTES: u32 = 4 << 20;
+/// The bounds and the initial value of the retransmission timeout.
+const MIN_TIMEOUT: Duration = Duration::from_millis(20);
+const MAX_TIMEOUT: Duration = Duration::from_secs(1);
 const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
-/// A fragment is lost when one that was sent more than so many places later has arrived.
+/// A fragment may be overtaken by this many later ones before it counts as lost.
 const REORDERING: u64 = 3;
-/// After so many timeouts in a row the network counts as gone: who comes back begins slowly.
-const GONE: u32 = 3;
+/// After this many consecutive timeouts the path counts as down, and sending resumes with slow
+/// start.
+const TIMEOUTS_UNTIL_SLOW_START: u32 = 3;
 
-/// The messages on their way to one peer.
+/// The large messages that are queued or in flight to one peer.
 pub(super) struct Outgoing {
     /// The length of a fragment, in bytes.
     chunk: u32,
     next_id: MessageId,
     messages: BTreeMap<MessageId, Message>,
-    /// The messages by what tells whether one is queued already.
-    names: BTreeMap<Name, MessageId>,
-    /// Those of which some fragment was never sent, oldest first.
+    /// An index of the messages, for detecting duplicates.
+    keys: BTreeMap<MessageKey, MessageId>,
+    /// The messages that have fragments that were never sent, oldest first.
     unsent: VecDeque<MessageId>,
     queued: usize,
-    /// What was sent and is not known to have arrived or be lost, in the order of sending; and what was
-    /// sent after the first such.
+    /// The transmissions in sending order, from the oldest one that is neither acknowledged nor
+    /// lost.
     in_flight: VecDeque<Sent>,
-    /// The place of the first of `in_flight` among all that was ever sent.
-    first_place: u64,
-    /// How many of `in_flight` are not known to have arrived.
-    flying: usize,
-    /// The place after that of the latest fragment that has arrived.
+    /// The sequence number of the first entry in `in_flight`. Every transmission gets a new number.
+    first_sequence: u64,
+    /// The number of unacknowledged entries in `in_flight`.
+    unacked: usize,
+    /// The sequence number after that of the latest acknowledged transmission.
     newest: u64,
     lost: VecDeque<(MessageId, u32)>,
     window: Window,
-    timing: Timing,
-    /// When a fragment was last sent again because answers stayed out.
+    rtt: RttEstimator,
+    /// The time of the last probe after a retransmission timeout.
     probed: Option<Instant>,
     progress: Progress,
-    /// Messages that were dropped, because nobody took them.
+    /// The number of abandoned messages.
     pub(super) dropped: u64,
 }
 
-/// What two messages that say the same have in common.
+/// A key that is equal for duplicate messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Name {
-    /// The sender knows it by this number.
+pub(super) enum MessageKey {
+    /// The tag that the caller gave the message.
     Tag(u64),
-    /// Its length and its checksum.
+    /// The length and the checksum of an untagged message.
     Content(usize, u32),
 }
 
 struct Message {
     bytes: Vec<u8>,
     checksum: u32,
-    name: Name,
-    fragments: Vec<Fate>,
+    key: MessageKey,
+    fragments: Vec<FragmentState>,
     missing: u32,
-    /// Every fragment below is acknowledged.
+    /// All fragments below this index are acknowledged.
     base: u32,
     next: u32,
     progress: Instant,
 }
 
 impl Message {
-    fn whole(&self, chunk: u32) -> Whole {
-        Whole {
+    fn info(&self, chunk: u32) -> MessageInfo {
+        MessageInfo {
             total: self.bytes.len() as u64,
             checksum: self.checksum,
             chunk,
@@ -89,11 +93,12 @@ impl Message {
     }
 }
 
-/// What has become of a fragment.
+/// The delivery state of a fragment.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// It was never sent, or its last place among all that was sent is this.
-    Under(u64),
+enum FragmentState {
+    /// Not acknowledged. The value is the sequence number of the last transmission, or 0 if there
+    /// was none.
+    Unacked(u64),
     Acked,
 }
 
@@ -101,7 +106,7 @@ struct Sent {
     id: MessageId,
     index: u32,
     at: Instant,
-    again: bool,
+    is_retransmission: bool,
     arrived: bool,
 }
 
@@ -112,30 +117,31 @@ impl Outgoing {
             chunk,
             next_id: MessageId(first_id),
             messages: BTreeMap::new(),
-            names: BTreeMap::new(),
+            keys: BTreeMap::new(),
             unsent: VecDeque::new(),
             queued: 0,
             in_flight: VecDeque::new(),
-            first_place: 0,
-            flying: 0,
+            first_sequence: 0,
+            unacked: 0,
             newest: 0,
             lost: VecDeque::new(),
-            window: Window::new((FLIGHT / chunk).max(8)),
-            timing: Timing::default(),
+            window: Window::new((MAX_WINDOW_BYTES / chunk).max(8)),
+            rtt: RttEstimator::default(),
             probed: None,
             progress: Progress::default(),
             dropped: 0,
         }
     }
 
-    /// Queues a message. One that is queued already is not queued twice: the actor repeats itself.
+    /// Queues a message, unless an identical one is already queued. The actor often repeats
+    /// messages.
     pub(super) fn push(&mut self, now: Instant, tag: Option<u64>, bytes: Vec<u8>) {
         let checksum = checksum(&bytes);
-        let name = match tag {
-            Some(tag) => Name::Tag(tag),
-            None => Name::Content(bytes.len(), checksum),
+        let key = match tag {
+            Some(tag) => MessageKey::Tag(tag),
+            None => MessageKey::Content(bytes.len(), checksum),
         };
-        if let Some(known) = self.names.get(&name)
+        if let Some(known) = self.keys.get(&key)
             && self.messages[known].bytes == bytes
         {
             return;
@@ -148,83 +154,83 @@ impl Outgoing {
         let message = Message {
             bytes,
             checksum,
-            name,
-            fragments: vec![Fate::Under(0); count as usize],
+            key,
+            fragments: vec![FragmentState::Unacked(0); count as usize],
             missing: count,
             base: 0,
             next: 0,
             progress: now,
         };
-        self.names.insert(name, self.next_id);
+        self.keys.insert(key, self.next_id);
         self.messages.insert(self.next_id, message);
         self.unsent.push_back(self.next_id);
         self.next_id.0 = self.next_id.0.wrapping_add(1);
     }
 
-    /// The id of the next message.
+    /// Returns the id of the next message.
     pub(super) fn next_id(&self) -> u64 {
         self.next_id.0
     }
 
-    /// The bytes of the messages that are not acknowledged yet.
+    /// Returns the total size of the unacknowledged messages, in bytes.
     pub(super) fn queued(&self) -> usize {
         self.queued
     }
 
-    /// When something has arrived that had not arrived before.
+    /// Returns the last time at which new data was acknowledged.
     pub(super) fn progress(&self) -> Option<Instant> {
         self.progress.at()
     }
 
-    /// Whether a message with this tag is on its way.
-    pub(super) fn carries(&self, tag: u64) -> bool {
-        self.names.contains_key(&Name::Tag(tag))
+    /// Returns whether a message with this tag is queued or in flight.
+    pub(super) fn is_in_flight(&self, tag: u64) -> bool {
+        self.keys.contains_key(&MessageKey::Tag(tag))
     }
 
-    /// Forgets all that is queued: nobody is there to take it.
+    /// Abandons all queued messages.
     pub(super) fn clear(&mut self) {
         self.dropped += self.messages.len() as u64;
         self.messages.clear();
-        self.names.clear();
+        self.keys.clear();
         self.unsent.clear();
         self.lost.clear();
-        self.first_place += self.in_flight.len() as u64;
+        self.first_sequence += self.in_flight.len() as u64;
         self.in_flight.clear();
-        self.flying = 0;
+        self.unacked = 0;
         self.queued = 0;
     }
 
-    /// Whether [`Self::transmit`] has nothing to do.
+    /// Returns whether [`Self::transmit`] has nothing to do.
     pub(super) fn is_idle(&self) -> bool {
         self.messages.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Sends what the window allows.
+    /// Emits as many fragments as the congestion window allows.
     pub(super) fn transmit(&mut self, now: Instant, mut emit: impl FnMut(&Fragment<'_>)) {
         let mut probes = self.check_time(now);
-        while std::mem::take(&mut probes) || self.flying < self.window.size() {
-            let Some((id, index, again)) = self.next_fragment() else {
+        while std::mem::take(&mut probes) || self.unacked < self.window.size() {
+            let Some((id, index, is_retransmission)) = self.next_fragment() else {
                 break;
             };
-            let place = self.first_place + self.in_flight.len() as u64;
+            let sequence = self.first_sequence + self.in_flight.len() as u64;
             let Some(message) = self.messages.get_mut(&id) else {
                 continue;
             };
-            message.fragments[index as usize] = Fate::Under(place);
+            message.fragments[index as usize] = FragmentState::Unacked(sequence);
             let start = index as usize * self.chunk as usize;
             let end = message.bytes.len().min(start + self.chunk as usize);
             emit(&Fragment {
                 id,
-                whole: message.whole(self.chunk),
+                info: message.info(self.chunk),
                 index,
                 bytes: &message.bytes[start..end],
             });
-            self.flying += 1;
+            self.unacked += 1;
             self.in_flight.push_back(Sent {
                 id,
                 index,
                 at: now,
-                again,
+                is_retransmission,
                 arrived: false,
             });
         }
@@ -233,7 +239,9 @@ impl Outgoing {
     fn next_fragment(&mut self) -> Option<(MessageId, u32, bool)> {
         while let Some((id, index)) = self.lost.pop_front() {
             let message = self.messages.get(&id);
-            if message.is_some_and(|message| message.fragments[index as usize] != Fate::Acked) {
+            if message
+                .is_some_and(|message| message.fragments[index as usize] != FragmentState::Acked)
+            {
                 return Some((id, index, true));
             }
         }
@@ -258,50 +266,54 @@ impl Outgoing {
             .next
             .min(ack.base.saturating_add(8 * ack.bits.len() as u32));
         for index in message.base..end {
-            let fate = &mut message.fragments[index as usize];
-            let Fate::Under(place) = *fate else { continue };
-            if !says_here(ack, index) {
+            let state = &mut message.fragments[index as usize];
+            let FragmentState::Unacked(sequence) = *state else {
+                continue;
+            };
+            if !acknowledges(ack, index) {
                 continue;
             }
-            *fate = Fate::Acked;
+            *state = FragmentState::Acked;
             message.missing -= 1;
-            // What was counted as lost and came late is not in flight any more.
-            let Some(sent) = place
-                .checked_sub(self.first_place)
+            // A fragment that was declared lost and arrived late is no longer in flight.
+            let Some(sent) = sequence
+                .checked_sub(self.first_sequence)
                 .and_then(|at| self.in_flight.get_mut(at as usize))
                 .filter(|sent| sent.id == ack.id && sent.index == index && !sent.arrived)
             else {
                 continue;
             };
             sent.arrived = true;
-            self.flying -= 1;
+            self.unacked -= 1;
             self.window.on_ack();
-            if !sent.again {
-                self.timing.on_sample(now - sent.at);
+            if !sent.is_retransmission {
+                self.rtt.on_sample(now - sent.at);
             }
-            self.newest = self.newest.max(place + 1);
+            self.newest = self.newest.max(sequence + 1);
         }
         message.base = message.base.max(ack.base.min(message.next));
         if message.missing < before {
             message.progress = now;
-            self.timing.on_progress();
-            self.progress.on_part(now, message.whole(self.chunk));
+            self.rtt.on_progress();
+            self.progress.on_part(now, message.info(self.chunk));
         }
         if message.missing == 0 {
-            self.progress.on_whole(message.whole(self.chunk));
-            self.forget(now, ack.id);
+            self.progress.on_complete(message.info(self.chunk));
+            self.discard(now, ack.id);
         }
         self.find_losses(now);
     }
 
-    /// When the first fragment in flight counts as lost, if it does not arrive until then: one that was sent well after it has arrived.
+    /// Returns the time at which the oldest fragment in flight counts as lost, if a sufficiently
+    /// later one has been acknowledged.
     fn lost_at(&self) -> Option<Instant> {
         let sent = self.in_flight.front()?;
-        let is_overtaken = !sent.arrived && self.first_place + REORDERING + 1 < self.newest;
-        is_overtaken.then(|| sent.at + self.timing.late())
+        let is_overtaken = !sent.arrived && self.first_sequence + REORDERING + 1 < self.newest;
+        is_overtaken.then(|| sent.at + self.rtt.late())
     }
 
-    /// Declares lost what has been overtaken for long enough. Each place is looked at until it is known what has become of it, and never again.
+    /// Declares the fragments lost that have been overtaken for long enough. Resolved entries are
+    /// removed, so they are never scanned again.
     fn find_losses(&mut self, now: Instant) {
         let mut any = false;
         while let Some(sent) = self.in_flight.front() {
@@ -309,7 +321,7 @@ impl Outgoing {
                 break;
             }
             if !sent.arrived {
-                any |= self.window.is_news(sent.at);
+                any |= self.window.is_after_reduction(sent.at);
             }
             self.take_first();
         }
@@ -318,31 +330,36 @@ impl Outgoing {
         }
     }
 
-    /// Takes the first out of `in_flight`; if it has not arrived it is lost.
+    /// Removes the oldest entry from `in_flight`, and marks it as lost unless it was acknowledged.
     fn take_first(&mut self) {
         let Some(sent) = self.in_flight.pop_front() else {
             return;
         };
-        self.first_place += 1;
+        self.first_sequence += 1;
         if !sent.arrived {
-            self.flying -= 1;
+            self.unacked -= 1;
             self.lost.push_back((sent.id, sent.index));
         }
     }
 
-    /// Takes the latest fragment that is not known to have arrived, to be sent again before any other. If the peer is only late it answers those
-    /// before it first. So what is missing when this one is answered is lost, whichever copy the answer is to.
+    /// Schedules the latest unacknowledged fragment as a probe, ahead of all others.
+    ///
+    /// A peer that is merely slow acknowledges the earlier fragments first. Any fragment that is
+    /// still missing when this one is acknowledged is therefore lost, whichever copy the peer
+    /// received.
     fn take_latest(&mut self) {
         let mut in_flight = self.in_flight.iter_mut();
         if let Some(sent) = in_flight.rfind(|sent| !sent.arrived) {
-            sent.arrived = true; // Nobody waits for this copy any more.
-            self.flying -= 1;
+            sent.arrived = true; // Stop waiting for this copy.
+            self.unacked -= 1;
             self.lost.push_front((sent.id, sent.index));
         }
     }
 
-    /// Gives up what nobody takes, and says whether answers stay out. That is no sign yet that anything is lost: a peer may be late for many
-    /// reasons. So one fragment alone is sent again.
+    /// Handles timeouts and abandons stalled messages. Returns whether a probe is due.
+    ///
+    /// A timeout does not prove a loss, because the peer may just be slow. So only one fragment is
+    /// retransmitted.
     fn check_time(&mut self, now: Instant) -> bool {
         self.find_losses(now);
         while let Some(sent) = self.in_flight.front()
@@ -354,30 +371,30 @@ impl Outgoing {
         if is_silent {
             self.take_latest();
             self.probed = Some(now);
-            self.timing.on_timeout();
-            if self.timing.backoff == GONE {
+            self.rtt.on_timeout();
+            if self.rtt.backoff == TIMEOUTS_UNTIL_SLOW_START {
                 self.window.on_timeout();
             }
         }
         while let Some((&id, message)) = self.messages.first_key_value()
-            && now.saturating_duration_since(message.progress) >= PATIENCE
+            && now.saturating_duration_since(message.progress) >= STALL_TIMEOUT
         {
             self.dropped += 1;
-            self.forget(now, id);
+            self.discard(now, id);
         }
         is_silent
     }
 
-    /// When answers have stayed out for too long.
+    /// Returns the time at which the retransmission timeout expires.
     fn silent_at(&self) -> Option<Instant> {
         let sent = self.in_flight.front()?.at;
         let since = self.probed.map_or(sent, |probed| probed.max(sent));
-        Some(since + self.timing.timeout())
+        Some(since + self.rtt.timeout())
     }
 
-    /// Forgets a message. What of it is in flight or lost is passed over when its turn comes.
-    fn forget(&mut self, now: Instant, id: MessageId) {
-        // The time of the second one begins when the first has gone, whether that has arrived or is given up.
+    /// Removes a message. Its entries in `in_flight` and `lost` are skipped later.
+    fn discard(&mut self, now: Instant, id: MessageId) {
+        // The second message's timeout starts only when the first is delivered or abandoned.
         if let Some(next) = self.messages.values_mut().nth(1) {
             next.progress = now;
         }
@@ -385,18 +402,18 @@ impl Outgoing {
             return;
         };
         self.queued -= message.bytes.len();
-        if self.names.get(&message.name) == Some(&id) {
-            self.names.remove(&message.name);
+        if self.keys.get(&message.key) == Some(&id) {
+            self.keys.remove(&message.key);
         }
     }
 
-    /// When [`Self::transmit`] has something to do even if nothing arrives.
+    /// Returns the time at which [`Self::transmit`] has work even if nothing arrives.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.silent_at().into_iter().chain(self.lost_at()).min()
     }
 }
 
-fn says_here(ack: &Ack, index: u32) -> bool {
+fn acknowledges(ack: &Ack, index: u32) -> bool {
     let Some(beyond) = index.checked_sub(ack.base) else {
         return true;
     };
@@ -404,14 +421,16 @@ fn says_here(ack: &Ack, index: u32) -> bool {
     byte.is_some_and(|byte| byte & (1 << (beyond % 8)) != 0)
 }
 
-/// How much may be in flight, in fragments.
+/// The congestion window, in fragments.
 struct Window {
     size: usize,
     most: usize,
-    /// Below it the window doubles with each round trip, above it grows by one.
+    /// The slow start threshold. Per round trip, the window doubles below it and grows by one above
+    /// it.
     threshold: usize,
     credit: usize,
-    /// What was sent before is no news of the network as it is after the last reduction.
+    /// The time of the last reduction. Losses of fragments that were sent earlier cause no further
+    /// one.
     reduced: Option<Instant>,
 }
 
@@ -438,7 +457,7 @@ impl Window {
         }
     }
 
-    fn is_news(&self, sent: Instant) -> bool {
+    fn is_after_reduction(&self, sent: Instant) -> bool {
         self.reduced.is_none_or(|reduced| sent > reduced)
     }
 
@@ -454,15 +473,16 @@ impl Window {
     }
 }
 
-/// How long an answer takes.
+/// Estimates the round-trip time and derives a retransmission timeout, as in RFC 6298.
 #[derive(Default)]
-pub struct Timing {
+pub struct RttEstimator {
     smooth: Option<Duration>,
     variation: Duration,
     backoff: u32,
 }
 
-impl Timing {
+impl RttEstimator {
+    /// Adds a measured round-trip time.
     pub fn on_sample(&mut self, sample: Duration) {
         match self.smooth {
             None => {
@@ -476,29 +496,32 @@ impl Timing {
         }
     }
 
+    /// Resets the exponential backoff.
     pub fn on_progress(&mut self) {
         self.backoff = 0;
     }
 
+    /// Doubles the timeout, up to a limit.
     pub fn on_timeout(&mut self) {
         self.backoff = (self.backoff + 1).min(6);
     }
 
-    /// After so long an answer is late, if others have come.
+    /// Returns the time after which an overtaken fragment's acknowledgement is late.
     fn late(&self) -> Duration {
         self.smooth.unwrap_or_default() * 5 / 4
     }
 
+    /// Returns the current retransmission timeout.
     pub fn timeout(&self) -> Duration {
-        self.timeout_from(LEAST_TIMEOUT)
+        self.timeout_from(MIN_TIMEOUT)
     }
 
-    /// The same with another lower bound.
+    /// Like [`Self::timeout`], with a different lower bound.
     pub fn timeout_from(&self, least: Duration) -> Duration {
         let base = self
             .smooth
             .map_or(FIRST_TIMEOUT, |smooth| smooth + 4 * self.variation);
-        (base.max(least) * (1 << self.backoff)).min(MOST_TIMEOUT)
+        (base.max(least) * (1 << self.backoff)).min(MAX_TIMEOUT)
     }
 }
 
@@ -510,16 +533,16 @@ mod tests {
     fn the_window_halves_at_a_loss_and_grows_slowly_from_there() {
         let now = Instant::now();
         let mut window = Window::new(12);
-        let sizes = |window: &mut Window, answers: [usize; 4]| {
-            answers.map(|count| {
+        let sizes = |window: &mut Window, acks: [usize; 4]| {
+            acks.map(|count| {
                 (0..count).for_each(|_| window.on_ack());
                 window.size()
             })
         };
         assert_eq!(sizes(&mut window, [0, 6, 2, 96]), [4, 10, 12, 12]);
-        assert!(window.is_news(now));
+        assert!(window.is_after_reduction(now));
         window.on_loss(now);
-        assert!(!window.is_news(now) && window.is_news(now + LEAST_TIMEOUT));
+        assert!(!window.is_after_reduction(now) && window.is_after_reduction(now + MIN_TIMEOUT));
         assert_eq!(sizes(&mut window, [0, 5, 1, 7]), [6, 6, 7, 8]);
         window.on_timeout();
         assert_eq!(sizes(&mut window, [0, 2, 3, 1]), [2, 4, 4, 5]);
@@ -528,26 +551,27 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_waited_for_as_long_as_answers_take_and_longer_after_each_timeout() {
-        let mut timing = Timing::default();
-        let mut waits = vec![timing.timeout()];
+    fn timeout_follows_the_round_trip_time_and_backs_off() {
+        let mut rtt = RttEstimator::default();
+        let mut waits = vec![rtt.timeout()];
         for sample in [80, 160] {
-            timing.on_sample(Duration::from_millis(sample));
-            waits.push(timing.timeout());
+            rtt.on_sample(Duration::from_millis(sample));
+            waits.push(rtt.timeout());
         }
         for timeouts in [1, 1, 40] {
-            (0..timeouts).for_each(|_| timing.on_timeout());
-            waits.push(timing.timeout());
+            (0..timeouts).for_each(|_| rtt.on_timeout());
+            waits.push(rtt.timeout());
         }
-        timing.on_progress();
-        waits.push(timing.timeout());
-        (0..99).for_each(|_| timing.on_sample(Duration::ZERO));
-        waits.push(timing.timeout());
+        rtt.on_progress();
+        waits.push(rtt.timeout());
+        (0..99).for_each(|_| rtt.on_sample(Duration::ZERO));
+        waits.push(rtt.timeout());
         let waits: Vec<_> = waits.iter().map(Duration::as_millis).collect();
         assert_eq!(waits, [200, 240, 290, 580, 1000, 1000, 290, 20]);
     }
 
-    /// Messages 7, 8 and so on, of so many fragments, of which a window of 12 is in flight.
+    /// Returns a sender with messages 7, 8, ... of these fragment counts, and a window of 12 in
+    /// flight.
     fn sending(now: Instant, lengths: &[usize]) -> Outgoing {
         let mut outgoing = Outgoing::new(1, 7);
         outgoing.window.size = 12;
@@ -582,7 +606,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_peer_is_asked_ever_more_seldom_and_begins_slowly_when_it_is_back() {
+    fn silent_peer_is_probed_with_backoff_and_resumes_with_slow_start() {
         let start = Instant::now();
         let mut outgoing = sending(start, &[99]);
         for (ms, window) in [(200, 12), (600, 12), (1400, 2)] {
@@ -595,34 +619,34 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_the_fragments_of_a_message_that_is_given_up() {
+    fn fragments_of_an_abandoned_message_are_not_awaited() {
         let now = Instant::now();
         let mut outgoing = sending(now, &[1, 2]);
         outgoing.on_ack(now, &ack(8, 1, 0));
-        outgoing.forget(now, MessageId(7));
+        outgoing.discard(now, MessageId(7));
         assert_eq!(sent(&mut outgoing, now), [0; 0]);
         assert_eq!(outgoing.in_flight.len(), 1);
     }
 
     #[test]
-    fn of_messages_that_are_cleared_only_their_numbers_and_places_stay_taken() {
+    fn clearing_keeps_message_ids_and_sequence_numbers() {
         let now = Instant::now();
         let mut outgoing = sending(now, &[1, 99]);
         outgoing.take_first();
         outgoing.clear();
         assert!(outgoing.is_idle() && outgoing.unsent.is_empty() && outgoing.lost.is_empty());
-        assert_eq!((outgoing.dropped, outgoing.flying), (2, 0));
-        assert_eq!((outgoing.next_id(), outgoing.first_place), (9, 12));
+        assert_eq!((outgoing.dropped, outgoing.unacked), (2, 0));
+        assert_eq!((outgoing.next_id(), outgoing.first_sequence), (9, 12));
     }
 
     #[test]
-    fn a_loss_halves_the_window_even_if_its_message_is_given_up() {
+    fn loss_halves_the_window_even_if_its_message_is_abandoned() {
         let now = Instant::now();
         let mut outgoing = sending(now, &[1, 4]);
-        outgoing.on_ack(now + LEAST_TIMEOUT, &ack(8, 4, 0));
+        outgoing.on_ack(now + MIN_TIMEOUT, &ack(8, 4, 0));
         assert_eq!(outgoing.window.size(), 16);
-        outgoing.forget(now, MessageId(7));
-        sent(&mut outgoing, now + 2 * LEAST_TIMEOUT);
+        outgoing.discard(now, MessageId(7));
+        sent(&mut outgoing, now + 2 * MIN_TIMEOUT);
         assert_eq!(outgoing.window.size(), 8);
     }
 }

@@ -1,33 +1,35 @@
-//! Whether large messages get on, in one direction.
+//! Tracks whether large messages make progress in one direction.
 //!
-//! Spec: `spec/6-server.md`, "Patience". What it must never do: take for progress what only comes again. The actor repeats itself until something comes of
-//! it, which may be never.
+//! Another copy of a message that has already arrived is not progress. The actor repeats a message
+//! until it has an effect, which may never happen.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::wire::Whole;
+use super::wire::MessageInfo;
 use std::time::Instant;
 
-/// When something of a large message has arrived last.
+/// The last time at which new data of a large message arrived.
 #[derive(Default)]
 pub(super) struct Progress {
     at: Option<Instant>,
-    /// The last message that has arrived in full.
-    complete: Option<Whole>,
+    /// The last message that arrived completely.
+    complete: Option<MessageInfo>,
 }
 
 impl Progress {
-    /// A part of this message has arrived that was missing.
-    pub(super) fn on_part(&mut self, now: Instant, whole: Whole) {
-        if self.complete != Some(whole) {
+    /// Records that a missing fragment of this message has arrived.
+    pub(super) fn on_part(&mut self, now: Instant, info: MessageInfo) {
+        if self.complete != Some(info) {
             self.at = Some(now);
         }
     }
 
-    /// All of it has arrived.
-    pub(super) fn on_whole(&mut self, whole: Whole) {
-        self.complete = Some(whole);
+    /// Records that this message has arrived completely.
+    pub(super) fn on_complete(&mut self, info: MessageInfo) {
+        self.complete = Some(info);
     }
 
-    /// When something of a message has arrived that had not arrived before.
+    /// Returns the last time at which new data arrived.
     pub(super) fn at(&self) -> Option<Instant> {
         self.at
     }

@@ -1,29 +1,32 @@
-//! The bytes of a datagram between servers.
+//! The wire format of datagrams between servers.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: panic on bytes from the network, or
-//! take damaged ones for sound.
+//! Integers are big-endian, and bitmaps start at the lowest bit of each byte. Every datagram starts
+//! with `K`, the version, the kind, the sender's id and the Adler-32 checksum of the rest. The
+//! parser rejects corrupt datagrams and never panics. The rest depends on the kind:
 //!
-//! Integers are big-endian. Every datagram begins with `K`, the version, the kind, the sender's id,
-//! and the Adler-32 of what follows. Then, by kind:
+//! * 0, messages: for each message, its length (`u32`) and its bytes.
+//! * 1, fragment: the message id (`u64`), the CRC-32 of the message (`u32`), the length of a full
+//!   fragment (`u32`), the fragment's index (`u32`), the length of the message (`u32`), and the
+//!   bytes.
+//! * 2, acknowledgement: the message id (`u64`), the index below which all fragments have arrived
+//!   (`u32`), and a bitmap of the fragments from that index on.
+//! * 3, retransmission request: the epoch (`u32`), the zxid before the gap (`u64`), the last zxid
+//!   of the gap (`u64`), and the window in bytes (`u32`).
+//! * 4, epoch-ended notice: the epoch that the sender no longer leads (`u32`).
+//! * 5, link heartbeat: its sequence number (`u32`), a byte that is 1 if the sender is shutting
+//!   down and otherwise 0, and a 32-byte bitmap of the servers that the sender receives from.
+//! * 6, fragment of a message of 4 GiB or more: like kind 1, with the message length as a `u64`.
 //!
-//! * 0, messages: for each its length (`u32`) and its bytes;
-//! * 1, a fragment of a message that does not fit: message id (`u64`), CRC-32 of the whole (`u32`), length of a full
-//!   fragment (`u32`), index (`u32`), length of the whole (`u32`), bytes;
-//! * 2, an acknowledgement: message id (`u64`), the index below which every fragment is here
-//!   (`u32`), and a bit for each fragment from there on, the lowest bit of a byte first;
-//! * 3, a request to say again what has been lost: epoch (`u32`), the zxid before it (`u64`), the last zxid of
-//!   it (`u64`), how many bytes at most (`u32`);
-//! * 4, word that the sender does not lead an epoch any more: that epoch (`u32`);
-//! * 5, a hello: its number (`u32`), 1 if the sender stops, otherwise 0, and whom it hears (32 bytes: a bit for each id, the lowest bit of a byte first);
-//! * 6, the same as 1 of a message of 4 GiB or more, whose length is a `u64`.
+//! Spec: `spec/6-server.md`.
 
-use super::links::Hello;
+use super::links::LinkHeartbeat;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 
 const MAGIC: u8 = b'K';
 const VERSION: u8 = 8;
-/// What two servers agree on before they speak by a channel: the name of this format, with its version.
+/// The ALPN identifier on which two servers agree in their handshake: this format's name and
+/// version.
 pub const PROTOCOL: &[u8] = &[
     b'k',
     b'e',
@@ -41,116 +44,116 @@ const MESSAGES: u8 = 0;
 const FRAGMENT: u8 = 1;
 const ACK: u8 = 2;
 const REQUEST: u8 = 3;
-const OVER: u8 = 4;
-const HELLO: u8 = 5;
-const FRAGMENT_OF_MORE: u8 = 6;
+const EPOCH_ENDED: u8 = 4;
+const HEARTBEAT: u8 = 5;
+const HUGE_FRAGMENT: u8 = 6;
 
-/// Bytes before the content of a datagram.
-const HEADER: usize = 8;
-/// Bytes with a bit for each server.
-const HEARS: usize = 32;
-/// Bytes before the content of a fragment's datagram, at most.
-pub(super) const FRAGMENT_HEADER: usize = HEADER + 28;
-/// Bytes around one message.
-pub(super) const MESSAGE_OVERHEAD: usize = HEADER + 4;
-/// An acknowledgement speaks of so many fragments beyond those that are all there, at most.
-pub(super) const ACK_SPAN: u32 = 8 * 1024;
+/// The size of the common header.
+const HEADER_BYTES: usize = 8;
+/// The size of a bitmap with one bit per server id.
+const SERVER_BITMAP_BYTES: usize = 32;
+/// The maximum size of a fragment's headers.
+pub(super) const FRAGMENT_HEADER_BYTES: usize = HEADER_BYTES + 28;
+/// The size of the headers for a datagram with one message.
+pub(super) const MESSAGE_OVERHEAD_BYTES: usize = HEADER_BYTES + 4;
+/// The maximum number of fragments in the bitmap of an acknowledgement.
+pub(super) const ACK_SPAN_FRAGMENTS: u32 = 8 * 1024;
 
-/// A number for a message that is sent in fragments: unique among those of one sender, across
-/// restarts.
+/// The id of a fragmented message. It is unique per sender, even across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MessageId(pub(super) u64);
 
-/// The whole that a fragment is a part of. Fragments that differ in it are not of one message, though they may have one id.
+/// Describes the message to which a fragment belongs. Fragments that differ in it belong to
+/// different messages, even if their ids are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Whole {
+pub(super) struct MessageInfo {
     /// The length of the message, in bytes.
     pub(super) total: u64,
-    /// Its [`checksum`].
+    /// The [`checksum`] of the message.
     pub(super) checksum: u32,
-    /// The length of every fragment but the last, in bytes.
+    /// The length of every fragment except the last, in bytes.
     pub(super) chunk: u32,
 }
 
-/// The CRC-32 of a message that is sent in fragments. Each datagram has an Adler-32 of its own; this is another sum, so what the
-/// one does not notice the other does.
+/// Returns the CRC-32 of a fragmented message. It differs from the Adler-32 of each datagram, so
+/// that each detects errors that the other misses.
 pub(super) fn checksum(message: &[u8]) -> u32 {
     crc32fast::hash(message)
 }
 
-/// A part of a message.
+/// A part of a large message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fragment<'a> {
     pub(super) id: MessageId,
-    pub(super) whole: Whole,
+    pub(super) info: MessageInfo,
     pub(super) index: u32,
     pub(super) bytes: &'a [u8],
 }
 
-/// What a receiver has of a message.
+/// Acknowledges the received fragments of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Ack {
     pub(super) id: MessageId,
-    /// Every fragment below is here.
+    /// All fragments below this index have arrived.
     pub(super) base: u32,
-    /// Which of those from `base` on are here.
+    /// A bitmap of the received fragments from `base` on.
     pub(super) bits: Vec<u8>,
 }
 
-/// A learner lacks transactions, and asks its leader to send them again.
+/// A learner's request that its leader retransmit missing transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The epoch in which it follows.
+    /// The epoch in which the learner follows.
     pub epoch: Epoch,
-    /// It has everything up to here.
+    /// The learner has all transactions up to this zxid.
     pub after: Zxid,
-    /// It lacks nothing that lies beyond, as far as it knows.
+    /// The last zxid that the learner knows to be missing.
     pub through: Zxid,
-    /// How many bytes of messages it is ready for.
-    pub room: u32,
+    /// The number of bytes of messages that the learner is ready to receive.
+    pub window_bytes: u32,
 }
 
-/// A datagram as it was read.
+/// A parsed datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Datagram<'a> {
     Messages(Vec<&'a [u8]>),
     Fragment(Fragment<'a>),
     Ack(Ack),
     Request(Request),
-    Over(Epoch),
-    Hello(Hello),
+    EpochEnded(Epoch),
+    LinkHeartbeat(LinkHeartbeat),
 }
 
-/// Begins a datagram of messages, to be continued by [`push_message`] and [`seal`].
+/// Starts a datagram of small messages. Continue with [`push_message`], and end with [`seal`].
 pub(super) fn begin_messages(datagram: &mut Vec<u8>, sender: ServerId) {
     begin(datagram, MESSAGES, sender);
 }
 
-/// Adds a message, which the caller has seen to fit.
+/// Appends a message. The caller must have checked that it fits.
 pub(super) fn push_message(datagram: &mut Vec<u8>, message: &[u8]) {
     datagram.extend((message.len() as u32).to_be_bytes());
     datagram.extend(message);
 }
 
-/// The datagram of a fragment.
+/// Encodes a fragment into `datagram`.
 pub(super) fn write_fragment(datagram: &mut Vec<u8>, sender: ServerId, fragment: &Fragment<'_>) {
-    let whole = &fragment.whole;
-    let total = u32::try_from(whole.total);
-    let kind = total.map_or(FRAGMENT_OF_MORE, |_| FRAGMENT);
+    let info = &fragment.info;
+    let total = u32::try_from(info.total);
+    let kind = total.map_or(HUGE_FRAGMENT, |_| FRAGMENT);
     begin(datagram, kind, sender);
     datagram.extend(fragment.id.0.to_be_bytes());
-    datagram.extend(whole.checksum.to_be_bytes());
-    datagram.extend(whole.chunk.to_be_bytes());
+    datagram.extend(info.checksum.to_be_bytes());
+    datagram.extend(info.chunk.to_be_bytes());
     datagram.extend(fragment.index.to_be_bytes());
     match total {
         Ok(total) => datagram.extend(total.to_be_bytes()),
-        Err(_) => datagram.extend(whole.total.to_be_bytes()),
+        Err(_) => datagram.extend(info.total.to_be_bytes()),
     }
     datagram.extend(fragment.bytes);
     seal(datagram);
 }
 
-/// The datagram of an acknowledgement.
+/// Encodes an acknowledgement into `datagram`.
 pub(super) fn write_ack(datagram: &mut Vec<u8>, sender: ServerId, ack: &Ack) {
     begin(datagram, ACK, sender);
     datagram.extend(ack.id.0.to_be_bytes());
@@ -159,69 +162,69 @@ pub(super) fn write_ack(datagram: &mut Vec<u8>, sender: ServerId, ack: &Ack) {
     seal(datagram);
 }
 
-/// The datagram of a request.
+/// Encodes a retransmission request into `datagram`.
 pub(super) fn write_request(datagram: &mut Vec<u8>, sender: ServerId, request: &Request) {
     begin(datagram, REQUEST, sender);
     datagram.extend(request.epoch.0.to_be_bytes());
     datagram.extend(request.after.0.to_be_bytes());
     datagram.extend(request.through.0.to_be_bytes());
-    datagram.extend(request.room.to_be_bytes());
+    datagram.extend(request.window_bytes.to_be_bytes());
     seal(datagram);
 }
 
-/// The datagram that says that an epoch is over.
-pub(super) fn write_over(datagram: &mut Vec<u8>, sender: ServerId, epoch: Epoch) {
-    begin(datagram, OVER, sender);
+/// Encodes an epoch-ended notice into `datagram`.
+pub(super) fn write_epoch_ended(datagram: &mut Vec<u8>, sender: ServerId, epoch: Epoch) {
+    begin(datagram, EPOCH_ENDED, sender);
     datagram.extend(epoch.0.to_be_bytes());
     seal(datagram);
 }
 
-/// The datagram of a hello.
-pub(super) fn write_hello(datagram: &mut Vec<u8>, sender: ServerId, hello: Hello) {
-    begin(datagram, HELLO, sender);
-    datagram.extend(hello.beat.to_be_bytes());
-    datagram.push(u8::from(hello.stops));
-    let mut hears = [0; HEARS];
-    for peer in hello.hears.iter() {
-        hears[usize::from(peer.0 / 8)] |= 1 << (peer.0 % 8);
+/// Encodes a link heartbeat into `datagram`.
+pub(super) fn write_heartbeat(datagram: &mut Vec<u8>, sender: ServerId, heartbeat: LinkHeartbeat) {
+    begin(datagram, HEARTBEAT, sender);
+    datagram.extend(heartbeat.sequence.to_be_bytes());
+    datagram.push(u8::from(heartbeat.shutting_down));
+    let mut receives_from = [0; SERVER_BITMAP_BYTES];
+    for peer in heartbeat.receives_from.iter() {
+        receives_from[usize::from(peer.0 / 8)] |= 1 << (peer.0 % 8);
     }
-    datagram.extend(hears);
+    datagram.extend(receives_from);
     seal(datagram);
 }
 
-fn read_hello(mut rest: &[u8]) -> Option<Hello> {
-    let beat = take_u32(&mut rest)?;
-    let (stops, hears) = rest.split_first()?;
-    let hears: &[u8; HEARS] = hears.try_into().ok()?;
-    // Nearly all bytes are 0, and there are hellos all the time.
-    let bytes = (0..).zip(hears).filter(|(_, byte)| **byte != 0);
-    let ids = bytes.flat_map(|(place, byte)| {
+fn read_heartbeat(mut rest: &[u8]) -> Option<LinkHeartbeat> {
+    let sequence = take_u32(&mut rest)?;
+    let (shutting_down, receives_from) = rest.split_first()?;
+    let receives_from: &[u8; SERVER_BITMAP_BYTES] = receives_from.try_into().ok()?;
+    // Skip zero bytes early: heartbeats are frequent, and their bitmaps are sparse.
+    let bytes = (0..).zip(receives_from).filter(|(_, byte)| **byte != 0);
+    let ids = bytes.flat_map(|(index, byte)| {
         let is_set = move |bit: &u8| byte >> bit & 1 == 1;
-        (0..8).filter(is_set).map(move |bit| 8 * place + bit)
+        (0..8).filter(is_set).map(move |bit| 8 * index + bit)
     });
-    let hears: ServerSet = ids.filter(|id| *id > 0).map(ServerId).collect();
-    (*stops < 2).then_some(Hello {
-        beat,
-        hears,
-        stops: *stops == 1,
+    let receives_from: ServerSet = ids.filter(|id| *id > 0).map(ServerId).collect();
+    (*shutting_down < 2).then_some(LinkHeartbeat {
+        sequence,
+        receives_from,
+        shutting_down: *shutting_down == 1,
     })
 }
 
-/// Begins a datagram of any kind.
+/// Clears `datagram` and writes the common header, with a zero checksum.
 pub(super) fn begin(datagram: &mut Vec<u8>, kind: u8, sender: ServerId) {
     datagram.clear();
     datagram.extend([MAGIC, VERSION, kind, sender.0, 0, 0, 0, 0]);
 }
 
-/// Writes the checksum of a finished datagram into it.
+/// Fills in the checksum of a complete datagram.
 pub(super) fn seal(datagram: &mut [u8]) {
-    let checksum = simd_adler32::adler32(&&datagram[HEADER..]);
-    datagram[4..HEADER].copy_from_slice(&checksum.to_be_bytes());
+    let checksum = simd_adler32::adler32(&&datagram[HEADER_BYTES..]);
+    datagram[4..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
 }
 
-/// Reads a datagram; `None` if it is not one of ours, or damaged.
+/// Parses a datagram. Returns `None` if it is corrupt or has another format or version.
 pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
-    let (header, mut rest) = datagram.split_first_chunk::<HEADER>()?;
+    let (header, mut rest) = datagram.split_first_chunk::<HEADER_BYTES>()?;
     let [MAGIC, VERSION, kind, sender, checksum @ ..] = *header else {
         return None;
     };
@@ -240,32 +243,32 @@ pub(super) fn read(datagram: &[u8]) -> Option<(ServerId, Datagram<'_>)> {
             Datagram::Messages(messages)
         }
         FRAGMENT => Datagram::Fragment(read_fragment(rest, |rest| take_u32(rest).map(u64::from))?),
-        FRAGMENT_OF_MORE => Datagram::Fragment(read_fragment(rest, take_u64)?),
+        HUGE_FRAGMENT => Datagram::Fragment(read_fragment(rest, take_u64)?),
         ACK => Datagram::Ack(Ack {
             id: take_id(&mut rest)?,
             base: take_u32(&mut rest)?,
-            bits: (rest.len() <= ACK_SPAN as usize / 8).then(|| rest.to_vec())?,
+            bits: (rest.len() <= ACK_SPAN_FRAGMENTS as usize / 8).then(|| rest.to_vec())?,
         }),
         REQUEST => {
             let request = Request {
                 epoch: Epoch(take_u32(&mut rest)?),
                 after: Zxid(take_u64(&mut rest)?),
                 through: Zxid(take_u64(&mut rest)?),
-                room: take_u32(&mut rest)?,
+                window_bytes: take_u32(&mut rest)?,
             };
             rest.is_empty().then_some(Datagram::Request(request))?
         }
-        OVER => {
+        EPOCH_ENDED => {
             let epoch = Epoch(take_u32(&mut rest)?);
-            rest.is_empty().then_some(Datagram::Over(epoch))?
+            rest.is_empty().then_some(Datagram::EpochEnded(epoch))?
         }
-        HELLO => Datagram::Hello(read_hello(rest)?),
+        HEARTBEAT => Datagram::LinkHeartbeat(read_heartbeat(rest)?),
         _ => return None,
     };
     Some((ServerId(sender), content))
 }
 
-/// Reads a fragment whose numbers fit each other.
+/// Parses a fragment, and checks that its index and lengths are consistent.
 fn read_fragment(
     mut rest: &[u8],
     take_total: impl FnOnce(&mut &[u8]) -> Option<u64>,
@@ -279,7 +282,7 @@ fn read_fragment(
     let length = total.checked_sub(start)?.min(u64::from(chunk));
     (length > 0 && rest.len() as u64 == length).then_some(Fragment {
         id,
-        whole: Whole {
+        info: MessageInfo {
             total,
             checksum,
             chunk,
@@ -319,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fragment_has_as_many_bytes_as_its_place_in_the_message_and_at_least_one() {
+    fn fragment_length_must_match_its_index_and_be_positive() {
         for (index, length, is_read) in [(1, 4, true), (1, 3, false), (1, 5, false), (2, 0, false)]
         {
             let head = [0, 0, 0, 4, index, 8].map(u32::to_be_bytes).concat();
@@ -329,29 +332,29 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_of_too_many_fragments_is_not_read() {
-        let longest = 12 + ACK_SPAN as usize / 8;
+    fn acknowledgement_with_an_oversized_bitmap_is_rejected() {
+        let longest = 12 + ACK_SPAN_FRAGMENTS as usize / 8;
         assert!(read(&sealed(ACK, &vec![0; longest])).is_some());
         assert!(read(&sealed(ACK, &vec![0; longest + 1])).is_none());
     }
 
     #[test]
-    fn a_hello_names_no_server_0_and_either_stops_or_does_not() {
-        let mut hello = [0; 5 + HEARS];
-        hello[5] = 0b11;
+    fn heartbeat_ignores_server_0_and_rejects_an_invalid_shutdown_flag() {
+        let mut heartbeat = [0; 5 + SERVER_BITMAP_BYTES];
+        heartbeat[5] = 0b11;
         assert_eq!(
-            read_hello(&hello).unwrap().hears,
+            read_heartbeat(&heartbeat).unwrap().receives_from,
             ServerSet::of(ServerId(1))
         );
-        hello[4] = 2;
-        assert_eq!(read_hello(&hello), None);
+        heartbeat[4] = 2;
+        assert_eq!(read_heartbeat(&heartbeat), None);
     }
 
     proptest! {
         #[test]
-        fn no_datagram_makes_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..64), kind in 0..8u8) {
+        fn parser_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..64), kind in 0..8u8) {
             let _ = read(&bytes);
-            // The same behind a sound header.
+            // Parse the same bytes after a valid header.
             let mut datagram = Vec::new();
             begin(&mut datagram, kind, ServerId(1));
             datagram.extend(&bytes);
@@ -360,23 +363,23 @@ mod tests {
         }
 
         #[test]
-        fn a_hello_is_read_as_it_was_written(beat: u32, ids in prop::collection::vec(1..=u8::MAX, 0..9), stops: bool) {
-            let hello = Hello { beat, hears: ids.into_iter().map(ServerId).collect(), stops };
+        fn heartbeat_round_trips(sequence: u32, ids in prop::collection::vec(1..=u8::MAX, 0..9), shutting_down: bool) {
+            let heartbeat = LinkHeartbeat { sequence, receives_from: ids.into_iter().map(ServerId).collect(), shutting_down };
             let mut datagram = Vec::new();
-            write_hello(&mut datagram, ServerId(3), hello);
-            prop_assert_eq!(read(&datagram), Some((ServerId(3), Datagram::Hello(hello))));
+            write_heartbeat(&mut datagram, ServerId(3), heartbeat);
+            prop_assert_eq!(read(&datagram), Some((ServerId(3), Datagram::LinkHeartbeat(heartbeat))));
         }
 
         #[test]
-        fn a_fragment_is_read_as_it_was_written(id: u64, index: u16, more: u32, bytes in prop::collection::vec(any::<u8>(), 1..64), long: bool) {
+        fn fragment_round_trips(id: u64, index: u16, more: u32, bytes in prop::collection::vec(any::<u8>(), 1..64), long: bool) {
             let chunk = bytes.len() as u32;
             let beyond = if long { u64::from(u32::MAX) + 1 } else { 0 };
             let total = u64::from(index) * u64::from(chunk) + u64::from(chunk) + u64::from(more / 2) + beyond;
-            let whole = Whole { total, checksum: more, chunk };
-            let fragment = Fragment { id: MessageId(id), whole, index: index.into(), bytes: &bytes };
+            let info = MessageInfo { total, checksum: more, chunk };
+            let fragment = Fragment { id: MessageId(id), info, index: index.into(), bytes: &bytes };
             let mut datagram = Vec::new();
             write_fragment(&mut datagram, ServerId(3), &fragment);
-            prop_assert!(datagram.len() <= FRAGMENT_HEADER + bytes.len());
+            prop_assert!(datagram.len() <= FRAGMENT_HEADER_BYTES + bytes.len());
             prop_assert_eq!(read(&datagram), Some((ServerId(3), Datagram::Fragment(fragment))));
         }
 
@@ -388,12 +391,12 @@ mod tests {
             seal(&mut datagram);
             let expected = Some((ServerId(1), Datagram::Messages(vec![&content[..]])));
             prop_assert_eq!(read(&datagram), expected);
-            let mut damaged = datagram.clone();
-            // The sender's id is checked against the address, not by the checksum.
-            let at = at.index(damaged.len());
+            let mut corrupt = datagram.clone();
+            // The checksum does not cover the sender's id, which is checked against the address.
+            let at = at.index(corrupt.len());
             prop_assume!(at != 3);
-            damaged[at] ^= 1u8 << bit;
-            let read = read(&damaged);
+            corrupt[at] ^= 1u8 << bit;
+            let read = read(&corrupt);
             prop_assert!(read.is_none() || at == 2, "{:?}", read);
         }
     }

@@ -37,10 +37,10 @@ pub const DATAGRAMS: Target = Target {
                 epoch: Epoch(1),
                 after: Zxid(2),
                 through: Zxid(9),
-                room: 1 << 20,
+                window_bytes: 1 << 20,
             };
-            peer.ask(OWN, request);
-            peer.say_over(OWN, Epoch(1));
+            peer.request_retransmission(OWN, request);
+            peer.send_epoch_ended(OWN, Epoch(1));
             let now = Instant::now();
             own.send(now, PEER, None, LARGE.to_vec());
             peer.send(now, OWN, None, vec![7; length]);

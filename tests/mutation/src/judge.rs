@@ -67,11 +67,11 @@ pub const SUBJECTS: &[Subject] = &[
         root: "src/peer/lib.rs",
         files: &[
             "src/peer/transport/**",
-            "src/peer/edge.rs",
-            "src/peer/farewell.rs",
-            "src/peer/feed.rs",
-            "src/peer/patience.rs",
-            "src/peer/repair.rs",
+            "src/peer/link_layer/mod.rs",
+            "src/peer/link_layer/leader_loss.rs",
+            "src/peer/link_layer/send_filter.rs",
+            "src/peer/link_layer/timeout_extension.rs",
+            "src/peer/link_layer/gap_repair.rs",
             "src/peer/resend.rs",
         ],
         suites: OF_TRANSPORT,
@@ -130,8 +130,11 @@ const OF_TRANSPORT: &[Suite] = &[
         target: "lib peer",
         arguments: &[
             "transport::",
-            "edge::part_tests",
-            "repair::",
+            "link_layer::",
+"--skip",
+"tests::ensemble",
+"--skip",
+"tests::partitions",
             "resend::",
             "--skip",
             FLOODS[0],
@@ -155,14 +158,14 @@ const OF_TRANSPORT: &[Suite] = &[
         name: "edge",
         about: "whole replicas over their edges",
         target: "lib peer",
-        arguments: &["edge::tests"],
+        arguments: &["link_layer::tests::ensemble"],
         patience: 120,
     },
 ];
 
 const FLOODS: &[&str] = &[
     "the_latest_messages_are_remembered",
-    "all_guests_together_cannot_fill",
+    "non_members_cannot_fill_memory_with_endless_messages",
     "a_message_of_50_mb_arrives_whole",
     "thousands_of_messages_of_two_fragments",
 ];
@@ -194,9 +197,9 @@ const OF_CHANNEL: &[Suite] = &[
 ];
 
 const LONG: &[&str] = &[
-    "strangers_who_begin_handshakes",
+    "unauthenticated_handshakes_use_bounded_resources_and_block_no_member",
     "handshakes_bear_loss",
-    "keys_are_renewed_and_replaced",
+    "keys_are_renewed_and_rotated_without_losing_a_heartbeat",
 ];
 
 const OF_STORAGE: &[Suite] = &[

@@ -1,4 +1,8 @@
-//! What arrives, whatever the network between does.
+//! Tests of two transports over an unreliable network, in virtual time.
+
+mod fragments;
+mod golden;
+mod limits;
 
 use super::*;
 use proptest::prelude::*;
@@ -7,10 +11,10 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 use types::{Epoch, Zxid};
 
-/// A generator of numbers that are random enough, the same for the same seed.
-struct Noise(u64);
+/// A seeded xorshift random number generator.
+struct Xorshift(u64);
 
-impl Noise {
+impl Xorshift {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -18,22 +22,22 @@ impl Noise {
         self.0
     }
 
-    fn chance(&mut self, percent: u64) -> bool {
+    fn happens(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }
 }
 
-/// Datagrams by arrival; the number keeps them apart.
+/// The datagrams in flight, ordered by arrival time and then by a unique counter.
 type Flying = BinaryHeap<Reverse<(Instant, u64, usize, Vec<u8>)>>;
 
-/// Two servers and a network between them that loses, repeats and reorders, in simulated time.
+/// Two servers and a network that loses, duplicates and reorders datagrams.
 struct Net {
     now: Instant,
     servers: [Transport; 2],
     addresses: [SocketAddr; 2],
     flying: Flying,
     count: u64,
-    noise: Noise,
+    rng: Xorshift,
     loss: u64,
     delivered: Vec<(usize, Vec<u8>)>,
 }
@@ -54,7 +58,7 @@ impl Net {
             addresses,
             flying: BinaryHeap::new(),
             count: 0,
-            noise: Noise(seed | 1),
+            rng: Xorshift(seed | 1),
             loss,
             delivered: Vec::new(),
         }
@@ -70,25 +74,25 @@ impl Net {
             servers,
             flying,
             count,
-            noise,
+            rng,
             loss,
             ..
         } = self;
         servers[from].transmit(*now, |_, datagram| {
-            let copies = if noise.chance(*loss) {
+            let copies = if rng.happens(*loss) {
                 0
             } else {
-                1 + u64::from(noise.chance(2))
+                1 + u64::from(rng.happens(2))
             };
             for _ in 0..copies {
-                let delay = Duration::from_micros(500 + noise.next() % 300);
+                let delay = Duration::from_micros(500 + rng.next() % 300);
                 *count += 1;
                 flying.push(Reverse((*now + delay, *count, 1 - from, datagram.to_vec())));
             }
         });
     }
 
-    /// Runs until `enough`, for ten simulated minutes at most.
+    /// Runs until `enough` returns true, for at most ten simulated minutes.
     fn run(&mut self, enough: impl Fn(&[(usize, Vec<u8>)]) -> bool) -> Duration {
         let start = self.now;
         while !enough(&self.delivered) && self.now < start + Duration::from_secs(600) {
@@ -118,9 +122,9 @@ impl Net {
 }
 
 fn message(length: usize, seed: u64) -> Vec<u8> {
-    let mut noise = Noise(seed | 1);
+    let mut rng = Xorshift(seed | 1);
     (0..length.div_ceil(8))
-        .flat_map(|_| noise.next().to_be_bytes())
+        .flat_map(|_| rng.next().to_be_bytes())
         .take(length)
         .collect()
 }
@@ -167,7 +171,7 @@ fn a_message_that_is_queued_is_not_queued_again() {
 }
 
 #[test]
-fn what_arrives_once_more_is_no_progress() {
+fn repeated_message_is_not_progress() {
     let mut net = Net::loopback(0, 1);
     let progress = |net: &Net| {
         let [one, other] = &net.servers;
@@ -187,7 +191,7 @@ fn what_arrives_once_more_is_no_progress() {
     assert_eq!(net.delivered.len(), 3);
 }
 
-/// What the first server sends now of large messages.
+/// Returns the fragments that the first server sends now.
 fn fragments(net: &mut Net) -> Vec<Vec<u8>> {
     let mut sent = Vec::new();
     net.servers[0].transmit(net.now, |_, datagram| {
@@ -198,7 +202,7 @@ fn fragments(net: &mut Net) -> Vec<Vec<u8>> {
     sent
 }
 
-/// They arrive in order, and so do the answers.
+/// Delivers the fragments in order, and then their acknowledgements.
 fn exchange(net: &mut Net, fragments: &[Vec<u8>]) {
     let ([one, other], addresses) = (&mut net.servers, net.addresses);
     for datagram in fragments {
@@ -210,7 +214,7 @@ fn exchange(net: &mut Net, fragments: &[Vec<u8>]) {
 }
 
 #[test]
-fn to_a_peer_that_is_late_one_fragment_is_sent_again_and_it_is_no_slower_for_that() {
+fn late_peer_gets_one_probe_and_keeps_its_window() {
     let mut net = Net::loopback(0, 1);
     let send = |net: &mut Net, length, seed| {
         net.servers[0].send(net.now, ServerId(2), None, message(length, seed));
@@ -222,16 +226,16 @@ fn to_a_peer_that_is_late_one_fragment_is_sent_again_and_it_is_no_slower_for_tha
         sent = fragments(&mut net);
     }
     let sent = send(&mut net, 1 << 20, 2);
-    assert_eq!(sent.len(), 33, "all of it");
+    assert_eq!(sent.len(), 33, "the whole message fits in the window");
     net.now += Duration::from_millis(100);
     assert_eq!(fragments(&mut net).len(), 1);
     exchange(&mut net, &sent);
     assert_eq!(send(&mut net, 1 << 20, 3).len(), 33);
 }
 
-/// It answers each fragment for itself when it goes on, and all of them have come.
+/// The peer receives all fragments, and acknowledges each one separately when it resumes.
 #[test]
-fn to_a_peer_that_is_late_again_and_again_nothing_counts_as_lost() {
+fn repeatedly_late_peer_causes_no_losses() {
     let mut net = Net::loopback(0, 1);
     let send = |net: &mut Net, length, seed| {
         net.now += Duration::from_millis(1);
@@ -245,10 +249,10 @@ fn to_a_peer_that_is_late_again_and_again_nothing_counts_as_lost() {
             sent = fragments(&mut net);
         }
         let mut sent = send(&mut net, 1 << 20, seed);
-        assert_eq!(sent.len(), 33, "all of it");
+        assert_eq!(sent.len(), 33, "the whole message fits in the window");
         net.now += Duration::from_millis(100);
         sent.extend(fragments(&mut net));
-        assert_eq!(sent.len(), 34, "one of them again");
+        assert_eq!(sent.len(), 34, "one fragment is repeated as a probe");
         for fragment in sent {
             exchange(&mut net, &[fragment]);
         }
@@ -256,7 +260,7 @@ fn to_a_peer_that_is_late_again_and_again_nothing_counts_as_lost() {
 }
 
 #[test]
-fn how_long_an_answer_takes_is_not_told_by_one_to_what_was_sent_twice() {
+fn retransmitted_fragment_gives_no_round_trip_sample() {
     let mut net = Net::loopback(0, 1);
     let send = |net: &mut Net, seed| {
         net.servers[0].send(net.now, ServerId(2), None, message(40_000, seed));
@@ -264,19 +268,23 @@ fn how_long_an_answer_takes_is_not_told_by_one_to_what_was_sent_twice() {
     };
     let both = send(&mut net, 1);
     net.now += Duration::from_millis(200);
-    assert_eq!(fragments(&mut net).len(), 1, "one of them again");
+    assert_eq!(
+        fragments(&mut net).len(),
+        1,
+        "one fragment is repeated as a probe"
+    );
     net.now += Duration::from_millis(1);
     exchange(&mut net, &both);
     send(&mut net, 2);
-    let patience = net.servers[0].deadline().map(|at| at - net.now);
+    let timeout = net.servers[0].deadline().map(|at| at - net.now);
     assert!(
-        patience > Some(Duration::from_millis(500)),
-        "{patience:?}: answers have taken 201 ms"
+        timeout > Some(Duration::from_millis(500)),
+        "{timeout:?}: the round trip took 201 ms"
     );
 }
 
 #[test]
-fn a_message_that_nobody_takes_is_given_up() {
+fn unacknowledged_message_is_abandoned() {
     let mut net = Net::loopback(100, 1);
     net.servers[0].send(net.now, ServerId(2), None, message(1 << 20, 1));
     let took = net.run(|_| false);
@@ -302,15 +310,15 @@ fn thousands_of_messages_of_two_fragments_arrive_whole_over_a_lossy_network() {
     let took = net.run(|delivered| delivered.len() == 4000);
     assert_eq!(net.delivered.len(), 4000);
     assert!(took < Duration::from_secs(20), "{took:?}");
-    net.run(|_| false); // The last acknowledgements.
+    net.run(|_| false); // Deliver the last acknowledgements.
     assert_eq!(net.servers[0].queued(ServerId(2)), 0);
 }
 
 #[test]
-fn what_waits_for_a_peer_is_bounded_and_can_be_forgotten() {
+fn queue_for_a_peer_is_bounded_and_can_be_dropped() {
     let mut net = Net::loopback(100, 1);
     for number in 0..100 {
-        let is_sent = net.servers[0].has_room(ServerId(2));
+        let is_sent = net.servers[0].has_capacity(ServerId(2));
         assert_eq!(is_sent, number < 16, "{number}");
         net.servers[0].send(
             net.now,
@@ -318,12 +326,12 @@ fn what_waits_for_a_peer_is_bounded_and_can_be_forgotten() {
             Some(number),
             message(1 << 20, number + 1),
         );
-        assert_eq!(net.servers[0].carries(ServerId(2), number), is_sent);
+        assert_eq!(net.servers[0].is_in_flight(ServerId(2), number), is_sent);
     }
     assert_eq!(net.servers[0].queued(ServerId(2)), 16 << 20);
-    net.servers[0].forget(|peer| peer == ServerId(2));
+    net.servers[0].discard(|peer| peer == ServerId(2));
     assert_eq!(net.servers[0].queued(ServerId(2)), 0);
-    assert!(!net.servers[0].carries(ServerId(2), 1));
+    assert!(!net.servers[0].is_in_flight(ServerId(2), 1));
     net.loss = 0;
     net.servers[0].send(net.now, ServerId(2), Some(1), message(1 << 20, 9));
     net.run(|delivered| !delivered.is_empty());
@@ -337,11 +345,11 @@ fn a_request_reaches_the_peer_and_only_the_latest_counts() {
         epoch: Epoch(3),
         after: Zxid(after),
         through: Zxid(70),
-        room: 9,
+        window_bytes: 9,
     };
-    net.servers[0].ask(ServerId(2), request(1));
+    net.servers[0].request_retransmission(ServerId(2), request(1));
     net.run(|_| false);
-    net.servers[0].ask(ServerId(2), request(2));
+    net.servers[0].request_retransmission(ServerId(2), request(2));
     net.run(|_| false);
     let taken = net.servers[1].take_requests();
     assert_eq!(
@@ -352,97 +360,99 @@ fn a_request_reaches_the_peer_and_only_the_latest_counts() {
 }
 
 #[test]
-fn of_the_epochs_that_a_peer_says_are_over_the_latest_counts() {
+fn only_the_latest_epoch_ended_notice_counts() {
     let mut net = Net::loopback(0, 1);
     for epoch in [3, 4] {
-        net.servers[0].say_over(ServerId(2), Epoch(epoch));
+        net.servers[0].send_epoch_ended(ServerId(2), Epoch(epoch));
         net.run(|_| false);
     }
-    let told = [(); 2].map(|()| net.servers[1].take_over());
-    assert_eq!(told, [Some((ServerId(1), Epoch(4))), None]);
+    let notices = [(); 2].map(|()| net.servers[1].take_epoch_ended());
+    assert_eq!(notices, [Some((ServerId(1), Epoch(4))), None]);
 }
 
 #[test]
-fn who_has_proved_to_be_one_member_does_not_speak_for_another() {
+fn authenticated_member_cannot_impersonate_another() {
     let mut net = Net::loopback(0, 1);
     net.servers[0].send(net.now, ServerId(2), None, b"x".to_vec());
     let mut datagrams = Vec::new();
     net.servers[0].transmit(net.now, |_, datagram| datagrams.push(datagram.to_vec()));
-    for (proved, is_heard) in [(3, false), (1, true)] {
-        // Where it sends from does not matter then.
-        let (from, mut heard) = ("10.9.8.7:6".parse().unwrap(), false);
-        let proved = Some(ServerId(proved));
-        net.servers[1].on_content(net.now, from, proved, &datagrams[0], |_, _| heard = true);
-        assert_eq!(heard, is_heard, "{proved:?}");
+    for (authenticated, is_accepted) in [(3, false), (1, true)] {
+        // The source address of an authenticated datagram does not matter.
+        let (from, mut received) = ("10.9.8.7:6".parse().unwrap(), false);
+        let authenticated = Some(ServerId(authenticated));
+        net.servers[1].on_content(net.now, from, authenticated, &datagrams[0], |_, _| {
+            received = true
+        });
+        assert_eq!(received, is_accepted, "{authenticated:?}");
     }
 }
 
 #[test]
-fn only_configured_addresses_are_heard() {
+fn only_configured_addresses_are_accepted() {
     let mut net = Net::loopback(0, 1);
     net.servers[0].send(net.now, ServerId(2), None, b"x".to_vec());
     let mut datagrams = Vec::new();
     net.servers[0].transmit(net.now, |_, datagram| datagrams.push(datagram.to_vec()));
-    let mut heard = 0;
+    let mut received = 0;
     for (from, expected) in [
         ("127.0.0.1:1003", 0),
         ("10.0.0.2:1001", 0),
         ("[::ffff:127.0.0.1]:1001", 1),
-        // Which of its loopback addresses a machine uses is its own business.
+        // The kernel may choose any loopback address as the source.
         ("127.0.0.2:1001", 2),
     ] {
         net.servers[1].on_datagram(net.now, from.parse().unwrap(), &datagrams[0], |_, _| {
-            heard += 1
+            received += 1
         });
-        assert_eq!(heard, expected, "{from}");
+        assert_eq!(received, expected, "{from}");
     }
     assert_eq!(net.servers[1].counters().garbage, 2);
 }
 
 #[test]
-fn a_guest_is_heard_and_answered_where_it_sends_from_if_members_may_be_replaced() {
+fn non_member_is_accepted_at_its_source_address_if_reconfiguration_is_enabled() {
     let now = Instant::now();
     let mut datagrams = Vec::new();
-    let mut guest = Transport::new(ServerId(3), 7, false);
-    guest.set_address(ServerId(1), "10.0.0.1:5".parse().unwrap());
-    guest.send(now, ServerId(1), None, b"hello".to_vec());
-    guest.transmit(now, |_, datagram| datagrams.push(datagram.to_vec()));
-    let heard_by = |host: &mut Transport, from: &str| {
-        let mut heard = 0;
+    let mut non_member = Transport::new(ServerId(3), 7, false);
+    non_member.set_address(ServerId(1), "10.0.0.1:5".parse().unwrap());
+    non_member.send(now, ServerId(1), None, b"hello".to_vec());
+    non_member.transmit(now, |_, datagram| datagrams.push(datagram.to_vec()));
+    let received_by = |host: &mut Transport, from: &str| {
+        let mut received = 0;
         let from = from.parse().unwrap();
-        host.on_datagram(now, from, &datagrams[0], |_, _| heard += 1);
-        let mut answered_at = Vec::new();
+        host.on_datagram(now, from, &datagrams[0], |_, _| received += 1);
+        let mut responded_to = Vec::new();
         host.send(now, ServerId(3), None, b"welcome".to_vec());
-        host.transmit(now, |to, _| answered_at.push(to.to_string()));
-        answered_at.dedup(); // A hello goes there too.
-        (heard, answered_at)
+        host.transmit(now, |to, _| responded_to.push(to.to_string()));
+        responded_to.dedup(); // A heartbeat goes to the same address.
+        (received, responded_to)
     };
-    let host = |admits_guests| {
-        let mut host = Transport::new(ServerId(1), 7, admits_guests);
+    let host = |admits_non_members| {
+        let mut host = Transport::new(ServerId(1), 7, admits_non_members);
         host.set_members([1, 2].map(ServerId).into_iter().collect());
         host
     };
     let here = "10.0.0.3:5";
     let there = "10.0.0.4:6";
-    assert_eq!(heard_by(&mut host(false), here), (0, vec![]));
+    assert_eq!(received_by(&mut host(false), here), (0, vec![]));
     let mut open = host(true);
-    assert_eq!(heard_by(&mut open, here), (1, vec![here.to_owned()]));
+    assert_eq!(received_by(&mut open, here), (1, vec![here.to_owned()]));
     assert_eq!(
-        heard_by(&mut open, there),
+        received_by(&mut open, there),
         (1, vec![there.to_owned()]),
-        "it has moved"
+        "the non-member has moved"
     );
     open.set_members([1, 2, 3].map(ServerId).into_iter().collect());
     assert_eq!(
-        heard_by(&mut open, here),
+        received_by(&mut open, here),
         (0, vec![there.to_owned()]),
-        "a member does not"
+        "a member's address is fixed"
     );
     open.set_members([1].map(ServerId).into_iter().collect());
     assert_eq!(
-        heard_by(&mut open, here),
+        received_by(&mut open, here),
         (1, vec![here.to_owned()]),
-        "it has left"
+        "the server has left the ensemble"
     );
 }
 
@@ -452,29 +462,33 @@ fn a_message_for_a_server_without_an_address_is_lost() {
     transport.send(Instant::now(), ServerId(2), None, b"x".to_vec());
     assert_eq!(transport.counters().dropped, 1);
     transport.transmit(Instant::now(), |_, _| {});
-    assert_eq!(transport.next_beat(), None, "there is nobody to greet");
+    assert_eq!(
+        transport.next_heartbeat(),
+        None,
+        "there is no peer to send heartbeats to"
+    );
 }
 
 #[test]
-fn what_one_turn_says_in_small_messages_is_bounded() {
+fn small_messages_per_loop_iteration_are_bounded() {
     let mut net = Net::loopback(0, 1);
     let peer = ServerId(2);
-    for turn in 1..=2 {
+    for iteration in 1..=2 {
         let mut count = 0;
-        while net.servers[0].has_room(peer) {
+        while net.servers[0].has_capacity(peer) {
             net.servers[0].send(net.now, peer, None, message(1000, 1));
             count += 1;
         }
         assert!((2000..2200).contains(&count), "{count}: 2 MB");
         net.servers[0].send(net.now, peer, None, message(1000, 1));
-        assert_eq!(net.servers[0].counters().dropped, turn);
+        assert_eq!(net.servers[0].counters().dropped, iteration);
         net.transmit(0);
     }
     assert!(net.servers[0].is_paced(peer, 40_000) && !net.servers[0].is_paced(peer, 1000));
 }
 
 #[test]
-fn a_member_with_several_addresses_is_heard_from_each_and_answered_at_the_first() {
+fn member_with_several_addresses_may_send_from_each_and_receives_at_the_first() {
     let mut net = Net::loopback(0, 1);
     let [first, second, another] =
         ["10.0.0.1:5", "10.1.0.1:5", "10.2.0.1:5"].map(|address| address.parse().unwrap());
@@ -482,10 +496,10 @@ fn a_member_with_several_addresses_is_heard_from_each_and_answered_at_the_first(
     net.servers[0].send(net.now, ServerId(2), None, b"x".to_vec());
     let mut datagrams = Vec::new();
     net.servers[0].transmit(net.now, |_, datagram| datagrams.push(datagram.to_vec()));
-    for (from, is_heard) in [(first, true), (second, true), (another, false)] {
-        let mut heard = false;
-        net.servers[1].on_datagram(net.now, from, &datagrams[0], |_, _| heard = true);
-        assert_eq!(heard, is_heard, "{from}");
+    for (from, is_accepted) in [(first, true), (second, true), (another, false)] {
+        let mut received = false;
+        net.servers[1].on_datagram(net.now, from, &datagrams[0], |_, _| received = true);
+        assert_eq!(received, is_accepted, "{from}");
     }
     net.servers[1].transmit(net.now, |to, _| assert_eq!(to, first));
 }
@@ -501,7 +515,7 @@ proptest! {
         let mut net = Net::loopback(0, seed);
         let sent: Vec<_> = lengths.iter().enumerate().map(|(i, length)| {
             let mut message = message(*length, i as u64);
-            // Equal messages are sent once only.
+            // Make each message unique, because duplicates are sent only once.
             message.push(i as u8);
             message
         }).collect();
@@ -526,7 +540,7 @@ proptest! {
         let mut datagram = Vec::new();
         wire::begin(&mut datagram, kind, ServerId(1));
         datagram.extend(numbers.iter().map(|byte| if small == 0 { *byte } else { byte % (2 * small) }));
-        // An id that is in use.
+        // Use a message id that is in flight.
         if small == 1 && datagram.len() > 16 {
             datagram[8..16].copy_from_slice(&7u64.to_be_bytes());
         }
@@ -556,7 +570,7 @@ fn a_message_arrives_after_its_recipient_has_moved_to_another_network() {
 }
 
 #[test]
-fn a_message_that_has_waited_for_one_that_is_given_up_has_its_own_time() {
+fn timeout_of_a_message_starts_after_an_abandoned_predecessor() {
     let mut net = Net::loopback(100, 1);
     for seed in [1, 2] {
         net.servers[0].send(net.now, ServerId(2), None, message(1 << 20, seed));
@@ -571,7 +585,7 @@ fn a_message_that_has_waited_for_one_that_is_given_up_has_its_own_time() {
 }
 
 #[test]
-fn all_guests_together_cannot_fill_the_memory_with_messages_that_never_end() {
+fn non_members_cannot_fill_memory_with_endless_messages() {
     let now = Instant::now();
     let mut host = Transport::new(ServerId(1), 7, true);
     host.set_members([1, 2].map(ServerId).into_iter().collect());
@@ -580,7 +594,7 @@ fn all_guests_together_cannot_fill_the_memory_with_messages_that_never_end() {
         peers.map(|peer| peer.incoming.incomplete()).sum()
     };
     let bytes = vec![7; 32_000];
-    let whole = wire::Whole {
+    let info = wire::MessageInfo {
         total: u64::MAX,
         checksum: 0,
         chunk: 32_000,
@@ -590,13 +604,13 @@ fn all_guests_together_cannot_fill_the_memory_with_messages_that_never_end() {
     host.set_address(ServerId(2), member);
     let counts = [(2, 1)]
         .into_iter()
-        .chain((10..20).map(|guest| (guest, 500)));
+        .chain((10..20).map(|non_member| (non_member, 500)));
     for (sender, count) in counts {
         for index in 0..count {
             let mut datagram = Vec::new();
             let fragment = wire::Fragment {
                 id: wire::MessageId(1),
-                whole,
+                info,
                 index,
                 bytes: &bytes,
             };
@@ -604,27 +618,27 @@ fn all_guests_together_cannot_fill_the_memory_with_messages_that_never_end() {
             let from = SocketAddr::from(([10, 0, 0, sender], 5));
             host.on_datagram(now, from, &datagram, |_, _| {});
             most = most.max(incomplete(&host));
-            // The last one takes part in the protocol: what it sends is kept.
-            host.forget(|peer| peer != ServerId(19));
+            // The last sender takes part in the protocol, so its fragments are kept.
+            host.discard(|peer| peer != ServerId(19));
         }
     }
-    assert!(most <= FROM_STRANGERS + 17 * 1_000_000, "{most}");
+    assert!(most <= MAX_NON_MEMBER_BYTES + 17 * 1_000_000, "{most}");
     assert!(incomplete(&host) >= 500 * bytes.len());
-    // Nor does what has come of a member's message make room for theirs.
+    // A member's incomplete message is never evicted in favour of non-members.
     assert_eq!(host.peers[&ServerId(2)].incoming.begun(), 1);
 }
 
 #[test]
-fn the_link_to_who_is_no_member_any_more_stays_until_the_next_change() {
+fn link_to_a_removed_member_stays_until_the_next_change() {
     let [me, leader] = [1, 2].map(ServerId);
     let mut transport = Transport::new(me, 7, true);
     transport.set_members([me, leader].into_iter().collect());
-    let hello = links::Hello {
-        beat: 1,
-        hears: ServerSet::of(me),
-        stops: false,
+    let heartbeat = links::LinkHeartbeat {
+        sequence: 1,
+        receives_from: ServerSet::of(me),
+        shutting_down: false,
     };
-    transport.links.on_hello(me, leader, hello);
+    transport.links.on_heartbeat(me, leader, heartbeat);
     for is_up in [true, false] {
         transport.set_members(ServerSet::of(me));
         assert_eq!(transport.links.up().contains(leader), is_up);

@@ -1,9 +1,11 @@
-//! Who is waited for longer than initLimit: a server that gets on with what brings it up to date, and the disk of one that is alone.
+//! Extends `initLimit` while a state transfer makes progress, or while a sole voter waits for
+//! fsync.
 //!
-//! Spec: `spec/6-server.md`, "Patience". A large tree takes as long as the network takes, and an epoch that ends before it has arrived would begin anew,
-//! with the whole tree, for ever. What this must never do: wait for those who do not get on, or where those who are there are too few.
+//! Transferring a large tree can take longer than `initLimit`. Without the extension, each new
+//! epoch would restart the transfer, and the ensemble would never start. The timeout is not
+//! extended for a transfer that has stalled, or if the active servers are not a quorum.
 //!
-//! Departs from ZooKeeper: D99 in `spec/deviations.toml`.
+//! Spec: `spec/6-server.md`. Differs from ZooKeeper: D99 in `spec/deviations.toml`.
 
 use crate::transport::Transport;
 use service::{PeerMsg, ZooKeeper};
@@ -12,19 +14,21 @@ use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
 use zab::{Message, Role, State, Zab};
 
-/// What a follower knows of the data that its leader has for it, before any of them come.
+/// Tracks whether a follower is waiting for a transfer that its leader has announced but not yet
+/// started.
 #[derive(Debug, Default)]
-pub struct Patience {
-    /// The epoch of the leader.
+pub struct TimeoutExtension {
+    /// The leader's epoch.
     epoch: Epoch,
-    /// When it has last said that this server lacks something.
+    /// The last time at which the leader announced a history that differs from this server's.
     announced: Option<Instant>,
-    /// Whether something has come since. What does not help when it comes will not do so later.
-    has_come: bool,
+    /// Whether a synchronization message has arrived in this epoch. Later announcements are then
+    /// ignored, because repeating a message that did not help is not progress.
+    has_synced: bool,
 }
 
-impl Patience {
-    /// A message has come from a peer.
+impl TimeoutExtension {
+    /// Records a received message.
     pub fn on_message(
         &mut self,
         now: Instant,
@@ -46,15 +50,16 @@ impl Patience {
         }
         if let Message::NewLeader(zab::NewLeader { last_zxid, .. }) = message
             && *last_zxid != state.storage().history.last_zxid()
-            && !self.has_come
+            && !self.has_synced
         {
             self.announced = Some(now);
         }
-        self.has_come |= matches!(message, Message::Sync(_));
+        self.has_synced |= matches!(message, Message::Sync(_));
     }
 
-    /// Until when the timer `Establish` is to wait; `None` if it is to fire now. Messages for some servers are being encoded.
-    pub fn lasts_until(
+    /// Returns the time until which the `Establish` timer is postponed, or `None` if it should fire
+    /// now. `encoding` is the set of peers whose messages are being encoded.
+    pub fn extended_until(
         &self,
         now: Instant,
         zab: &Zab<ZooKeeper>,
@@ -69,16 +74,20 @@ impl Patience {
                 let voter_config = zab.voter_config(state);
                 let own = ServerSet::of(transport.own());
                 if voter_config.is_quorum(&own) && state.pending_saves() > 0 {
-                    // Nobody else could lead, and the next epoch would wait for the same disk, with more to write.
+                    // No other server could lead. A new epoch would wait for the same disk, with
+                    // more to write.
                     return Some(now + zab.config.peer_timeout);
                 }
                 let present = leader.active.union(&own);
                 if !voter_config.is_quorum(&present) {
                     return None;
                 }
-                let progress = |peer| match encoding.contains(peer) {
-                    true => Some(now),
-                    false => transport.progress(peer),
+                let progress = |peer| {
+                    if encoding.contains(peer) {
+                        Some(now)
+                    } else {
+                        transport.progress(peer)
+                    }
                 };
                 let voters = present.intersection(&voter_config.voters());
                 voters.iter().filter_map(progress).max()

@@ -1,10 +1,12 @@
-//! One message of each kind between servers, and one datagram of each kind, against the bytes in `golden.txt`.
+//! Compares the encoding of every kind of message and datagram with the bytes in `golden.txt`.
 //!
-//! Spec: `spec/6-server.md`, "Datagrams". What it must never do: let the bytes change without anybody noticing. Servers of two versions
-//! that mean different things by the same bytes would believe each other.
+//! The wire format must not change unnoticed. Otherwise servers of two versions could interpret the
+//! same bytes differently.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::wire::{self, Ack, Datagram, Fragment, MessageId, Request, Whole};
-use super::{Hello, ServerId};
+use crate::transport::wire::{self, Ack, Datagram, Fragment, MessageId, MessageInfo, Request};
+use crate::transport::{LinkHeartbeat, ServerId};
 use jute::{CreateMode, Reconfiguration};
 use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
@@ -148,7 +150,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         change: AFTER,
         has_membership: true,
     };
-    let stances = [
+    let peer_states = [
         PeerState::Looking(vote),
         PeerState::Asking,
         PeerState::Following(ServerId(1)),
@@ -156,7 +158,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
     ];
     let round = Round::first(EPOCH);
     let notifications =
-        stances.map(|peer_state| Message::Notification(Notification { round, peer_state }));
+        peer_states.map(|peer_state| Message::Notification(Notification { round, peer_state }));
     let steps = [
         Difference::Diff {
             after: AFTER,
@@ -182,8 +184,8 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             lineage: lineage.clone(),
         })
     });
-    let refusals = [Reason::DuplicateEpoch(EPOCH), Reason::Committed(ZXID)];
-    let refusals = refusals.map(|reason| {
+    let rejections = [Reason::DuplicateEpoch(EPOCH), Reason::Committed(ZXID)];
+    let rejections = rejections.map(|reason| {
         Message::Reject(zab::Rejection {
             epoch: EPOCH,
             current_epoch: EPOCH,
@@ -248,7 +250,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             entry: entry(TxnBody::Activate),
         }),
     ];
-    let all = notifications.into_iter().chain(syncs).chain(refusals);
+    let all = notifications.into_iter().chain(syncs).chain(rejections);
     all.chain(others).chain(proposals).collect()
 }
 
@@ -296,7 +298,7 @@ fn datagrams() -> Vec<Vec<u8>> {
     };
     let fragment = |total| Fragment {
         id: MessageId(7),
-        whole: Whole {
+        info: MessageInfo {
             total,
             checksum: wire::checksum(b"whole"),
             chunk: 3,
@@ -313,12 +315,12 @@ fn datagrams() -> Vec<Vec<u8>> {
         epoch: EPOCH,
         after: AFTER,
         through: ZXID,
-        room: 1 << 20,
+        window_bytes: 1 << 20,
     };
-    let hello = Hello {
-        beat: 5,
-        hears: [1, 3].map(ServerId).into_iter().collect(),
-        stops: false,
+    let heartbeat = LinkHeartbeat {
+        sequence: 5,
+        receives_from: [1, 3].map(ServerId).into_iter().collect(),
+        shutting_down: false,
     };
     vec![
         write(&|datagram| {
@@ -337,27 +339,27 @@ fn datagrams() -> Vec<Vec<u8>> {
         }),
         write(&|datagram| wire::write_ack(datagram, own, &ack)),
         write(&|datagram| wire::write_request(datagram, own, &request)),
-        write(&|datagram| wire::write_over(datagram, own, EPOCH)),
-        write(&|datagram| wire::write_hello(datagram, own, hello)),
+        write(&|datagram| wire::write_epoch_ended(datagram, own, EPOCH)),
+        write(&|datagram| wire::write_heartbeat(datagram, own, heartbeat)),
     ]
 }
 
-/// A line of the file: a name, and the bytes in hexadecimal.
+/// Formats a line of the golden file: a name and the bytes in hexadecimal.
 fn line(name: &str, bytes: &[u8]) -> String {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{name}: {hex}")
 }
 
 #[test]
-fn the_bytes_between_servers_are_those_that_are_written_down() {
+fn wire_format_matches_the_golden_file() {
     let datagrams = datagrams().into_iter().map(|datagram| {
-        let name = match wire::read(&datagram).expect("it is one").1 {
+        let name = match wire::read(&datagram).expect("a valid datagram").1 {
             Datagram::Messages(_) => "messages",
             Datagram::Fragment(_) => "fragment",
             Datagram::Ack(_) => "acknowledgement",
             Datagram::Request(_) => "request",
-            Datagram::Over(_) => "over",
-            Datagram::Hello(_) => "hello",
+            Datagram::EpochEnded(_) => "epoch ended",
+            Datagram::LinkHeartbeat(_) => "heartbeat",
         };
         line(&format!("datagram {name}"), &datagram)
     });
@@ -370,13 +372,13 @@ fn the_bytes_between_servers_are_those_that_are_written_down() {
     let written: Vec<_> = written.filter(|line| !line.starts_with('#')).collect();
     assert!(
         found == written,
-        "the bytes between servers are others than in src/peer/transport/golden.txt. If that is meant: raise VERSION in wire.rs, say in \
-         CHANGELOG.md that all servers must be stopped first, and write down what there is now:\n{}",
+        "the wire format differs from golden.txt. If the change is intended, raise VERSION in wire.rs, state in \
+                 CHANGELOG.md that all servers must be stopped before the upgrade, and replace the lines with:\n{}",
         found.join("\n")
     );
 }
 
-/// Whether there is a message of this number: then it can be read with zeros for all that it says.
+/// Returns whether a message variant with this number exists, by decoding it with all fields zero.
 fn is_message(number: &[u8]) -> bool {
     let bytes = [number, &[0; 64]].concat();
     postcard::take_from_bytes::<PeerMsg>(&bytes).is_ok()
@@ -388,10 +390,10 @@ fn no_kind_of_message_is_missing() {
         let bytes = postcard::to_stdvec(&message).expect("in memory");
         [0, bytes[0]]
     });
-    let last = zab.max().expect("there are some");
+    let last = zab.max().expect("the list is not empty");
     assert!(is_message(&last) && !is_message(&[0, last[1] + 1]));
     let others = messages().into_iter();
     let last = others.map(|message| postcard::to_stdvec(&message).expect("in memory")[0]);
-    let last = last.max().expect("there are some");
+    let last = last.max().expect("the list is not empty");
     assert!(is_message(&[last]) && !is_message(&[last + 1]));
 }

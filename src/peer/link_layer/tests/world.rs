@@ -2,8 +2,8 @@
 //! servers that stand still or die. Everything follows from a seed. What it must never do: let a server see what the network has
 //! lost.
 
-use super::{Arrival, Edge};
 use crate::channel::{Channels, Identity};
+use crate::link_layer::{Arrival, LinkLayer};
 use crate::transport::Transport;
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, Request};
@@ -31,7 +31,7 @@ const FLUSH: Duration = Duration::from_millis(2);
 pub(super) struct Server {
     replica: Replica,
     state: Option<State>,
-    edge: Edge,
+    link_layer: LinkLayer,
     /// What the socket holds.
     inbox: VecDeque<(SocketAddr, Vec<u8>)>,
     buffered: usize,
@@ -106,9 +106,10 @@ impl World {
     }
 
     fn address(&self, sid: u8) -> SocketAddr {
-        let ip = match self.loopback {
-            true => Ipv4Addr::LOCALHOST,
-            false => Ipv4Addr::new(10, 0, 0, sid),
+        let ip = if self.loopback {
+            Ipv4Addr::LOCALHOST
+        } else {
+            Ipv4Addr::new(10, 0, 0, sid)
         };
         SocketAddr::new(IpAddr::V4(ip), 3000 + u16::from(sid))
     }
@@ -125,7 +126,7 @@ impl World {
         let replica = Replica::new(zab, config);
         let mut transport = Transport::new(me, self.sequence << 32, false);
         if let Some(identity) = &self.identity {
-            transport = transport.over(Channels::new(me, identity.clone(), false));
+            transport = transport.with_channels(Channels::new(me, identity.clone(), false));
         }
         transport.set_members(members);
         for peer in self.sids().filter(|peer| *peer != sid) {
@@ -136,7 +137,7 @@ impl World {
         let server = Server {
             replica,
             state: Some(state),
-            edge: Edge::new(transport),
+            link_layer: LinkLayer::new(transport),
             inbox: VecDeque::new(),
             buffered: 0,
             timers: BTreeMap::new(),
@@ -203,10 +204,13 @@ impl World {
     }
 
     /// Whether a server would go on if initLimit passed now.
-    pub fn is_patient(&self, sid: u8) -> bool {
+    pub fn extends_timeout(&self, sid: u8) -> bool {
         let server = &self.servers[&sid];
         let (zab, state) = (server.replica.zab(), self.state(sid).zab());
-        server.edge.waits_until(self.now, zab, state).is_some()
+        server
+            .link_layer
+            .establish_deadline(self.now, zab, state)
+            .is_some()
     }
 
     /// How many of the leader's transactions a server lacks.
@@ -218,20 +222,23 @@ impl World {
 
     /// The bytes of large messages that a server has queued for another one.
     pub fn queued(&self, from: u8, to: u8) -> usize {
-        self.servers[&from].edge.transport.queued(ServerId(to))
+        self.servers[&from]
+            .link_layer
+            .transport
+            .queued(ServerId(to))
     }
 
     /// Tells a server that an epoch is over that another one has led.
-    pub fn say_over(&mut self, from: u8, to: u8, epoch: Epoch) {
-        let transport = &mut self.servers.get_mut(&from).unwrap().edge.transport;
-        transport.say_over(ServerId(to), epoch);
+    pub fn send_epoch_ended(&mut self, from: u8, to: u8, epoch: Epoch) {
+        let transport = &mut self.servers.get_mut(&from).unwrap().link_layer.transport;
+        transport.send_epoch_ended(ServerId(to), epoch);
     }
 
     /// A client of the leader opens a session, and makes the znode that it will write to.
     pub fn open(&mut self) {
         self.client_says(connect());
         self.run_ms(100);
-        self.ask(Request::Create {
+        self.request_retransmission(Request::Create {
             path: PATH.to_owned(),
             data: Data::default(),
             acl: acl::open_unsafe().to_vec(),
@@ -242,14 +249,14 @@ impl World {
 
     /// The client writes so many bytes.
     pub fn write(&mut self, bytes: usize) {
-        self.ask(Request::SetData {
+        self.request_retransmission(Request::SetData {
             path: PATH.to_owned(),
             data: vec![7; bytes].into(),
             version: -1,
         });
     }
 
-    fn ask(&mut self, request: Request) {
+    fn request_retransmission(&mut self, request: Request) {
         self.xid += 1;
         self.client_says(ClientInput::Request {
             xid: self.xid,
@@ -316,8 +323,11 @@ impl World {
         let deadlines = self.servers.values().filter_map(|server| {
             let state = server.state.as_ref().filter(|_| !server.stands_still)?;
             let timer = server.timers.values().min().copied();
-            let edge = server.edge.deadline(self.now, state.zab());
-            [timer, edge, server.flushed_at].into_iter().flatten().min()
+            let link_layer = server.link_layer.deadline(self.now, state.zab());
+            [timer, link_layer, server.flushed_at]
+                .into_iter()
+                .flatten()
+                .min()
         });
         deadlines.chain(arrival).min()
     }
@@ -330,22 +340,22 @@ impl World {
             return;
         }
         for (from, datagram) in server.inbox.drain(..) {
-            server.edge.on_datagram(now, from, &datagram);
+            server.link_layer.on_datagram(now, from, &datagram);
         }
         server.buffered = 0;
         while let Some(arrival) = {
             let server = self.servers.get_mut(&sid).unwrap();
             let state = server.state.as_ref().unwrap();
             let zab = server.replica.zab();
-            server.edge.next_arrival(now, zab, state.zab())
+            server.link_layer.next_arrival(now, zab, state.zab())
         } {
             let (peer, message) = match arrival {
                 Arrival::Message(peer, message) => (peer, message),
-                Arrival::Left(peer) => {
+                Arrival::LeaderLost(peer) => {
                     self.expire(sid, zab::Timer::Peer(peer));
                     continue;
                 }
-                Arrival::Alone => {
+                Arrival::QuorumLost => {
                     self.expire(sid, zab::Timer::Establish);
                     continue;
                 }
@@ -379,14 +389,15 @@ impl World {
         let timers = self.servers[&sid].timers.clone();
         for (timer, _) in timers.into_iter().filter(|(_, at)| *at <= now) {
             self.servers.get_mut(&sid).unwrap().timers.remove(&timer);
-            let repeats = matches!(timer, Timer::Zab(zab::Timer::Heartbeat) | Timer::Retransmit);
-            self.step(sid, repeats, |replica, id, state, out| {
+            let is_retransmission =
+                matches!(timer, Timer::Zab(zab::Timer::Heartbeat) | Timer::Retransmit);
+            self.step(sid, is_retransmission, |replica, id, state, out| {
                 replica.on_timeout(id, state, &timer, out);
             });
-            if repeats {
+            if is_retransmission {
                 let server = self.servers.get_mut(&sid).unwrap();
                 let state = server.state.as_ref().unwrap();
-                server.edge.on_repeated(state.zab());
+                server.link_layer.on_repeated(state.zab());
             }
         }
         self.turn_ends(sid);
@@ -410,15 +421,15 @@ impl World {
             server.flushed_at = Some(now + FLUSH);
         }
         let (zab, state) = (server.replica.zab(), server.state.as_ref().unwrap());
-        for encoding in server.edge.take_encodings() {
+        for encoding in server.link_layer.take_encodings() {
             server.encoded += 1;
             let encoded = encoding.run();
-            server.edge.on_encoded(now, state.zab(), encoded);
+            server.link_layer.on_encoded(now, state.zab(), encoded);
         }
-        let (edge, sent) = (&mut server.edge, &mut server.sent_bytes);
+        let (link_layer, sent) = (&mut server.link_layer, &mut server.sent_bytes);
         let (flying, sequence) = (&mut self.flying, &mut self.sequence);
         let (chance, loss, cut) = (&mut self.chance, self.loss, &self.cut);
-        edge.transmit(now, zab, state.zab(), |to, datagram| {
+        link_layer.transmit(now, zab, state.zab(), |to, datagram| {
             *sent += datagram.len();
             *chance = chance
                 .wrapping_mul(6364136223846793005)
@@ -435,7 +446,7 @@ impl World {
     fn step(
         &mut self,
         sid: u8,
-        repeats: bool,
+        is_retransmission: bool,
         step: impl FnOnce(&Replica, Id, &mut Cow<State>, &mut Out<Replica>),
     ) {
         let server = self.servers.get_mut(&sid).unwrap();
@@ -443,10 +454,10 @@ impl World {
         let mut out = Out::new();
         step(&server.replica, ServerId(sid).into(), &mut state, &mut out);
         server.state = Some(state.into_owned());
-        self.carry_out(sid, out, repeats);
+        self.carry_out(sid, out, is_retransmission);
     }
 
-    fn carry_out(&mut self, sid: u8, out: Out<Replica>, repeats: bool) {
+    fn carry_out(&mut self, sid: u8, out: Out<Replica>, is_retransmission: bool) {
         let now = self.now;
         let server = self.servers.get_mut(&sid).unwrap();
         for command in out {
@@ -454,7 +465,9 @@ impl World {
                 Command::Send(to, Msg::Peer(message)) => {
                     let to = ServerId::from_actor(to).unwrap();
                     let state = server.state.as_ref().unwrap();
-                    server.edge.send(now, state.zab(), to, &message, repeats);
+                    server
+                        .link_layer
+                        .send(now, state.zab(), to, &message, is_retransmission);
                 }
                 Command::Send(..) => {} // There are no clients, and nobody reads the log.
                 Command::SetTimer(timer, range) => {

@@ -1,11 +1,14 @@
-//! What leaves for the other servers, of all that the actor says.
+//! Flow control for the actor's outgoing messages, and retransmission on request.
 //!
-//! Spec: `spec/6-server.md`, "Repair". What it must never do: withhold the small words that keep a term alive from those that
-//! take part in it.
+//! The actor retransmits on timers, and it sends to every learner that it has ever synchronized.
+//! The protocol tolerates the loss of any message, so this filter drops those that would be
+//! duplicates or would not arrive. A peer that is down, slow or busy with large messages then costs
+//! only a few small messages.
 //!
-//! The actor speaks as if nobody had heard it: it repeats itself on timers, and sends to all that it has ever brought up
-//! to date. A network may lose any of that. What is lost here is what would arrive twice or not at all: so a peer
-//! that is gone, slow, or busy with large messages costs nothing but a few words.
+//! The filter never drops the small control messages that keep an epoch alive for its active
+//! participants.
+//!
+//! Spec: `spec/6-server.md`.
 
 use crate::encoding::encode;
 use crate::transport::{Request, Transport};
@@ -15,35 +18,37 @@ use std::time::Instant;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Message, Role, State, Zab};
 
-/// While so many bytes of large messages wait for a peer, no further synchronization is made for it.
-const BUSY: usize = 4 << 20;
-/// What is sent for one request, in bytes, whatever the learner is ready for.
-const ANSWER: usize = 1 << 20;
+/// No further synchronization message is encoded for a peer whose queue exceeds this size.
+const BUSY_QUEUE_BYTES: usize = 4 << 20;
+/// The limit on small messages that one retransmission request gets, whatever its window.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// What the leader knows of how its learners get on, and which steps only repeat.
+/// Tracks the progress of a leader's learners in order to drop redundant messages.
 #[derive(Default)]
-pub struct Feed {
-    /// What each learner had acknowledged when the leader last repeated itself.
+pub struct SendFilter {
+    /// The zxid that each learner had acknowledged at the previous retransmission.
     acked: BTreeMap<ServerId, Zxid>,
-    /// Who has come back after the leader had given it up or kept it out, and in which epoch it has reported since. The leader tells it of
-    /// the epoch, brings it up to date, and counts it among those who follow when it has acknowledged that.
-    returned: BTreeMap<ServerId, Epoch>,
+    /// The learners that are rejoining after the leader dropped or rejected them, each with the
+    /// epoch that it is joining. Such a learner becomes active only after it acknowledges its
+    /// synchronization.
+    rejoining: BTreeMap<ServerId, Epoch>,
 }
 
-impl Feed {
-    /// Whether a message is worth sending. `repeats` if a timer has made the actor say it.
+impl SendFilter {
+    /// Returns whether a message is worth sending. `is_retransmission` is true if a retransmission timer
+    /// produced it.
     pub fn passes(
         &self,
         state: &State<ZooKeeper>,
         transport: &Transport,
         to: ServerId,
         message: &PeerMsg,
-        repeats: bool,
+        is_retransmission: bool,
     ) -> bool {
-        let is_on_its_way = || repeats && transport.queued(to) > 0;
+        let is_in_flight = || is_retransmission && transport.queued(to) > 0;
         let message = match message {
             PeerMsg::Zab(message) => message,
-            PeerMsg::Forward(_) => return transport.has_room(to) && !is_on_its_way(),
+            PeerMsg::Forward(_) => return transport.has_capacity(to) && !is_in_flight(),
             PeerMsg::Accepted { .. }
             | PeerMsg::StreamRejected { .. }
             | PeerMsg::Touch { .. }
@@ -54,15 +59,15 @@ impl Feed {
             Message::Propose(zab::Proposal { entry, .. })
             | Message::Inform(zab::Inform { entry, .. }) => {
                 is_active(state, to)
-                    && transport.has_room(to)
-                    && !transport.carries(to, entry.zxid.0)
-                    && !(repeats && (is_on_its_way() || self.gets_on(state, to)))
+                    && transport.has_capacity(to)
+                    && !transport.is_in_flight(to, entry.zxid.0)
+                    && !(is_retransmission && (is_in_flight() || self.makes_progress(state, to)))
             }
             Message::Commit(_) => is_active(state, to),
-            // The actor repeats these until they have arrived: to encode them each time while they are on
-            // their way would be all that this thread does.
+            // The actor repeats these until they arrive. Encoding them again while they are in
+            // flight would occupy the event loop completely.
             Message::Sync(_) | Message::AckEpoch(zab::AckEpoch { newer: Some(_), .. }) => {
-                transport.queued(to) <= BUSY
+                transport.queued(to) <= BUSY_QUEUE_BYTES
             }
             Message::Notification(_)
             | Message::FollowerInfo(_)
@@ -74,34 +79,35 @@ impl Feed {
         }
     }
 
-    /// A message has come from a peer.
+    /// Updates the set of rejoining learners from a received message.
     pub fn on_message(&mut self, state: &State<ZooKeeper>, peer: ServerId, message: &PeerMsg) {
         match message {
             PeerMsg::Zab(Message::AckEpoch(zab::AckEpoch { epoch, .. }))
                 if !is_active(state, peer) =>
             {
-                self.returned.insert(peer, *epoch);
+                self.rejoining.insert(peer, *epoch);
             }
-            // It is told of the epoch, and of those before it: that may be more than fits into a datagram.
+            // The response contains the epoch and its lineage, which may exceed one datagram.
             PeerMsg::Zab(Message::FollowerInfo(_)) if !is_active(state, peer) => {
                 let epoch = state.broadcast().map(|ours| ours.epoch);
-                self.returned.extend(epoch.map(|epoch| (peer, epoch)));
+                self.rejoining.extend(epoch.map(|epoch| (peer, epoch)));
             }
             PeerMsg::Zab(Message::Ack(_)) => {
-                self.returned.remove(&peer);
+                self.rejoining.remove(&peer);
             }
             _ => {}
         }
     }
 
-    /// Whether large messages for a peer are of no use any more: the two have nothing to do with each other.
-    pub fn is_stranger(&self, state: &State<ZooKeeper>, peer: ServerId) -> bool {
+    /// Returns whether `peer` is neither this server's leader nor one of its learners. Large
+    /// messages for such a peer are useless.
+    pub fn is_unrelated(&self, state: &State<ZooKeeper>, peer: ServerId) -> bool {
         let epoch = state.broadcast().map(|ours| ours.epoch);
-        let has_returned = epoch.is_some() && self.returned.get(&peer).copied() == epoch;
-        !is_active(state, peer) && state.following() != Some(peer) && !has_returned
+        let is_rejoining = epoch.is_some() && self.rejoining.get(&peer).copied() == epoch;
+        !is_active(state, peer) && state.following() != Some(peer) && !is_rejoining
     }
 
-    /// The leader has repeated itself.
+    /// Records the learners' acknowledgements at the time of a retransmission.
     pub fn on_repeated(&mut self, state: &State<ZooKeeper>) {
         self.acked.clear();
         self.acked.extend(
@@ -112,16 +118,17 @@ impl Feed {
         );
     }
 
-    /// Whether a learner has acknowledged something since then: then what it lacks is on its way.
-    fn gets_on(&self, state: &State<ZooKeeper>, learner: ServerId) -> bool {
+    /// Returns whether a learner has acknowledged more since the previous retransmission. If so,
+    /// the proposals that it lacks are probably in flight.
+    fn makes_progress(&self, state: &State<ZooKeeper>, learner: ServerId) -> bool {
         let now = acked(state).and_then(|acked| acked.get(&learner));
         now.is_some() && now != self.acked.get(&learner)
     }
 }
 
-/// Sends a learner again what it has asked for: small messages as far as it is ready for them, and large ones, which
-/// the transport paces, as far as the queue has room.
-pub fn answer(
+/// Retransmits the transactions that a learner has requested. Small messages are limited by the
+/// request's window. Large messages are paced by the transport and limited only by its queue.
+pub fn retransmit(
     zab: &Zab<ZooKeeper>,
     state: &State<ZooKeeper>,
     transport: &mut Transport,
@@ -132,29 +139,30 @@ pub fn answer(
     if !was_sent(state, to, &request) {
         return;
     }
-    let mut room = ANSWER.min(request.room as usize);
+    let mut window_bytes = MAX_RESPONSE_BYTES.min(request.window_bytes as usize);
     for message in zab.entries(state, to, request.epoch, request.after) {
         let Some(zxid) = zxid(&message).filter(|zxid| *zxid <= request.through) else {
             return;
         };
-        if room == 0 || !transport.has_room(to) {
+        if window_bytes == 0 || !transport.has_capacity(to) {
             return;
         }
-        if transport.carries(to, zxid.0) {
+        if transport.is_in_flight(to, zxid.0) {
             continue;
         }
         let Ok(bytes) = encode(&PeerMsg::Zab(message)) else {
-            return; // It could not be sent before, either.
+            return; // The first attempt to send it failed in the same way.
         };
         if !transport.is_paced(to, bytes.len()) {
-            room = room.saturating_sub(bytes.len());
+            window_bytes = window_bytes.saturating_sub(bytes.len());
         }
         transport.send(now, to, Some(zxid.0), bytes);
     }
 }
 
-/// Whether the actor has sent a learner everything after where it stands in this epoch, and still has it. Everything
-/// after the first acknowledgement of a learner is sent to it.
+/// Returns whether the actor has already sent all requested transactions to this learner in this
+/// epoch, and still has them. The actor sends a learner every transaction after its first
+/// acknowledgement.
 fn was_sent(state: &State<ZooKeeper>, to: ServerId, request: &Request) -> bool {
     let is_ours = state.is_leading() && state.epoch() == Some(request.epoch);
     let sent_after = acked(state).and_then(|acked| acked.get(&to));
@@ -164,7 +172,7 @@ fn was_sent(state: &State<ZooKeeper>, to: ServerId, request: &Request) -> bool {
         && request.after >= state.storage().history.start()
 }
 
-/// The number by which a message is known while it is on its way.
+/// Returns the tag that identifies a message in the transport's queue: the zxid of its transaction.
 pub fn tag(message: &PeerMsg) -> Option<u64> {
     match message {
         PeerMsg::Zab(message) => zxid(message).map(|zxid| zxid.0),
@@ -177,7 +185,7 @@ pub fn tag(message: &PeerMsg) -> Option<u64> {
     }
 }
 
-/// The zxid of the transaction that a message carries.
+/// Returns the zxid of the transaction in a message.
 fn zxid(message: &Message<ZooKeeper>) -> Option<Zxid> {
     match message {
         Message::Propose(zab::Proposal { entry, .. })
@@ -194,7 +202,7 @@ fn zxid(message: &Message<ZooKeeper>) -> Option<Zxid> {
     }
 }
 
-/// Whether this server leads, and a peer follows it and is heard of.
+/// Returns whether this server leads and has recent contact with `peer` as its learner.
 fn is_active(state: &State<ZooKeeper>, peer: ServerId) -> bool {
     match state.role() {
         Role::Leading(leader) => leader.active.contains(peer),
@@ -202,7 +210,8 @@ fn is_active(state: &State<ZooKeeper>, peer: ServerId) -> bool {
     }
 }
 
-/// What each learner of this leader has acknowledged.
+/// Returns the last zxid that each learner has acknowledged, if this server is in the broadcast
+/// phase.
 fn acked(state: &State<ZooKeeper>) -> Option<&BTreeMap<ServerId, Zxid>> {
     state.broadcast().map(|epoch| &epoch.acked)
 }

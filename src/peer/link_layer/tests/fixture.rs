@@ -1,7 +1,7 @@
-//! One edge beside an actor whose state is made by hand, and the messages that tests give it.
+//! A test fixture with one link layer and a hand-made actor state, and constructors for messages.
 
-use super::{Arrival, Edge};
 use crate::encoding::encode;
+use crate::link_layer::{Arrival, LinkLayer};
 use crate::transport::Transport;
 use service::{PeerMsg, ZooKeeper};
 use std::collections::BTreeMap;
@@ -20,19 +20,19 @@ pub const ME: ServerId = ServerId(1);
 pub const PEER: ServerId = ServerId(2);
 pub const OTHER: ServerId = ServerId(3);
 pub const EPOCH: Epoch = Epoch(2);
-/// The round in which the leader of that epoch was elected.
+/// The round in which the leader of `EPOCH` was elected.
 pub const ROUND: Round = Round {
     epoch: Epoch(1),
     count: 5,
 };
-/// So many bytes do not fit into a datagram.
+/// A payload size that does not fit in a datagram.
 pub const LARGE: usize = 2000;
 
-/// Server `ME` of three, and the transport of `PEER`.
-pub struct Scene {
+/// The link layer of server `ME` in an ensemble of three, and the transport of `PEER`.
+pub struct Fixture {
     pub now: Instant,
     pub zab: Zab<ZooKeeper>,
-    pub edge: Edge,
+    pub link_layer: LinkLayer,
     pub peer: Transport,
     pub role: Role<ZooKeeper>,
     pub storage: Storage<ZooKeeper>,
@@ -40,7 +40,7 @@ pub struct Scene {
     pub links: Option<ServerSet>,
 }
 
-impl Scene {
+impl Fixture {
     fn new(role: Role<ZooKeeper>) -> Self {
         let members: ServerSet = [ME, PEER, OTHER].into_iter().collect();
         let [own, peer] = [(ME, PEER), (PEER, ME)].map(|(own, peer)| {
@@ -52,7 +52,7 @@ impl Scene {
         Self {
             now: Instant::now(),
             zab: Zab::new(zab::Config::new(Membership::majority(members))),
-            edge: Edge::new(own),
+            link_layer: LinkLayer::new(own),
             peer,
             role,
             storage: Storage {
@@ -64,7 +64,7 @@ impl Scene {
         }
     }
 
-    /// It follows `PEER`, and does not serve yet.
+    /// Creates a follower of `PEER` that does not serve yet.
     pub fn following() -> Self {
         Self::new(Role::Following(Follower {
             leader: PEER,
@@ -76,7 +76,7 @@ impl Scene {
         }))
     }
 
-    /// It leads `PEER`, and does not serve yet.
+    /// Creates a leader of `PEER` that does not serve yet.
     pub fn leading() -> Self {
         let stage = Stage::Broadcast(Broadcast {
             epoch: EPOCH,
@@ -98,22 +98,22 @@ impl Scene {
 
     pub fn follower(&mut self) -> &mut Follower {
         let Role::Following(follower) = &mut self.role else {
-            panic!("it does not follow")
+            panic!("the server is not a follower")
         };
         follower
     }
 
     pub fn leader(&mut self) -> &mut Leader<ZooKeeper> {
         let Role::Leading(leader) = &mut self.role else {
-            panic!("it does not lead")
+            panic!("the server is not a leader")
         };
         leader
     }
 
-    /// What its learners have acknowledged.
+    /// Returns the zxids that the learners have acknowledged.
     pub fn acked(&mut self) -> &mut BTreeMap<ServerId, Zxid> {
         let Stage::Broadcast(epoch) = &mut self.leader().stage else {
-            panic!("it has no epoch")
+            panic!("the leader is not in the broadcast phase")
         };
         &mut epoch.acked
     }
@@ -123,63 +123,71 @@ impl Scene {
         self.storage.history.append(zxid, txn);
     }
 
-    /// Only the protocol may make a state, so it is read from the bytes of its fields.
+    /// Builds the actor state. Only the protocol can construct one, so it is deserialized from its
+    /// fields.
     pub fn state(&self) -> State<ZooKeeper> {
         let durable = DurableMark::from(&self.storage);
         let pending = vec![durable; self.pending_saves];
-        let (committed, diverged, stands_aside) = (Zxid::ZERO, Vec::<()>::new(), false);
+        let (committed, diverged, declines_leadership) = (Zxid::ZERO, Vec::<()>::new(), false);
         let disk = (&self.storage, durable, pending, committed);
-        let fields = (disk, &self.role, diverged, stands_aside, self.links);
+        let fields = (disk, &self.role, diverged, declines_leadership, self.links);
         postcard::from_bytes(&postcard::to_stdvec(&fields).unwrap()).unwrap()
     }
 
-    /// The actor says something to `PEER`.
-    pub fn say(&mut self, message: &PeerMsg) {
-        self.edge
+    /// Sends a message from the actor to `PEER`.
+    pub fn send(&mut self, message: &PeerMsg) {
+        self.link_layer
             .send(self.now, &self.state(), PEER, message, false);
     }
 
-    /// Ends a turn: what `PEER` gets.
+    /// Ends a loop iteration, and returns the messages that `PEER` receives.
     pub fn sent(&mut self) -> Vec<PeerMsg> {
         let (now, state, mut sent) = (self.now, self.state(), Vec::new());
-        self.edge.transmit(now, &self.zab, &state, |_, datagram| {
-            let deliver = |_, bytes: &[u8]| sent.push(postcard::from_bytes(bytes).unwrap());
-            self.peer.on_datagram(now, address(ME), datagram, deliver);
-        });
+        self.link_layer
+            .transmit(now, &self.zab, &state, |_, datagram| {
+                let deliver = |_, bytes: &[u8]| sent.push(postcard::from_bytes(bytes).unwrap());
+                self.peer.on_datagram(now, address(ME), datagram, deliver);
+            });
         sent
     }
 
-    /// The edge gets what the transport of `PEER` has for it.
+    /// Delivers the pending datagrams from `PEER` to the link layer.
     pub fn receive(&mut self) {
-        let take = |_, datagram: &[u8]| self.edge.on_datagram(self.now, address(PEER), datagram);
+        let take = |_, datagram: &[u8]| {
+            self.link_layer
+                .on_datagram(self.now, address(PEER), datagram)
+        };
         self.peer.transmit(self.now, take);
     }
 
-    /// `PEER` says something: what the actor gets first.
-    pub fn hear(&mut self, message: &PeerMsg) -> Option<Arrival> {
+    /// Sends a message from `PEER`, and returns the first resulting input for the actor.
+    pub fn deliver(&mut self, message: &PeerMsg) -> Option<Arrival> {
         self.peer.send(self.now, ME, None, encode(message).unwrap());
         self.receive();
         self.arrival()
     }
 
     pub fn arrival(&mut self) -> Option<Arrival> {
-        self.edge.next_arrival(self.now, &self.zab, &self.state())
+        self.link_layer
+            .next_arrival(self.now, &self.zab, &self.state())
     }
 
-    /// Whether the edge wants another turn at once.
+    /// Returns whether the link layer needs another loop iteration immediately.
     pub fn is_ready(&self) -> bool {
-        self.edge.deadline(self.now, &self.state()) == Some(self.now)
+        self.link_layer.deadline(self.now, &self.state()) == Some(self.now)
     }
 
-    pub fn is_patient(&self) -> bool {
-        let until = self.edge.waits_until(self.now, &self.zab, &self.state());
+    pub fn extends_timeout(&self) -> bool {
+        let until = self
+            .link_layer
+            .establish_deadline(self.now, &self.zab, &self.state());
         assert!(until.is_none_or(|until| until > self.now));
         until.is_some()
     }
 
     /// Queues a large message for `PEER`.
     pub fn occupy(&mut self, bytes: usize) {
-        self.edge
+        self.link_layer
             .transport
             .send(self.now, PEER, None, vec![0; bytes]);
     }
@@ -259,8 +267,8 @@ pub fn ack(epoch: Epoch) -> PeerMsg {
     PeerMsg::Zab(Message::Ack(zab::Ack { epoch, zxid }))
 }
 
-/// A notification in a round of the same epoch as `ROUND`.
-pub fn word(count: u32, peer_state: PeerState) -> PeerMsg {
+/// Returns a notification for a round in the same epoch as `ROUND`.
+pub fn notification(count: u32, peer_state: PeerState) -> PeerMsg {
     let round = Round { count, ..ROUND };
     PeerMsg::Zab(Message::Notification(Notification { round, peer_state }))
 }

@@ -241,9 +241,10 @@ fn a_leader_that_dies_is_replaced_within_a_second_and_so_is_one_that_hangs() {
     for hangs in [false, true] {
         let mut world = ensemble(false, 12);
         let leader = world.leader().unwrap();
-        match hangs {
-            true => world.servers.get_mut(&leader).unwrap().stands_still = true,
-            false => world.kill(leader),
+        if hangs {
+            world.servers.get_mut(&leader).unwrap().stands_still = true
+        } else {
+            world.kill(leader)
         }
         world.run_ms(1_000);
         let leaders = world.leaders();
@@ -291,7 +292,7 @@ fn word_that_an_earlier_epoch_is_over_ends_no_later_one() {
     let (leader, follower) = (world.leader().unwrap(), world.followers()[0]);
     let epoch = world.state(follower).zab().epoch().unwrap();
     for (over, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
-        world.say_over(leader, follower, over);
+        world.send_epoch_ended(leader, follower, over);
         world.run_ms(1);
         assert_eq!(world.state(follower).serving(), still_serves, "{over}");
     }
@@ -341,10 +342,10 @@ fn a_leader_whose_last_follower_has_left_takes_part_in_the_next_election() {
 fn a_server_alone_waits_for_its_disk_however_slow_that_is() {
     let mut world = World::of_size(true, 1, 1, 0);
     assert!(world.state(1).zab().is_leading() && world.leader().is_none());
-    assert!(world.is_patient(1), "nothing is on its disk yet");
+    assert!(world.extends_timeout(1), "nothing is on its disk yet");
     world.run_ms(100);
-    assert!(world.leader().is_some() && !world.is_patient(1));
+    assert!(world.leader().is_some() && !world.extends_timeout(1));
     // Where others could lead, initLimit is the limit.
     let world = World::of_size(true, 1, 3, 0);
-    assert!(world.sids().all(|sid| !world.is_patient(sid)));
+    assert!(world.sids().all(|sid| !world.extends_timeout(sid)));
 }
