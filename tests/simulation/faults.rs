@@ -192,7 +192,7 @@ impl World {
                 let corruption = self.rng.below(20);
                 let (delay, jitter) = (self.millis(0, 40), self.millis(0, 150));
                 let bandwidth = BANDWIDTHS[self.rng.below(4) as usize];
-                self.note(|| format!("per 1,000 datagrams: {loss} lost, {repetition} duplicated, {corruption} corrupted; delay {delay:?} + {jitter:?}; {bandwidth:?} bytes/s"));
+                self.note(|| format!("per 1,000 datagrams: {loss} lost, {repetition} repeated, {corruption} corrupted; delay {delay:?} + {jitter:?}; {bandwidth:?} bytes/s"));
                 self.network = Network {
                     loss,
                     repetition,
