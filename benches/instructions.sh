@@ -1,8 +1,10 @@
 #!/bin/sh
-# A guard without a clock: the instructions that three servers need for 5,000 writes, from the request to the log, against benches/instructions.txt.
+# Counts the instructions that three servers execute for 5,000 writes, and compares the count with
+# benches/instructions.txt. This detects performance regressions without measuring time.
 #   benches/instructions.sh [--record]
-# They are those of a test, in the build that tests have, so they say nothing about a release but that it has become dearer. Each compiler
-# and kind of processor has its own figure; where there is none, nothing is compared. Installs Debian's valgrind if it is missing.
+# The count is from the test build, so it shows only relative changes. It is recorded for each
+# compiler and architecture, and nothing is compared if there is no record. Installs valgrind if it
+# is missing.
 set -eu
 cd "$(dirname "$0")/.."
 tolerance=5 # percent
@@ -26,6 +28,6 @@ fi
 known="$(sed -n "s/^$key //p" "$record")"
 echo "$count instructions; recorded for $key: ${known:-nothing}"
 if [ -n "$known" ] && [ "$count" -gt $((known + known * tolerance / 100)) ]; then
-    echo "that is more than $tolerance % more. If it is meant to be: $0 --record"
+    echo "that is more than $tolerance % more. If that is intended, run: $0 --record"
     exit 1
 fi

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""One search by 1, 2, 4 and 8 processes, and by one with two threads: time, memory, bytes sent, and whether all find the same.
+"""Compares one search on 1, 2, 4 and 8 processes and on two threads: time, memory and bytes sent.
 
     cargo build --release --bin check
     benches/processes.py [--program target/release/check] [--processes 1,2,4,8] [--rounds 3] [OPTIONS OF check run]
 
-For instance `benches/processes.py zab --writes 2 --timeouts 2`. Without options of `check run` it is every row of spec/checked.txt. Each process has
-one thread. They take turns, and of the rounds the least is told: others may be at work on the machine. What it must never do: end well if a search
-has found something else.
+For example, run `benches/processes.py zab --writes 2 --timeouts 2`. Each process has one thread.
+The configurations alternate, and the table shows the best round, because the machine may be busy.
+The script fails if the searches find different results.
 """
 
 import argparse
@@ -28,7 +28,7 @@ def processor_seconds():
 
 
 def search(command):
-    """What a command finds, and what that takes."""
+    """Run a search and return its results and costs."""
     before = processor_seconds()
     done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode != 0:
@@ -41,7 +41,7 @@ def search(command):
 
 
 def differences(one, expected):
-    """In what two searches differ."""
+    """Yield the differences between two searches."""
     for run, known in zip(one.runs, expected.runs, strict=True):
         for name in run:
             if run[name] != known[name]:

@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Everything that tries the protocol and the server, at its full size: a night on two cores. .ci/run does a share of it in half an hour.
+# Runs all checks of the protocol and the server at full size, which takes a night on two cores.
+# .ci/run runs a subset.
 #   tests/all.sh [PART...]      all parts if none is named; --list names them
-# A part that fails does not stop the others. What each has printed is in target/all/PART.log. Needs Python 3.11 with venv, a C++
-# compiler and 12 GB of memory, and installs cargo-mutants below target/ if it is missing.
+# A failing part does not stop the others. Each part writes its output to target/all/PART.log.
+# Requires Python 3.11 with venv, a C++ compiler and 12 GB of memory. Installs cargo-mutants below
+# target/ if it is missing.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
@@ -14,7 +16,7 @@ mutate() {
 }
 export PATH="$PATH:$PWD/target/tools/bin"
 
-# Each with what it does, the quick ones first.
+# The parts and their descriptions, fastest first.
 parts=(
     "tests: cargo test --locked"
     "models: check --all"

@@ -1,8 +1,9 @@
 #!/bin/sh
-# What becomes of the speed with more servers, connections and bytes, with loss and with small buffers: this build beside ZooKeeper 3.9.5.
+# Compares this build with ZooKeeper 3.9.5 with more servers, connections and bytes, with packet
+# loss, and with small socket buffers.
 #   benches/compare/growth.sh [OPTION...]
-# The options are those of `cargo bench -p keepright --bench servers -- requests`; with `growth` there it measures more znodes and watches. Needs
-# root and what benches/lossy.sh needs. It lowers net.core.rmem_max of this machine for the last run, and puts it back.
+# It takes the options of `cargo bench -p keepright --bench servers -- requests`. Requires root and
+# the tools of benches/lossy.sh. The last run temporarily lowers net.core.rmem_max on this machine.
 set -eu
 cd "$(dirname "$0")/../.."
 requests() {

@@ -1,8 +1,9 @@
 #!/bin/sh
-# This build beside ZooKeeper 3.9.5, ZooKeeper 3.8 and etcd: the table of docs/src/operators/performance.md, and a chart. Ten minutes.
+# Compares this build with ZooKeeper 3.9.5, ZooKeeper 3.8 and etcd. It prints the table of
+# docs/src/operators/performance.md, draws a chart, and takes ten minutes.
 #   benches/compare/run.sh [OPTION...]
-# The options are those of `cargo bench -p keepright --bench servers -- requests`. Installs what is missing of Java, both ZooKeepers, and
-# Debian's etcd-server and linux-perf. That takes root, and so does counting system calls.
+# It takes the options of `cargo bench -p keepright --bench servers -- requests`, and installs Java,
+# both ZooKeeper versions, etcd-server and linux-perf if they are missing. Requires root.
 set -eu
 cd "$(dirname "$0")/../.."
 for need in etcd:etcd-server perf:linux-perf; do

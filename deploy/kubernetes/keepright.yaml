@@ -1,8 +1,8 @@
-# An ensemble of three servers. It needs an image (deploy/Dockerfile), and a secret key that is not in this file:
+# An ensemble of three servers. Build the image (deploy/Dockerfile) and create the secret key first:
 #   keepright keygen ensemble.key
 #   kubectl create secret generic keepright-key --from-file=ensemble.key
 #   kubectl apply -f keepright.yaml
-# Kubernetes 1.31 or later. Why each thing is as it is: docs/src/operators/deployment.md.
+# Requires Kubernetes 1.31 or later. docs/src/operators/deployment.md explains the settings.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -21,7 +21,7 @@ data:
     server.2=keepright-2.keepright-servers:2888:3888;2181
     server.3=keepright-3.keepright-servers:2888:3888;2181
 ---
-# For clients: any server that serves.
+# The service for clients, which routes to any ready server.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,7 +32,8 @@ spec:
   ports:
     - {name: client, port: 2181, targetPort: client}
 ---
-# For the servers: the address of each, also before it serves, since none does until they have found each other.
+# The headless service for peers. It includes servers that are not ready, because no server becomes
+# ready before it has found the others.
 apiVersion: v1
 kind: Service
 metadata:
@@ -46,7 +47,7 @@ spec:
     - {name: servers, port: 2888, protocol: UDP}
     - {name: client, port: 2181}
 ---
-# Whoever drains nodes takes one server at a time, and waits until it is back.
+# A node drain may evict only one server at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -67,7 +68,8 @@ spec:
   replicas: 3
   # keepright-1 is server.1.
   ordinals: {start: 1}
-  # All at once: the first is not ready without a second. Updates still go one by one.
+  # Start all pods together, because the first is not ready without a quorum. Updates are
+  # sequential.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: keepright}
@@ -104,7 +106,7 @@ spec:
             - {name: servers, containerPort: 2888, protocol: UDP}
             - {name: admin, containerPort: 8080}
             - {name: metrics, containerPort: 7000}
-          # Nobody answers while the data is read: ten minutes for that.
+          # The server does not respond while it loads its data, so allow ten minutes.
           startupProbe:
             httpGet: {path: /live, port: admin}
             periodSeconds: 2

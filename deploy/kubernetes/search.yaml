@@ -1,7 +1,8 @@
-# One exhaustive search on many machines: the memory of all of them counts, and the numbers are exact. It needs the image of simulate.yaml.
+# One exhaustive search that uses the memory of several machines. It needs the image of
+# simulate.yaml.
 #   kubectl apply -f search.yaml
 #   kubectl logs -f -l batch.kubernetes.io/job-completion-index=0
-# Whoever reaches port 2101 can disturb the search: keep others out by a NetworkPolicy.
+# Port 2101 has no authentication, so restrict access to it with a NetworkPolicy.
 apiVersion: v1
 kind: Service
 metadata:
@@ -20,7 +21,7 @@ spec:
   completionMode: Indexed
   completions: 4
   parallelism: 4
-  # They begin together or not at all.
+  # The search cannot run unless all pods start.
   backoffLimit: 0
   template:
     spec:

@@ -1,9 +1,9 @@
-# Random walks of the checker on many machines, as a job whose pods have numbers. It needs an image:
+# Random walks of the checker on several machines, as an indexed job. Build the image first:
 #   docker build -f deploy/Dockerfile --target check -t keepright-check .
 #   kubectl apply -f simulate.yaml
 #   kubectl wait --for=condition=complete --timeout=24h job/keepright-simulate
 #   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check merge -
-# How many pods there are stands in three places: completions, parallelism and OF.
+# The number of pods appears three times: in completions, parallelism and OF.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,7 +13,7 @@ spec:
   completionMode: Indexed
   completions: 16
   parallelism: 16
-  # What goes wrong once goes wrong again: a run is a seed.
+  # Do not retry: a run is determined by its seed, so it would fail again.
   backoffLimit: 0
   template:
     spec:

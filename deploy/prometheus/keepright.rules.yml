@@ -1,5 +1,6 @@
-# Alerts for ensembles of keepright. runbook_url is where what to do stands in this repository: put the address of your copy before it.
-# One ensemble is one job, whose name begins with keepright. Thresholds are for ensembles that are not busy all the time: mind yours.
+# Alerts for keepright ensembles. Prefix each runbook_url with the address of your copy of this
+# repository. Each ensemble must be one job whose name starts with keepright. Adjust the thresholds
+# if your ensemble is always busy.
 groups:
   - name: keepright
     rules:
@@ -8,13 +9,13 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has no leader: nothing can be written"
+          summary: "{{ $labels.job }} has no leader, so writes are unavailable"
           runbook_url: docs/src/operators/alerts.md#keeprightnoleader
       - alert: KeeprightDigestDiffers
         expr: digest_mismatches_count > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has other data than its leader, and serves nobody"
+          summary: "{{ $labels.instance }} has different data than its leader and does not serve clients"
           runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
       - alert: KeeprightServerGone
         expr: up{job=~"keepright.*"} == 0
@@ -28,14 +29,14 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs and serves nobody"
+          summary: "{{ $labels.instance }} is running but does not serve clients"
           runbook_url: docs/src/operators/alerts.md#keeprightservernotserving
       - alert: KeeprightFollowerOut
         expr: quorum_size - 1 - on (job, instance) synced_followers > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} followers of {{ $labels.job }} are gone or not up to date, says the leader {{ $labels.instance }}"
+          summary: "{{ $value }} followers of {{ $labels.job }} are disconnected or not synchronized with the leader {{ $labels.instance }}"
           runbook_url: docs/src/operators/alerts.md#keeprightfollowerout
       - alert: KeeprightFollowerLags
         expr: min_over_time(learner_lag[2m]) > 10000
@@ -48,14 +49,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanize }} ms for each flush: so long every write waits"
+          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanize }} ms for each flush, which delays every write"
           runbook_url: docs/src/operators/alerts.md#keeprightslowdisk
       - alert: KeeprightFilesRunOut
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the files that it may"
+          summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of its file descriptor limit"
           runbook_url: docs/src/operators/alerts.md#keeprightfilesrunout
       - alert: KeeprightCertificateEnds
         expr: earliest_certificate_expiry - time() < 14 * 86400
@@ -68,11 +69,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "others can read and forge what {{ $labels.instance }} and its peers say to each other"
+          summary: "the traffic between {{ $labels.instance }} and its peers is not encrypted or authenticated"
           runbook_url: docs/src/operators/alerts.md#keeprightpeersinclear
       - alert: KeeprightEpochEnds
         expr: zxid_counter > 0.9 * 2 ^ 32
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} has numbered {{ $value | humanize }} transactions in this epoch: soon a new one begins"
+          summary: "{{ $labels.instance }} has numbered {{ $value | humanize }} transactions in this epoch, so a new epoch will start soon"
           runbook_url: docs/src/operators/alerts.md#keeprightepochends

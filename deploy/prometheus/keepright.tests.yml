@@ -1,4 +1,5 @@
-# Tests of the alerts: promtool test rules keepright.tests.yml. tests/deploy/prometheus.sh tries them on a real ensemble as well.
+# Unit tests of the alerts: promtool test rules keepright.tests.yml. tests/deploy/prometheus.sh also
+# tests them with a real ensemble.
 rule_files: [keepright.rules.yml]
 evaluation_interval: 15s
 tests:
@@ -14,7 +15,7 @@ tests:
       - {series: 'current_epoch{job="keepright", instance="a"}', values: 4x40}
       - {series: 'current_epoch{job="keepright", instance="b"}', values: 4x40}
       - {series: 'synced_followers{job="keepright", instance="a"}', values: 2x40}
-      # Busy for a moment.
+      # A short burst of load must not trigger an alert.
       - {series: 'learner_lag{job="keepright", instance="a"}', values: 0x10 50000x3 0x27}
       - {series: 'digest_mismatches_count{job="keepright", instance="a"}', values: 0x40}
       - {series: 'fsynctime_sum{job="keepright", instance="a"}', values: 0+90x40}
@@ -48,7 +49,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright-x, severity: critical}
             exp_annotations:
-              summary: "keepright-x has no leader: nothing can be written"
+              summary: "keepright-x has no leader, so writes are unavailable"
               runbook_url: docs/src/operators/alerts.md#keeprightnoleader
       - alertname: KeeprightServerGone
         eval_time: 3m
@@ -62,7 +63,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright-x, instance: a, severity: warning}
             exp_annotations:
-              summary: a runs and serves nobody
+              summary: a is running but does not serve clients
               runbook_url: docs/src/operators/alerts.md#keeprightservernotserving
 
   - name: a leader has lost a follower, and another one lags
@@ -77,7 +78,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: 1 followers of keepright are gone or not up to date, says the leader a
+              summary: 1 followers of keepright are disconnected or not synchronized with the leader a
               runbook_url: docs/src/operators/alerts.md#keeprightfollowerout
       - alertname: KeeprightFollowerLags
         eval_time: 2m
@@ -98,7 +99,7 @@ tests:
       - {series: 'fsynctime_count{job="keepright", instance="a"}', values: 0+20x400}
       - {series: 'open_file_descriptor_count{job="keepright", instance="a"}', values: 900x400}
       - {series: 'max_file_descriptor_count{job="keepright", instance="a"}', values: 1000x400}
-      # Tests begin in 1970.
+      # The test clock starts in 1970.
       - {series: 'earliest_certificate_expiry{job="keepright", instance="a"}', values: 864060x400}
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 1x400}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 3900000000x400}
@@ -108,21 +109,21 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: critical}
             exp_annotations:
-              summary: a has other data than its leader, and serves nobody
+              summary: a has different data than its leader and does not serve clients
               runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
       - alertname: KeeprightSlowDisk
         eval_time: 11m
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: "the disk of a takes 150 ms for each flush: so long every write waits"
+              summary: "the disk of a takes 150 ms for each flush, which delays every write"
               runbook_url: docs/src/operators/alerts.md#keeprightslowdisk
       - alertname: KeeprightFilesRunOut
         eval_time: 6m
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: a has opened 90% of the files that it may
+              summary: a has opened 90% of its file descriptor limit
               runbook_url: docs/src/operators/alerts.md#keeprightfilesrunout
       - alertname: KeeprightCertificateEnds
         eval_time: 1m
@@ -143,5 +144,5 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: info}
             exp_annotations:
-              summary: "a has numbered 3.9G transactions in this epoch: soon a new one begins"
+              summary: "a has numbered 3.9G transactions in this epoch, so a new epoch will start soon"
               runbook_url: docs/src/operators/alerts.md#keeprightepochends

@@ -377,7 +377,7 @@ mod tests {
                 let ann = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE";
                 assert_eq!(shows("client.pem"), Ok(Some(ann.into())));
                 assert_eq!(shows("client-v1.pem"), Ok(Some("CN=old".into())));
-                for untrusted in ["stranger.pem", "stranger-v1.pem"] {
+                for untrusted in ["untrusted.pem", "untrusted-v1.pem"] {
                     let error = shows(untrusted).unwrap_err();
                     assert!(matches!(error, Error::InvalidCertificate(_)), "{error:?}");
                 }

@@ -1,5 +1,6 @@
 #!/bin/sh
-# ClickHouse 26.9, from its makers' package for Python, which uses ClickHouse Keeper's operations, while the leader of keepright is killed.
+# Runs ClickHouse 26.9, which uses ClickHouse Keeper's operations, while the keepright leader is
+# killed. ClickHouse comes from its official Python package.
 #   tests/apps/clickhouse-keeper.sh [BINARY]     the release build if none is given
 # Needs Python with venv.
 set -eu

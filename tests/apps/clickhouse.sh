@@ -1,7 +1,8 @@
 #!/bin/sh
-# Two replicas of a table in ClickHouse 18.16, Debian's build, while the leader of keepright is killed, and then a replica.
+# Runs two replicas of a table in Debian's ClickHouse 18.16, and kills the keepright leader and then
+# a replica.
 #   tests/apps/clickhouse.sh [BINARY]     the release build if none is given
-# Needs Debian's package clickhouse-server, and Python; installs the package with apt-get if it may.
+# Needs Debian's package clickhouse-server, and Python; installs the package with apt-get if possible.
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/../clients/setup.sh"

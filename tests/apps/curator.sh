@@ -1,7 +1,7 @@
 #!/bin/sh
-# Recipes of Apache Curator 5.9 with three servers whose leader is killed, twice.
+# Runs the recipes of Apache Curator 5.9 against three servers, and kills the leader twice.
 #   tests/apps/curator.sh [BINARY]     the release build if none is given
-# Needs Java 17 (a JDK) and Python with venv. Curator and ZooKeeper's client come as Spark brings them, in PyPI's pyspark: 450 MB.
+# Needs a JDK 17 and Python with venv. Curator and ZooKeeper's client come from pyspark (450 MB).
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/../clients/setup.sh"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The twelve workloads with which ClickHouse stresses its Keeper, in their proportions, each while the leader of keepright is killed.
+# Runs the twelve stress workloads of ClickHouse Keeper, and kills the keepright leader during each.
 #   tests/apps/keeper-workloads.sh [BINARY]     the release build if none is given
 # Needs Python with venv.
 set -eu

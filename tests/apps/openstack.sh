@@ -1,12 +1,12 @@
 #!/bin/sh
-# What OpenStack's services coordinate with: the test suites of tooz 9.2 and taskflow 6.5, as far as they are about ZooKeeper, with three
-# servers, and again when the leader has been killed; then jobs that are done, and a lock that is held, while it is killed.
+# Runs the ZooKeeper tests of OpenStack's tooz 9.2 and taskflow 6.5 against three servers, before
+# and after the leader is killed. It then kills the leader while jobs run and a lock is held.
 #   tests/apps/openstack.sh [BINARY]     the release build if none is given
 # Needs Python with venv and a C compiler; the packages come from PyPI.
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/../clients/setup.sh"
-# All but the first line is there because the suites import what they need for other servers.
+# The suites import the packages after the first line for their other backends.
 venv openstack tooz==9.2.0 taskflow==6.5.0 kazoo==2.11.0 'pytest<9' oslotest testtools fixtures ddt \
     etcd3gw sysv_ipc pymemcache redis sqlalchemy sqlalchemy-utils alembic
 PYTHON="$VENV/bin/python"

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Spark 4.1 with two masters, one of them standing by, and a job that runs while the leader of keepright and then a master are killed.
+# Runs a Spark 4.1 job with an active and a standby master, and kills the keepright leader and then
+# a master.
 #   tests/apps/spark.sh [BINARY]     the release build if none is given
 # Needs Java 17 and Python with venv; Spark comes from PyPI: 450 MB.
 set -eu

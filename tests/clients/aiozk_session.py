@@ -1,4 +1,4 @@
-"""A session of aiozk that outlives its server. The servers are named by HOSTS; see run.py for what it says."""
+"""Checks that an aiozk session survives the failure of its server. See run.py for the protocol."""
 
 import asyncio
 import os
@@ -7,7 +7,7 @@ from aiozk import WatchEvent, ZKClient
 from aiozk.protocol import SyncRequest
 from aiozk.states import States
 
-# For whatever is waited for.
+# The timeout of each wait in seconds.
 LIMIT = 30
 
 
@@ -29,12 +29,12 @@ async def main():
     await client.get_data("/a", watch=True)
     session = client.session.session_id
     print(f"KILL 0x{session % (1 << 64):x}", flush=True)
-    # That the connection is gone is noticed by the next heartbeat.
+    # The client notices the lost connection at its next heartbeat.
     await asyncio.wait_for(client.session.state.wait_for(States.SUSPENDED), LIMIT)
     await asyncio.wait_for(client.session.ensure_safe_state(), LIMIT)
     assert client.session.session_id == session, "another session"
     assert await client.exists("/eph"), "the ephemeral has gone"
-    # aiozk sets its watches again as of zxid 0, so with any server this one fires now, whether something has changed or not.
+    # aiozk restores its watches with zxid 0, so this watch fires on any server without a change.
     await asyncio.wait_for(fires, LIMIT)
 
     print("- the session ends, and its ephemeral with it", flush=True)

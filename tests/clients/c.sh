@@ -1,8 +1,8 @@
 #!/bin/sh
-# Sessions of the C command line (cli_mt) and of the C library with three servers, of which one is killed.
+# Runs the C command line (cli_mt) and the C library against three servers, and kills one server.
 #   tests/clients/c.sh [BINARY]     the release build if none is given
-# Needs Debian's packages zookeeper-bin, libzookeeper-mt-dev and gcc, and Python; installs the packages with apt-get if it
-# may.
+# Needs Debian's packages zookeeper-bin, libzookeeper-mt-dev and gcc, and Python; installs the
+# packages with apt-get if possible.
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/setup.sh"

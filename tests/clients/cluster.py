@@ -1,5 +1,6 @@
-"""Stands in for the `java` with which the tests of the crates `zookeeper` and `zookeeper-async` start a ZooKeeper: as many keepright
-servers as the last argument says. Prints their connect string; a `k` that comes in kills one of them, a `q` ends them all."""
+"""Replaces the `java` command with which the crates `zookeeper` and `zookeeper-async` start
+ZooKeeper in their tests. It starts the number of keepright servers in the last argument and prints
+their connect string. The input `k` kills one server, and `q` stops all."""
 
 import contextlib
 import os
@@ -8,7 +9,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kazoo"))
 from ensemble import Ensemble  # noqa: E402
 
-# What the tests expect to be deleted after a time is looked for once a second.
+# The tests expect expired znodes to be deleted soon, so check once per second.
 LINES = ["extendedTypesEnabled=true", "znode.container.checkIntervalMs=1000"]
 
 with contextlib.redirect_stdout(sys.stderr):
@@ -17,9 +18,9 @@ try:
     servers.start_all()
     servers.wait_serving()
     print(servers.hosts, flush=True)
-    # It may end without a word.
-    while (said := os.read(0, 1)) not in (b"q", b""):
-        if said == b"k":
+    # The test may exit without sending `q`.
+    while (output := os.read(0, 1)) not in (b"q", b""):
+        if output == b"k":
             servers.kill(next(iter(servers.processes)))
 finally:
     servers.stop_all()

@@ -1,4 +1,4 @@
-"""The command lines of the Java and of the C client, and zk-shell, as their users type: all have the same story to tell."""
+"""Runs the same scenario in the Java command line, the C command line and zk-shell."""
 
 import base64
 import hashlib
@@ -16,7 +16,7 @@ ZK_SHELL = os.environ.get("ZK_SHELL", "zk-shell")
 def java(servers):
     def connect():
         cli = Program([ZKCLI, "-timeout", "10000", "-server", servers.hosts])
-        # Its first line is the end of the connection's beginning: what is said now is not lost in it.
+        # Wait until the client has connected, so that it does not lose the first command.
         cli.expect("state:SyncConnected type:None")
         return cli
 
@@ -29,7 +29,7 @@ def java(servers):
         first.ask("create /a one", "^Created /a$")
         first.ask("create /a two", "Node already exists: /a")
         first.ask("get /a", "^one$")
-        first.say("set -v 0 /a two")
+        first.send_line("set -v 0 /a two")
         first.ask("get -s /a", r"(?s)^two$.*^dataVersion = 1$")
         first.ask("set -v 0 /a three", "version No is not valid : /a")
         first.ask("create -s /a/n- x", "^Created /a/n-0000000000$")
@@ -44,7 +44,7 @@ def java(servers):
         first.ask("create /eph/child x", "Ephemerals cannot have children: /eph")
         second.ask("sync /", "Sync is OK")
         second.ask("get -w /eph", "^mine$")
-        first.say("set /eph changed")
+        first.send_line("set /eph changed")
         second.expect("type:NodeDataChanged path:/eph")
         second.ask("stat -w /later", "Node does not exist: /later")
         first.ask("create /later x", "^Created /later$")
@@ -55,13 +55,13 @@ def java(servers):
         proof = base64.b64encode(hashlib.sha1(b"user:pass").digest()).decode()
         first.ask(f"create /private mine digest:user:{proof}:cdrwa", "^Created /private$")
         first.ask("get /private", "Insufficient permission : /private")
-        first.say("addauth digest user:pass")
+        first.send_line("addauth digest user:pass")
         first.ask("get /private", "^mine$")
         first.ask("getAcl /private", r"(?s)^'digest,'user:.*^: cdrwa$")
 
         print("  the server is killed, the session goes on", flush=True)
         session = session_of(first, "/eph")
-        first.say("addWatch -m PERSISTENT_RECURSIVE /a")
+        first.send_line("addWatch -m PERSISTENT_RECURSIVE /a")
         first.ask("get -w /a", "^two$")
         killed = servers.kill_server_of(session)
         first.expect("state:Disconnected type:None")
@@ -70,7 +70,7 @@ def java(servers):
         assert session_of(first, "/eph-again") == session, "another session"
         assert session_of(first, "/eph") == session, "the ephemeral has gone"
         first.ask("get /private", "^mine$")
-        # Its server may have been the same one: then it needs a moment.
+        # If this client used the killed server too, it needs a moment to reconnect.
         for _ in range(50):
             if second.ask("set /a three\nget /a", "^three$|ConnectionLoss")[0] == "three":
                 break
@@ -82,7 +82,7 @@ def java(servers):
 
         print("  the killed server is no member any more, and then one again", flush=True)
         first.ask(f"reconfig -remove {killed}", "Insufficient permission")
-        first.say("addauth digest super:test")
+        first.send_line("addauth digest super:test")
         first.ask("config", f"(?s)^server.{killed}=.*^version=[1-9a-f][0-9a-f]+$")
         second.ask("config -w", "^version=[1-9a-f]")
         first.ask(f"reconfig -remove {killed}", r"(?s)^Committed new configuration:$(?!.*^server.%d).*^version=0+[1-9]" % killed)
@@ -94,7 +94,7 @@ def java(servers):
 
         print("  the session ends, and its ephemerals with it", flush=True)
         second.ask("stat -w /eph", "^ephemeralOwner = 0x")
-        first.say("quit")
+        first.send_line("quit")
         second.expect("type:NodeDeleted path:/eph")
         second.ask("sync /", "Sync is OK")
         second.ask("ls /", r"^\[a, later, private, zookeeper\]$")
@@ -146,7 +146,7 @@ def c(servers):
 
         print("  the session ends, and its ephemerals with it", flush=True)
         second.ask("get /eph", "^/eph: rc = 0$")
-        first.say("quit")
+        first.send_line("quit")
         second.expect("DELETED_EVENT state = CONNECTED_STATE for path /eph$")
     finally:
         first.end()
@@ -157,66 +157,66 @@ def shell(servers):
     def connect():
         cli = Program([ZK_SHELL, servers.hosts])
         cli.expect(r"\(CONNECTED ")
-        # Everything that it says comes after its prompt, on the same line.
+        # The shell prints its output after the prompt, on the same line.
         cli.session = int(cli.ask("session_info", r"sessionid=0x([0-9a-f]+)").group(1), 16)
         return cli
 
     first, second = connect(), connect()
     try:
         print("  znodes: sequences, trees, what must fail", flush=True)
-        first.say("create /a one")
+        first.send_line("create /a one")
         first.ask("get /a", "/> one$")
         first.ask("create /a two", "Path /a already exists")
-        first.say("create /a/n- x ephemeral=false sequence=true")
+        first.send_line("create /a/n- x ephemeral=false sequence=true")
         first.ask("ls /a", "/> n-0000000000$")
         first.ask("rm /a", "/a is not empty")
         first.ask("get /nowhere", "Path /nowhere doesn't exist")
-        first.say("cp /a /copy recursive=true")
+        first.send_line("cp /a /copy recursive=true")
         first.ask("tree /copy", "n-0000000000")
 
         print("  transactions", flush=True)
-        first.say("txn 'create /t x' 'set /t y' 'check /a 0'")
+        first.send_line("txn 'create /t x' 'set /t y' 'check /a 0'")
         first.ask("get /t", "/> y$")
-        first.say("txn 'set /t z' 'check /a 7'")
+        first.send_line("txn 'set /t z' 'check /a 7'")
         first.ask("get /t", "/> y$")
 
         print("  ACLs", flush=True)
-        first.say("set_acls /t username_password:user:pass:cdrwa")
+        first.send_line("set_acls /t username_password:user:pass:cdrwa")
         first.ask("get /t", "/> Not authenticated")
-        second.say("add_auth digest user:pass")
-        second.say("sync /")
+        second.send_line("add_auth digest user:pass")
+        second.send_line("sync /")
         second.ask("get /t", "/> y$")
 
-        print("  what the servers say, and whether they agree", flush=True)
+        print("  the servers' status and consistency", flush=True)
         first.ask("mntr", "zk_znode_count\t[0-9]+$")
         first.ask("cons", f"sid=0x{first.session:x}")
         first.ask(f"chkzk {servers.hosts}", "/> .*passed")
 
         print("  the server is killed, the session goes on", flush=True)
-        first.say("create /eph mine ephemeral=true")
+        first.send_line("create /eph mine ephemeral=true")
         first.ask("get /eph", "/> mine$")
         servers.kill_server_of(first.session)
         first.expect(r"\(CONNECTING ")
         first.expect(r"\(CONNECTED ")
-        # A new one: kazoo, on which the shell stands, forgets its watches with the connection.
+        # Set a new watch, because the shell uses kazoo, which drops watches at a disconnect.
         second.end()
         second = connect()
-        second.say("sync /")
+        second.send_line("sync /")
         second.ask("get /eph watch=true", "/> mine$")
-        first.say("set /eph changed")
+        first.send_line("set /eph changed")
         second.expect("type='CHANGED'.*path='/eph'")
         assert int(first.ask("session_info", r"sessionid=0x([0-9a-f]+)").group(1), 16) == first.session, "another session"
 
         print("  the session ends, and its ephemerals with it", flush=True)
         second.ask("get /eph watch=true", "changed$")
-        first.say("quit")
+        first.send_line("quit")
         second.expect("type='DELETED'.*path='/eph'")
     finally:
         first.end()
         second.end()
 
 
-# What `super:test` may do is reconfigure.
+# The superuser `super:test` may reconfigure the ensemble.
 LINES = [
     "reconfigEnabled=true",
     "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=",

@@ -1,6 +1,6 @@
 #!/bin/sh
-# What kazoo has no words for, said by Apache's command line (the packages zookeeper and default-jre of Debian):
-# containers, TTLs, watches that stay, quotas, getEphemerals, getAllChildrenNumber, whoami.
+# Uses Apache's command line (Debian's zookeeper and default-jre) to test features that kazoo lacks:
+# containers, TTLs, persistent watches, quotas, getEphemerals, getAllChildrenNumber and whoami.
 #   tests/clients/java-watches-quotas.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-$(dirname "$0")/../../target/release/keepright}"
@@ -23,15 +23,15 @@ mkdir "$DIR/data"
 SERVER=$!
 trap 'kill $SERVER; rm -rf "$DIR"' EXIT
 
-say() {
-    "$CLI" -server "127.0.0.1:$PORT" > "$DIR/said" 2>&1
+report() {
+    "$CLI" -server "127.0.0.1:$PORT" > "$DIR/output" 2>&1
 }
 
 expect() {
-    grep -q -- "$1" "$DIR/said" || { cat "$DIR/said"; echo "not said: $1"; exit 1; }
+    grep -q -- "$1" "$DIR/output" || { cat "$DIR/output"; echo "not output: $1"; exit 1; }
 }
 
-say <<'COMMANDS'
+report <<'COMMANDS'
 create -c /cont
 addWatch -m PERSISTENT_RECURSIVE /cont
 create /cont/x
@@ -61,8 +61,8 @@ expect "^1$"
 expect "No such watcher for /q"
 expect "^ip: 127.0.0.1"
 for round in 1 2 3 4 5 6 7 8 9 10; do
-    echo "ls /" | say
-    grep -q "\[kept, q, zookeeper\]" "$DIR/said" && break
+    echo "ls /" | report
+    grep -q "\[kept, q, zookeeper\]" "$DIR/output" && break
     sleep 1
 done
 expect "\[kept, q, zookeeper\]"

@@ -1,7 +1,8 @@
 #!/bin/sh
-# A session of the Java command line with three servers, of which one is killed.
+# Runs the Java command line against three servers, and kills one server.
 #   tests/clients/java.sh [BINARY]     the release build if none is given
-# Needs Debian's packages zookeeper and default-jre-headless, and Python; installs the packages with apt-get if it may.
+# Needs Debian's packages zookeeper and default-jre-headless, and Python; installs the packages with
+# apt-get if possible.
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/setup.sh"

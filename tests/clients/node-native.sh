@@ -1,8 +1,8 @@
 #!/bin/sh
-# npm's zookeeper 7.3.0, which is built on Apache's C library: its own integration tests with three servers, and again when the leader
-# has been killed; then a session that outlives its server.
+# Runs the integration tests of npm's zookeeper 7.3.0, which wraps Apache's C library, before and
+# after the leader is killed. It then checks that a session survives the failure of its server.
 #   tests/clients/node-native.sh [BINARY]     the release build if none is given
-# Needs Node.js with npm, make and a C++ compiler, and Python; the client comes from npm. Building it takes minutes, the rest one.
+# Needs Node.js with npm, make, a C++ compiler and Python. Building the client takes a few minutes.
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/setup.sh"

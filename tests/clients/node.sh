@@ -1,5 +1,5 @@
 #!/bin/sh
-# A session of node-zookeeper-client with three servers, of which one is killed.
+# Runs node-zookeeper-client against three servers, and kills one server.
 #   tests/clients/node.sh [BINARY]     the release build if none is given
 # Needs Node.js with npm, and Python; the client comes from npm, into the user's cache directory.
 set -eu

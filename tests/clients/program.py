@@ -1,6 +1,6 @@
-"""What the sessions of clients here share: real servers, and a client program whose words are read as they come.
+"""Helpers for the client tests: an ensemble of real servers, and an interactive client program.
 
-Every process is started here and ended here, by its own handle. Every wait has a limit.
+The helpers stop every process that they start, and every wait has a timeout.
 """
 
 import os
@@ -13,7 +13,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "kazoo"))
 from ensemble import Ensemble  # noqa: E402
 
-# A client that has lost its server looks for another one in this time, by far.
+# The timeout of each wait in seconds. It is far longer than a client needs to reconnect.
 LIMIT = 60
 
 
@@ -21,7 +21,7 @@ class Servers(Ensemble):
     """An ensemble of three in which the server of one client can be killed."""
 
     def server_of(self, session):
-        """The server to which the client with this session (a number) is connected."""
+        """Return the server to which the client with this session id is connected."""
         wanted = f"sid=0x{session % (1 << 64):x},"
         for sid in self.processes:
             if wanted in self.word(sid, "cons"):
@@ -35,7 +35,7 @@ class Servers(Ensemble):
         return sid
 
     def kill_leader(self):
-        """Those that were killed before come back first, so that a quorum is left."""
+        """Kill the leader, after restarting any killed servers so that a quorum remains."""
         self.start_all()
         sid = self.wait_serving()
         print(f"    server {sid}, which leads, is killed", flush=True)
@@ -44,7 +44,7 @@ class Servers(Ensemble):
 
 
 class Program:
-    """A client program: lines go in, and what comes out is waited for."""
+    """A client program that reads commands from its input and prints results."""
 
     def __init__(self, command, environment=None):
         self.process = subprocess.Popen(
@@ -69,25 +69,25 @@ class Program:
             self.ended = True
             self.grown.notify_all()
 
-    def say(self, line):
+    def send_line(self, line):
         self.process.stdin.write(line.encode() + b"\n")
         self.process.stdin.flush()
 
     def expect(self, pattern, limit=LIMIT):
-        """Waits for the pattern in what comes after the last one that was expected. Returns the match."""
+        """Wait for the pattern in the output after the previous match, and return the match."""
         deadline = time.monotonic() + limit
         with self.grown:
             while not (match := re.compile(pattern, re.M).search(self.text, self.seen)):
                 left = deadline - time.monotonic()
                 if left <= 0 or self.ended:
-                    said = self.text[self.seen :]
-                    raise AssertionError(f"{'not said before its end' if self.ended else f'not said in {limit} s'}: {pattern}\nwhat was said instead:\n{said}")
+                    output = self.text[self.seen :]
+                    raise AssertionError(f"{'not printed before it exited' if self.ended else f'not printed within {limit} s'}: {pattern}\nthe output was:\n{output}")
                 self.grown.wait(left)
             self.seen = match.end()
             return match
 
     def ask(self, line, pattern):
-        self.say(line)
+        self.send_line(line)
         return self.expect(pattern)
 
     def end(self):
@@ -96,7 +96,7 @@ class Program:
 
 
 def with_servers(binary, session, lines=lambda sid: []):
-    """Runs `session` with three servers, and says what came of it."""
+    """Run `session` against three servers, and print the result."""
     servers = Servers(binary, 3, lines)
     try:
         servers.start_all()

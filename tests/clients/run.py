@@ -1,6 +1,8 @@
-"""Runs a client program with three servers: HOSTS in its environment is their connect string. When it says
-KILL and the number of its session, the server to which it is connected is killed; when it says KILL leader, the one that leads
-is, and those that were killed before come back first. It says what it does after a dash, and PASSED at its end."""
+"""Runs a client program against three servers, with their connect string in the variable HOSTS.
+
+The program controls the test through its output. `KILL <session id>` kills the server of that
+session. `KILL leader` restarts any killed servers and then kills the leader. Lines that start with
+a dash describe its progress, and `PASSED` ends the test."""
 
 import sys
 
@@ -10,13 +12,13 @@ from program import Program, with_servers
 def session(servers):
     program = Program(sys.argv[2:], {"HOSTS": servers.hosts})
     try:
-        while not (said := program.expect(r"^(?:KILL (?:0x([0-9a-f]+)|(leader))|- (.*)|(PASSED))$")).group(4):
-            if said.group(1):
-                servers.kill_server_of(int(said.group(1), 16))
-            elif said.group(2):
+        while not (output := program.expect(r"^(?:KILL (?:0x([0-9a-f]+)|(leader))|- (.*)|(PASSED))$")).group(4):
+            if output.group(1):
+                servers.kill_server_of(int(output.group(1), 16))
+            elif output.group(2):
                 servers.kill_leader()
             else:
-                print(f"  {said.group(3)}", flush=True)
+                print(f"  {output.group(3)}", flush=True)
     finally:
         program.end()
 

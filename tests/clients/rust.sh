@@ -1,5 +1,5 @@
 #!/bin/sh
-# A session of the crate zookeeper-client with three servers, of which one is killed.
+# Runs the crate zookeeper-client against three servers, and kills one server.
 #   tests/clients/rust.sh [BINARY]     the release build if none is given
 # Needs cargo and Python; the crate and what it needs come from the registry.
 set -eu

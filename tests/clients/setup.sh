@@ -1,5 +1,5 @@
-# Sourced by the scripts here: sets BINARY to the server (the release build, made now, if none is given), HERE, and
-# CACHE to a directory for what is built or downloaded; knows how to install packages of Debian.
+# Sourced by the scripts in this folder. It sets BINARY (building the release binary if none is
+# given), HERE, and CACHE, the folder for downloads and builds.
 HERE="$(cd "$(dirname "$0")" && pwd)"
 CACHE="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/clients"
 mkdir -p "$CACHE"
@@ -8,10 +8,10 @@ if [ -z "${BINARY:-}" ]; then
     cargo build --release --quiet --manifest-path "$root/Cargo.toml" --bin keepright
     BINARY="${CARGO_TARGET_DIR:-$root/target}/release/keepright"
 fi
-# Some scripts go elsewhere.
+# Some scripts change their working directory.
 BINARY="$(realpath "$BINARY")"
 
-# needs FILE PACKAGE...: installs the packages, if the file is not there.
+# needs FILE PACKAGE...: installs the Debian packages if the file does not exist.
 needs() {
     if ! [ -e "$1" ]; then
         shift
@@ -20,7 +20,7 @@ needs() {
     fi
 }
 
-# venv NAME PACKAGE...: sets VENV to an environment of Python with these packages, made once.
+# venv NAME PACKAGE...: sets VENV to a cached Python environment with these packages.
 venv() {
     VENV="$CACHE/venv-$1"
     shift

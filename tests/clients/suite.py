@@ -1,5 +1,5 @@
-"""Runs a client's own test suite with three servers: HOSTS in its environment is their connect string, HOST the address of one that
-follows. Then the leader is killed, and the suite runs again with those that are left."""
+"""Runs a client's test suite against three servers, then kills the leader and runs it again. HOSTS
+has the connect string, and HOST has the address of one follower."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ import time
 
 from program import with_servers
 
-# What some suites use: reconfiguration without a password, TTLs.
+# Some suites need TTLs, and reconfiguration without authentication.
 LINES = ["reconfigEnabled=true", "skipACL=yes", "extendedTypesEnabled=true"]
 
 
@@ -20,7 +20,7 @@ def suite(servers):
         assert code == 0, f"the suite has failed ({code})"
 
     run()
-    # Until the sessions that it has left open are over, and their ephemerals gone.
+    # Wait until the sessions that the suite left open have expired.
     deadline = time.monotonic() + 60
     while "zk_global_sessions\t0\n" not in servers.word(servers.leader(), "mntr"):
         assert time.monotonic() < deadline, "sessions of clients that have gone do not end"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A session of zk-shell 1.3.4 with three servers, of which one is killed. The package brings no tests of its own.
+# Runs zk-shell 1.3.4 against three servers, and kills one server. The package has no tests.
 #   tests/clients/zk-shell.sh [BINARY]     the release build if none is given
 # Needs Python with venv; zk-shell comes from PyPI.
 set -eu

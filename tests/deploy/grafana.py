@@ -1,4 +1,4 @@
-"""The dashboard as Grafana draws it, with what a real Prometheus has of real servers whose leader was killed and came back."""
+"""Renders the dashboard with data that Prometheus collected during a leader failure and restart."""
 
 import json
 import os
@@ -15,8 +15,8 @@ def load(binary, hosts, *options):
     subprocess.run([binary, "bench", hosts, "--clients", "6", *options], check=True, stdout=subprocess.DEVNULL)
 
 
-def answers(port, panel, begin, end):
-    """What Prometheus answers to each of a panel's queries."""
+def responses(port, panel, begin, end):
+    """Yield the Prometheus result for each of a panel's queries."""
     for target in panel["targets"]:
         query = target["expr"].replace("$job", "keepright").replace("$__rate_interval", "4s")
         if target.get("instant"):
@@ -38,17 +38,17 @@ def main(binary, script, picture):
         load(binary, ensemble.hosts, "--seconds", "6")
         ensemble.start(former)
         leader = ensemble.wait_serving()
-        place = f"127.0.0.1:{metrics[leader - 1]}"
+        location = f"127.0.0.1:{metrics[leader - 1]}"
         is_known = lambda: len(ask(port, "query", query="uptime")["result"]) == 3
         wait_for("all servers are asked again", is_known)
         end = time.time()
-        told = {panel["id"]: list(answers(port, panel, begin, end)) for panel in dashboard["panels"]}
+        results = {panel["id"]: list(responses(port, panel, begin, end)) for panel in dashboard["panels"]}
     work = tempfile.mkdtemp(prefix="keepright-grafana-")
     page = os.path.join(work, "page.html")
     with open(page, "w") as file:
-        data = json.dumps({"dashboard": dashboard, "answers": told, "begin": begin, "end": end})
+        data = json.dumps({"dashboard": dashboard, "responses": results, "begin": begin, "end": end})
         file.write(f"<!doctype html><meta charset=utf-8><link rel=stylesheet href='file://{script}.css'><body>")
-        file.write(f"<script>var told = {data}</script><script src='file://{script}.js'></script>")
+        file.write(f"<script>var results = {data}</script><script src='file://{script}.js'></script>")
     browser = Browser(os.path.join(work, "profile"), 1420, 1710)
     try:
         browser.open(f"file://{page}")
@@ -63,8 +63,8 @@ def main(binary, script, picture):
     assert len(panels) == len(dashboard["panels"])
     empty = [title for title, text in panels if "No data" in text]
     assert not empty, f"nothing is drawn: {empty}"
-    # The former leader led in this time, too.
-    assert dict(panels)["Leader"].split() == ["Leader", place], dict(panels)["Leader"]
+    # The former leader was also a leader during this interval.
+    assert dict(panels)["Leader"].split() == ["Leader", location], dict(panels)["Leader"]
     print(f"every panel shows something; the picture is {picture}")
 
 

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Draws the dashboard as Grafana does, by the libraries that Grafana publishes, and fails if a panel is empty. Grafana itself is in no
-# registry of packages.
+# Renders the dashboard with Grafana's published libraries, and fails if a panel is empty. Grafana
+# itself is not available as a package.
 #   tests/deploy/grafana.sh [BINARY [PICTURE]]     the release build of keepright if none is given; the picture to dashboard.png
-# Needs node with npm, python3, Prometheus and chromium. What is missing of the last two is taken from Debian; 400 packages of npm go into
-# the user's cache directory.
+# Needs Node.js with npm, python3, Prometheus and chromium. It installs the last two from Debian if
+# they are missing, and 400 npm packages into the user's cache directory.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 BINARY="${1:-}"

@@ -1,14 +1,15 @@
 #!/bin/sh
-# Builds the image that deploy/Dockerfile ends with, of a binary that is there, and runs a server in it: as the user of the image, with its
-# data in a volume, twice. The stages before that, which compile, need Docker Hub and are left out.
+# Builds the last stage of deploy/Dockerfile from an existing binary, and starts a server in it
+# twice, as the image's user and with a data volume. The earlier stages need Docker Hub and are
+# skipped.
 #   tests/deploy/image.sh [BINARY]       deploy/static.sh makes it if none is given
-# Needs Linux and root; installs Debian's package buildah if it may.
+# Needs Linux and root; installs Debian's package buildah if possible.
 set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 command -v buildah >/dev/null || apt-get install -y -qq --no-install-recommends buildah >/dev/null
 work="$(mktemp -d)"
 running=""
-# Ends the server, the last of a line of processes; the others follow.
+# Stops the server, which is the last process in a chain. Its parents then exit.
 end() {
     last="$running"
     while [ -n "$last" ] && next="$(pgrep -P "$last")"; do last="$next"; done
@@ -24,7 +25,7 @@ else
     "$root/deploy/static.sh" "$work/context/out"
 fi
 sed -n '/^FROM scratch/,$ s/--from=build \(.*\) \//\1 \//; /^FROM scratch/,$ p' "$root/deploy/Dockerfile" >"$work/context/Dockerfile"
-# Nothing of this machine is touched: the images are in the folder that goes.
+# Store the images in the temporary folder, so that nothing remains on this machine.
 images() {
     BUILDAH_ISOLATION=chroot buildah --storage-driver vfs --root "$work/images" --runroot "$work/run" "$@"
 }
@@ -40,14 +41,14 @@ for round in first second; do
         >"$work/$round.log" 2>&1 &
     running=$!
     tries=0
-    until told="$("$work/context/out/keepright" shell "127.0.0.1:$port" ls / 2>/dev/null)"; do
+    until received="$("$work/context/out/keepright" shell "127.0.0.1:$port" ls / 2>/dev/null)"; do
         tries=$((tries + 1))
         [ "$tries" -lt 100 ] || { cat "$work/$round.log"; exit 1; }
         sleep 0.2
     done
     case "$round" in
         first) "$work/context/out/keepright" shell "127.0.0.1:$port" create /kept text ;;
-        second) echo "$told" | grep -q kept ;;
+        second) echo "$received" | grep -q kept ;;
     esac
     end
 done

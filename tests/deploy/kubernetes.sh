@@ -1,6 +1,6 @@
 #!/bin/sh
-# Whether the file for Kubernetes says what Kubernetes understands, by the schemas of the versions that it is for.
-# Needs python3 with venv, and installs the rest there. Nothing is started.
+# Validates the Kubernetes manifest against the schemas of the supported versions. It needs python3
+# with venv, and starts no cluster.
 set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/kubernetes-validate-1.37.0"

@@ -1,4 +1,5 @@
-"""A real Prometheus asks real servers: each panel of the dashboard has values, and the alerts notice who is missing."""
+"""Scrapes real servers with Prometheus, and checks that each panel has data and that alerts
+fire."""
 
 import contextlib
 import json
@@ -17,8 +18,8 @@ PROVIDER = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.Pr
 
 def ask(port, path, **query):
     url = f"http://127.0.0.1:{port}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-    with urllib.request.urlopen(url, timeout=10) as answer:
-        return json.load(answer)["data"]
+    with urllib.request.urlopen(url, timeout=10) as response:
+        return json.load(response)["data"]
 
 
 def wait_for(what, condition, limit=60):
@@ -28,13 +29,13 @@ def wait_for(what, condition, limit=60):
             if found := condition():
                 return found
         except OSError:
-            pass  # It is just starting.
+            pass  # Prometheus is still starting.
         assert time.monotonic() < deadline, f"{what}: not within {limit} s"
         time.sleep(0.5)
 
 
 def expressions():
-    """What the panels ask, as Grafana would send it."""
+    """Return the panels' queries as Grafana would send them."""
     with open(f"{DEPLOY}/grafana/keepright.json") as file:
         panels = json.load(file)["panels"]
     for panel in panels:
@@ -45,7 +46,8 @@ def expressions():
 
 @contextlib.contextmanager
 def watched(binary):
-    """Three servers, and a Prometheus that asks them every second and knows the alerts. Gives them, their ports for metrics, and its own."""
+    """Start three servers and a Prometheus that scrapes them every second. Yields the ensemble, its
+    metrics ports and the port of Prometheus."""
     *metrics, port = free_ports(4)
     ensemble = Ensemble(binary, lines=lambda sid: [PROVIDER, f"metricsProvider.httpPort={metrics[sid - 1]}"])
     ensemble.start_all()
@@ -54,7 +56,7 @@ def watched(binary):
     with open(config, "w") as file:
         targets = [f"127.0.0.1:{port}" for port in metrics]
         scrape = {"job_name": "keepright", "static_configs": [{"targets": targets}]}
-        # JSON is YAML.
+        # JSON is valid YAML.
         interval = {"scrape_interval": "1s", "evaluation_interval": "1s"}
         json.dump({"global": interval, "rule_files": [f"{DEPLOY}/prometheus/keepright.rules.yml"], "scrape_configs": [scrape]}, file)
     with open(os.path.join(ensemble.dir, "prometheus.log"), "wb") as log:
@@ -71,7 +73,7 @@ def watched(binary):
 def main(binary):
     with watched(binary) as (ensemble, _, port):
         for title, expression in expressions():
-            # Rates need two values.
+            # A rate needs at least two samples.
             wait_for(f"{title}: {expression}", lambda: ask(port, "query", query=expression)["result"])
         alerts = lambda: {alert["labels"]["alertname"] for alert in ask(port, "alerts")["alerts"]}
         assert not alerts(), alerts()
@@ -82,7 +84,7 @@ def main(binary):
         assert "KeeprightNoLeader" not in alerts()
         ensemble.kill(followers[1])
         wait_for("no leader", lambda: {"KeeprightNoLeader", "KeeprightServerNotServing"} <= alerts())
-    print("every panel has values, and the alerts notice who is missing")
+    print("every panel has values, and the alerts detect a missing server")
 
 
 if __name__ == "__main__":

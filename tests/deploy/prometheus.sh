@@ -1,7 +1,9 @@
 #!/bin/sh
-# Whether the alerts and the dashboard serve a real Prometheus that watches a real ensemble, and whether the alerts pass their own tests.
+# Runs the unit tests of the alerts, and tests the alerts and the dashboard with a real Prometheus
+# and a real ensemble.
 #   tests/deploy/prometheus.sh [BINARY]     the release build of keepright if none is given
-# Needs Prometheus with promtool: Debian's package is unpacked into the user's cache directory if they are missing.
+# Needs Prometheus with promtool: Debian's package is unpacked into the user's cache directory if
+# they are missing.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 BINARY="${1:-}"

@@ -1,6 +1,7 @@
 #!/bin/sh
-# The static binary in an empty root: there is nothing but the program, its configuration and its data, no /dev and no /proc either.
-# Two of three servers find each other, one by /etc/hosts and one by DNS, as in a container.
+# Runs the static binary in a root that contains only the program, its configuration and its data,
+# without /dev or /proc. Two of three servers find each other, one through /etc/hosts and one
+# through DNS.
 #   tests/deploy/static.sh [BINARY]      deploy/static.sh makes it if none is given
 # Needs Python, iproute2, and the right to make namespaces (unshare).
 set -eu
@@ -35,8 +36,8 @@ while True:
     asked, client = port.recvfrom(512)
     end = asked.index(b"\0", 12) + 5
     is_ipv4 = asked[end - 4 : end - 2] == b"\0\1"
-    answer = b"\xc0\x0c\0\1\0\1\0\0\0\x3c\0\4\x7f\0\0\1" if is_ipv4 else b""
-    port.sendto(asked[:2] + b"\x81\x80\0\1\0" + bytes([is_ipv4]) + b"\0\0\0\0" + asked[12:end] + answer, client)
+    response = b"\xc0\x0c\0\1\0\1\0\0\0\x3c\0\4\x7f\0\0\1" if is_ipv4 else b""
+    port.sendto(asked[:2] + b"\x81\x80\0\1\0" + bytes([is_ipv4]) + b"\0\0\0\0" + asked[12:end] + response, client)
 PYTHON
 cat > "$dir/inside.sh" <<'INSIDE'
 set -eu
@@ -49,7 +50,7 @@ for id in 1 2; do
     running="$running $!"
 done
 tries=0
-# Two of three serve: exit code 1.
+# Two of three servers are running, so the exit status is 1.
 until code=0; chroot "$1/root" /keepright status byfile > "$1/status" || code=$?; [ "$code" = 1 ]; do
     tries=$((tries + 1))
     [ "$tries" -lt 100 ] || { cat "$1/status" "$1"/log-*; exit 1; }

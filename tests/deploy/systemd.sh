@@ -1,6 +1,5 @@
 #!/bin/sh
-# Runs the unit of systemd with a real systemd: it is the first process of a container that sees this machine's files, and writes none of
-# them.
+# Runs the unit under a real systemd, in a container with a read-only view of this machine's files.
 #   tests/deploy/systemd.sh [BINARY]     the release build of keepright if none is given
 # Needs Linux with systemd, and root for the namespaces.
 set -eu
@@ -10,12 +9,12 @@ BINARY="$(realpath "${1:-$root/target/release/keepright}")"
 if [ -z "${INSIDE:-}" ]; then
     work="$(mktemp -d)"
     trap 'rm -rf "$work"' EXIT
-    # The processes go with the namespace, and the namespace with this.
+    # Killing this process removes the namespace and all processes in it.
     INSIDE="$work" timeout --kill-after=5 180 \
         unshare --mount --pid --fork --kill-child --cgroup --uts --ipc --net "$0" "$BINARY" >"$work/systemd.log" 2>&1 || true
-    cat "$work/told" 2>/dev/null || { cat "$work/systemd.log"; exit 1; }
+    cat "$work/received" 2>/dev/null || { cat "$work/systemd.log"; exit 1; }
     expect() {
-        grep -qF -- "$1" "$work/told" || { echo "MISSING: $1"; exit 1; }
+        grep -qF -- "$1" "$work/received" || { echo "MISSING: $1"; exit 1; }
     }
     expect 'Status: "standalone"'
     expect 'Created /a'
@@ -49,11 +48,11 @@ else
 fi
 ip link set lo up
 
-# As the book says.
+# These are the installation steps from the book.
 install -D "$BINARY" "$top/usr/local/bin/keepright"
 install -D -m 644 "$root/deploy/systemd/keepright.service" "$top/etc/systemd/system/keepright.service"
 install -D -m 644 "$root/deploy/systemd/keepright.sysusers" "$top/usr/lib/sysusers.d/keepright.conf"
-# As for an operator who is less patient.
+# Shorten the timeouts for the test.
 mkdir -p "$top/etc/keepright" "$top/etc/systemd/system/keepright.service.d"
 printf '[Service]\nWatchdogSec=5\n' >"$top/etc/systemd/system/keepright.service.d/override.conf"
 printf 'dataDir=/var/lib/keepright\nclientPort=2181\nensembleKeyFile=/etc/keepright/ensemble.key\n' >"$top/etc/keepright/zoo.cfg"
@@ -62,9 +61,9 @@ chroot "$top" systemd-sysusers
 cp "$work/ensemble.key" "$top/tmp"
 chroot "$top" install -m 640 -g keepright /tmp/ensemble.key /etc/keepright/
 
-mkdir "$top/told"
-mount --bind "$work" "$top/told"
-cat >"$top/told/try.sh" <<'TRY'
+mkdir "$top/received"
+mount --bind "$work" "$top/received"
+cat >"$top/received/try.sh" <<'TRY'
 systemctl start keepright
 systemctl status --no-pager keepright
 systemd-analyze security --no-pager keepright | tail -n 1
@@ -72,7 +71,7 @@ keepright shell create /a text
 systemctl restart keepright
 echo "after a restart: $(keepright shell get /a)"
 systemctl reload keepright
-# It hangs: systemd notices, and starts another.
+# Make the server hang, so that the systemd watchdog restarts it.
 hung="$(systemctl show --property MainPID --value keepright)"
 kill -STOP "$hung"
 until [ "$(systemctl show --property NRestarts --value keepright)" = 1 ]; do sleep 1; done
@@ -86,11 +85,11 @@ SuccessAction=exit-force
 FailureAction=exit-force
 [Service]
 Type=oneshot
-ExecStart=/bin/sh /told/try.sh
-StandardOutput=append:/told/told
-StandardError=append:/told/told
+ExecStart=/bin/sh /received/try.sh
+StandardOutput=append:/received/received
+StandardError=append:/received/received
 UNIT
-# Not by chroot, in which no process may have users of its own.
+# Do not use chroot, because a process in a chroot cannot create a user namespace.
 cd "$top"
 mkdir former
 pivot_root . former

@@ -1,7 +1,9 @@
 #!/bin/sh
-# Enters the commands of docs/src/operators/tour.md: three servers that encrypt what they say, one that is killed, one that is added, a backup.
+# Runs the commands of docs/src/operators/tour.md: three servers with encryption, a killed server,
+# an added server and a backup.
 #   tests/deploy/tour.sh [BINARY]      the release build if none is given
-# Needs openssl. The ports are those of the page: in a network of its own if that may be made (Linux, as root), else on this machine.
+# Needs openssl. It uses the page's fixed ports, in a new network namespace if possible (Linux, as
+# root).
 set -eu
 BINARY="${1:-}"
 . "$(dirname "$0")/../clients/setup.sh"
@@ -16,7 +18,7 @@ if unshare --net ip link set lo up 2> /dev/null; then
 else
     set -- sh -c "$enter"
 fi
-PATH="$dir:$PATH" "$@" > said 2>&1 || { cat said; exit 1; }
-cat said
-# What the backup has brought back, and nothing else says that word alone.
-[ "$(grep -cx again said)" = 1 ] && [ ! -e tour ] && echo PASSED
+PATH="$dir:$PATH" "$@" > output 2>&1 || { cat output; exit 1; }
+cat output
+# Only the value that was restored from the backup prints this word on its own line.
+[ "$(grep -cx again output)" = 1 ] && [ ! -e tour ] && echo PASSED

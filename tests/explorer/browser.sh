@@ -1,4 +1,5 @@
-# Sourced by the scripts here: a real browser, headless Chromium, and what is expected on its pages. They set $work, a folder of their own.
+# Sourced by the scripts in this folder: helpers that load pages in headless Chromium and check
+# their content. The caller sets $work to a temporary folder.
 if ! command -v chromium >/dev/null; then
     echo "installing chromium"
     apt-get update -qq >/dev/null && apt-get install -y -qq chromium >/dev/null
@@ -6,7 +7,7 @@ fi
 passed=0
 failed=0
 
-# As root it does not start with its own protection.
+# Chromium does not start as root with its sandbox enabled.
 unprotected=""
 [ "$(id -u)" != 0 ] || unprotected="--no-sandbox"
 

@@ -1,6 +1,6 @@
-"""A real browser, headless Chromium, that does what a person does: it opens pages, clicks, drags and types.
+"""Controls headless Chromium: it opens pages, clicks, drags and types.
 
-It is spoken to through a pipe, in Chrome's DevTools protocol, so nothing has to be installed beside it and no port is opened.
+It uses the DevTools protocol over a pipe, so it needs no driver and opens no port.
 """
 import base64
 import fcntl
@@ -15,7 +15,7 @@ from pathlib import Path
 class Browser:
     def __init__(self, profile, width=1400, height=1000):
         ours, its = os.pipe(), os.pipe()
-        # The browser reads from 3 and writes to 4.
+        # The browser reads from file descriptor 3 and writes to 4.
         high = [fcntl.fcntl(fd, fcntl.F_DUPFD, 10) for fd in (ours[0], its[1])]
 
         def connect():
@@ -25,7 +25,7 @@ class Browser:
         program = shutil.which("chromium") or shutil.which("google-chrome") or "chromium"
         options = ["--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-quic", "--no-first-run",
                    "--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars", f"--user-data-dir={profile}"]
-        # As root it does not start with its own protection.
+        # Chromium does not start as root with its sandbox enabled.
         options += ["--no-sandbox"] if os.geteuid() == 0 else []
         self.process = subprocess.Popen([program, *options, "about:blank"], preexec_fn=connect, pass_fds=(3, 4), stderr=subprocess.DEVNULL)
         for fd in (*high, ours[0], its[1]):
@@ -50,20 +50,20 @@ class Browser:
             message["sessionId"] = self.session
         self.write.write(json.dumps(message).encode() + b"\0")
         while True:
-            answer = self.receive()
-            if answer.get("id") == self.number:
-                if "error" in answer:
-                    raise RuntimeError(f"{method}: {answer['error']['message']}")
-                return answer["result"]
-            if answer.get("method") == "Runtime.exceptionThrown":
-                details = answer["params"]["exceptionDetails"]
+            response = self.receive()
+            if response.get("id") == self.number:
+                if "error" in response:
+                    raise RuntimeError(f"{method}: {response['error']['message']}")
+                return response["result"]
+            if response.get("method") == "Runtime.exceptionThrown":
+                details = response["params"]["exceptionDetails"]
                 self.complaints.append(details.get("exception", {}).get("description") or details["text"])
 
     def receive(self):
         message = bytearray()
         while (letter := self.read.read(1)) != b"\0":
             if not letter:
-                raise RuntimeError("the browser has gone")
+                raise RuntimeError("the browser has exited")
             message += letter
         return json.loads(message)
 
@@ -75,13 +75,13 @@ class Browser:
         self.call("Page.navigate", url=url)
 
     def value(self, script):
-        answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
-        if "exceptionDetails" in answer:
-            raise RuntimeError(answer["exceptionDetails"]["exception"].get("description", script))
-        return answer["result"].get("value")
+        response = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+        if "exceptionDetails" in response:
+            raise RuntimeError(response["exceptionDetails"]["exception"].get("description", script))
+        return response["result"].get("value")
 
     def until(self, script, tries=600):
-        """Waits until the page says that something is true."""
+        """Wait until a script evaluates to true in the page."""
         for _ in range(tries):
             if self.value(f"Boolean({script})"):
                 return
@@ -89,26 +89,26 @@ class Browser:
         raise RuntimeError(f"never true: {script}")
 
     def middle(self, selector):
-        """Where an element is, scrolled into the window."""
-        place = self.value(f"""(() => {{
+        """Scroll an element into view and return the coordinates of its centre."""
+        location = self.value(f"""(() => {{
             const element = document.querySelector({json.dumps(selector)})
             if (!element) return null
             element.scrollIntoView({{ block: 'nearest' }})
             const {{ left, top, width, height }} = element.getBoundingClientRect()
             return [left + width / 2, top + height / 2]
         }})()""")
-        if not place:
+        if not location:
             raise RuntimeError(f"nothing on the page is {selector}")
-        return place
+        return location
 
-    def mouse(self, kind, place, buttons=1):
-        x, y = place
+    def mouse(self, kind, location, buttons=1):
+        x, y = location
         self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", buttons=buttons, clickCount=1)
 
     def click(self, selector):
-        place = self.middle(selector)
-        self.mouse("mousePressed", place)
-        self.mouse("mouseReleased", place, 0)
+        location = self.middle(selector)
+        self.mouse("mousePressed", location)
+        self.mouse("mouseReleased", location, 0)
 
     def drag(self, selector, target):
         start, end = self.middle(selector), self.middle(target)
@@ -123,5 +123,5 @@ class Browser:
         self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
 
     def picture(self, file, whole=False):
-        answer = self.call("Page.captureScreenshot", format="png", captureBeyondViewport=whole)
-        Path(file).write_bytes(base64.b64decode(answer["data"]))
+        response = self.call("Page.captureScreenshot", format="png", captureBeyondViewport=whole)
+        Path(file).write_bytes(base64.b64decode(response["data"]))

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Opens the status page of a server in a real browser, while all servers run and when one has gone.
+# Opens a server's status page in a browser, while all servers run and after one has stopped.
 #   tests/explorer/status.sh [BINARY [FOLDER]]    the release build of keepright if none is given; pictures to FOLDER
 # Needs chromium; installs Debian's package if it may. Everything stays on this machine.
 set -eu
@@ -17,7 +17,7 @@ work="$(mktemp -d)"
 cluster=$!
 trap 'kill "$cluster" 2>/dev/null || true; wait "$cluster" || true; rm -rf "$work"' EXIT
 
-# wait_for TEXT: until the first server's figures have it.
+# wait_for TEXT: waits until the first server's status contains the text.
 wait_for() {
     for _ in $(seq 100); do
         curl -s "http://localhost:$PORT/status.json" | grep -qF -- "$1" && return

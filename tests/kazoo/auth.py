@@ -1,6 +1,6 @@
-"""Who a client is: digest and the superuser, certificates over TLS, SASL, and what must be proved.
+"""Tests client authentication: digest, the superuser, TLS certificates, SASL and enforcement.
 
-Ends with 0 and the word PASSED, or with what was not as it should be.
+It prints PASSED and exits with 0, or reports the check that failed.
 """
 
 import logging
@@ -17,7 +17,7 @@ from kazoo.security import make_acl, make_digest_acl
 logging.disable(logging.CRITICAL)
 
 TLS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "tls")
-# What openssl and Java call the subject of client.pem.
+# The subject of client.pem, as openssl and Java format it.
 ANN = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE"
 JAAS = """
 Server {
@@ -66,24 +66,24 @@ def with_certificate(hosts, name, **options):
 def with_sasl(hosts, user, password):
     options = {"mechanism": "DIGEST-MD5", "username": user, "password": password}
     client = connect(hosts, sasl_options=options)
-    client.exists("/")  # Connected is not yet authenticated.
+    client.exists("/")  # A round trip waits for the authentication.
     return client
 
 
 def digests(hosts):
     ann = connect(hosts, auth_data=[("digest", "ann:secret")])
-    nobody = connect(hosts)
+    anonymous = connect(hosts)
     ann.create("/digest", b"x", acl=[make_digest_acl("ann", "secret", all=True)])
-    nobody.sync("/digest")
-    raises(NoAuthError, lambda: nobody.get("/digest"), "an ACL keeps out who has not said the password")
-    nobody.add_auth("digest", "super:test")
-    check(nobody.get("/digest")[0] == b"x", "the superuser reads everything")
+    anonymous.sync("/digest")
+    raises(NoAuthError, lambda: anonymous.get("/digest"), "an ACL rejects a client without the password")
+    anonymous.add_auth("digest", "super:test")
+    check(anonymous.get("/digest")[0] == b"x", "the superuser reads everything")
     raises(AuthFailedError, lambda: ann.add_auth("kerberos", "x"), "a scheme that is unknown fails")
     ann.stop()
     ann = connect(hosts, auth_data=[("digest", "ann:secret")])
     ann.delete("/digest")
     ann.stop()
-    nobody.stop()
+    anonymous.stop()
 
 
 def certificates(plain, secure):
@@ -91,22 +91,22 @@ def certificates(plain, secure):
     old = with_certificate(secure, "client-v1.pem")
     ann.create("/x509", b"x", acl=[make_acl("x509", ANN, all=True)])
     old.sync("/x509")
-    raises(NoAuthError, lambda: old.get("/x509"), "an ACL for one certificate keeps out another")
+    raises(NoAuthError, lambda: old.get("/x509"), "an ACL for one certificate rejects another")
     ann.create("/mine", acl=[make_acl("auth", "", all=True)])
     check(ann.get_acls("/mine")[0][0].id.id == ANN, "auth stands for the subject of the certificate")
     ann.set("/x509", b"y")
     big = bytes(900_000)
     ann.create("/big", big)
     check(old.sync("/big") and old.get("/big")[0] == big, "large data go through TLS")
-    nobody = connect(plain)
-    raises(NoAuthError, lambda: nobody.get("/x509"), "without a certificate nobody is meant")
-    for name in ["stranger.pem", "stranger-v1.pem", None]:
+    anonymous = connect(plain)
+    raises(NoAuthError, lambda: anonymous.get("/x509"), "a client without a certificate is rejected")
+    for name in ["untrusted.pem", "untrusted-v1.pem", None]:
         refused = lambda shown=name: with_certificate(secure, shown, wait=3)  # noqa: E731
         raises(KazooTimeoutError, refused, f"TLS ends where the certificate is {name}")
-    raises(KazooTimeoutError, lambda: KazooClient(hosts=secure).start(timeout=3), "the secure port speaks TLS only")
+    raises(KazooTimeoutError, lambda: KazooClient(hosts=secure).start(timeout=3), "the secure port accepts only TLS")
     for path in ["/big", "/mine", "/x509"]:
         ann.delete(path)
-    for client in (ann, old, nobody):
+    for client in (ann, old, anonymous):
         client.stop()
 
 
@@ -115,7 +115,7 @@ def sasl(hosts):
     bob = with_sasl(hosts, "bob", "other secret")
     ann.create("/sasl", b"x", acl=[make_acl("sasl", "ann", all=True)])
     bob.sync("/sasl")
-    raises(NoAuthError, lambda: bob.get("/sasl"), "an ACL for one SASL user keeps out another")
+    raises(NoAuthError, lambda: bob.get("/sasl"), "an ACL for one SASL user rejects another")
     check(ann.get("/sasl")[0] == b"x", "a SASL user is known by its name")
     raises(InvalidACLError, lambda: ann.create("/bad", acl=[make_acl("sasl", "a@b@c", all=True)]), "a name has a form")
     for user, password in [("ann", "guess"), ("eve", "secret"), ("ann", "")]:
@@ -135,7 +135,7 @@ def sessions(ensemble):
         return connect(ensemble.host(2), client_id=(session, password))
 
     thief = resume(bytes(16))
-    check(thief.client_id[0] != session, "without its password a session is not had")
+    check(thief.client_id[0] != session, "a session cannot be resumed without its password")
     thief.stop()
     heir = resume(password)
     check(heir.client_id[0] == session, "its password opens a session at every server")
@@ -152,11 +152,11 @@ def enforced(binary, directory):
         while ensemble.mode(1) != "standalone":
             ensemble.check_alive()
             time.sleep(0.1)
-        nobody = connect(ensemble.hosts)
-        raises(Exception, lambda: nobody.get("/"), "nothing is answered before SASL where it is required")
-        nobody.stop()
+        anonymous = connect(ensemble.hosts)
+        raises(Exception, lambda: anonymous.get("/"), "requests fail before SASL if it is required")
+        anonymous.stop()
         ann = with_sasl(ensemble.hosts, "ann", "secret")
-        check(ann.get_children("/") == ["zookeeper"], "who has proved it is served")
+        check(ann.get_children("/") == ["zookeeper"], "an authenticated client is served")
         ann.stop()
     finally:
         ensemble.stop_all()

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A real client (kazoo) that must say who it is: by digest, by a certificate over TLS, and by SASL.
+# Tests authentication with kazoo: digest, TLS certificates and SASL.
 #   tests/kazoo/auth.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-}"

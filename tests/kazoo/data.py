@@ -1,4 +1,4 @@
-"""What becomes of data when disks are emptied, used alone, mixed up, or lack a file."""
+"""Tests servers whose disks were wiped, used standalone or swapped, or lack a file."""
 
 import glob
 import os
@@ -22,18 +22,18 @@ def step(function):
 
 
 class Disks(Ensemble):
-    """An ensemble whose servers can be stopped one by one, and started without the lines of the others."""
+    """An ensemble whose servers can be stopped individually and started standalone."""
 
     def __init__(self, binary, count=3, **options):
         super().__init__(binary, count, **options)
         self.alone = set()
 
     def start(self, sid):
-        everybody, self.ids = self.ids, [] if sid in self.alone else self.ids
+        all_members, self.ids = self.ids, [] if sid in self.alone else self.ids
         try:
             super().start(sid)
         finally:
-            self.ids = everybody
+            self.ids = all_members
 
     def stop(self, *sids):
         for sid in sids:
@@ -49,7 +49,7 @@ class Disks(Ensemble):
             return log.read()
 
     def write(self, sid, prefix, count):
-        """Creates znodes by way of one server."""
+        """Create znodes through one server."""
         client = KazooClient(hosts=self.host(sid), timeout=10)
         client.start(timeout=30)
         for number in range(count):
@@ -58,7 +58,7 @@ class Disks(Ensemble):
         client.close()
 
     def names(self, sid):
-        """The znodes that a server shows, or None if it serves nobody."""
+        """Return the znodes that a server lists, or None if it does not serve clients."""
         client = KazooClient(hosts=self.host(sid), timeout=4)
         try:
             client.start(timeout=3)
@@ -83,7 +83,7 @@ def of(*parts):
 
 
 @step
-def who_was_used_alone_is_kept_out_until_somebody_decides(binary):
+def a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(binary):
     for has_election in (False, True):
         servers = Disks(binary)
         servers.start_all()
@@ -104,22 +104,22 @@ def who_was_used_alone_is_kept_out_until_somebody_decides(binary):
         servers.write(2, "together", 9)
         servers.start(1)
         wait_for("server 1 says why", lambda: "have diverged" in servers.log(1))
-        told = lambda: any("have diverged" in servers.log(sid) for sid in (2, 3))
-        wait_for("the other side says so, too", told)
+        received = lambda: any("have diverged" in servers.log(sid) for sid in (2, 3))
+        wait_for("the other servers log the rejection too", received)
         assert "Diverged from server" in servers.word(1, "quor"), servers.word(1, "quor")
         wait_for("the others serve", lambda: None not in (servers.mode(2), servers.mode(3)))
         expected = of(("before", 5), ("together", 9))
         assert [servers.names(sid) for sid in (2, 3)] == [expected] * 2
-        assert servers.names(1) is None, "it serves nobody"
-        # The same when all of them start at once.
+        assert servers.names(1) is None, "it serves anonymous"
+        # The result is the same when all servers start together.
         servers.stop(1, 2, 3)
         servers.start_all()
         wait_for("the others serve", lambda: None not in (servers.mode(2), servers.mode(3)))
         assert servers.names(2) == expected and servers.names(1) is None
-        # Somebody decides.
+        # The operator chooses which history to keep.
         servers.stop(1)
-        said = subprocess.run([servers.binary, "reset-data", servers.home(1)], check=True, capture_output=True, text=True)
-        assert "version-2.aside-1" in said.stdout, said.stdout
+        output = subprocess.run([servers.binary, "reset-data", servers.home(1)], check=True, capture_output=True, text=True)
+        assert "version-2.aside-1" in output.stdout, output.stdout
         servers.start(1)
         servers.wait_serving()
         assert servers.names(1) == expected
@@ -161,7 +161,7 @@ def an_emptied_voter_decides_nothing_and_counts_again_when_it_has_caught_up(bina
     servers.wait_serving()
     expected = of(("first", 3), ("second", 5))
     assert [servers.names(sid) for sid in servers.ids] == [expected] * 3
-    # Nobody writes, and still it counts after a moment: then one of the others may go.
+    # The server soon counts toward a quorum even without writes, so another server may stop.
     wait_for("server 2 remembers", lambda: "Disk: " not in servers.word(2, "quor"))
     servers.kill(3)
     wait_for("two are a quorum", lambda: servers.leader() and servers.names(2) == expected)
@@ -171,7 +171,7 @@ def an_emptied_voter_decides_nothing_and_counts_again_when_it_has_caught_up(bina
 
 
 @step
-def without_autocreate_an_empty_server_must_be_told_that_it_is_new(binary):
+def without_autocreate_an_empty_server_needs_an_initialize_file(binary):
     servers = Disks(binary, lines=lambda sid: ["db.autocreate=false"])
     servers.start_all()
     time.sleep(4)
@@ -189,7 +189,7 @@ def without_autocreate_an_empty_server_must_be_told_that_it_is_new(binary):
 
 
 @step
-def a_stranger_with_a_directory_of_its_own_changes_nothing(binary):
+def a_server_with_a_foreign_directory_changes_nothing(binary):
     servers = Disks(binary, count=4)
     servers.alone.add(4)
     servers.start(4)
@@ -200,21 +200,21 @@ def a_stranger_with_a_directory_of_its_own_changes_nothing(binary):
         with open(os.path.join(servers.version_2(4), name), "w") as file:
             file.write("9\n")
     servers.alone.clear()
-    everybody, servers.ids = servers.ids, range(1, 4)
+    all_members, servers.ids = servers.ids, range(1, 4)
     for sid in servers.ids:
         servers.start(sid)
     servers.wait_serving()
     servers.write(1, "ours", 4)
     leader = servers.leader()
-    servers.ids = everybody
+    servers.ids = all_members
     servers.start(4)
     time.sleep(5)
-    assert servers.leader() == leader, "nobody has lost the leader"
+    assert servers.leader() == leader, "the leader has changed"
     servers.write(2, "later", 4)
     expected = of(("ours", 4), ("later", 4))
     assert [servers.names(sid) for sid in (1, 2, 3)] == [expected] * 3
     assert servers.names(4) in (None, expected)
-    # The members start again beside it.
+    # Restart the members while the foreign server keeps running.
     servers.kill(1, 2, 3)
     servers.ids = range(1, 4)
     for sid in servers.ids:
@@ -225,7 +225,7 @@ def a_stranger_with_a_directory_of_its_own_changes_nothing(binary):
 
 
 @step
-def a_log_from_which_another_goes_on_is_missed(binary):
+def a_missing_log_file_is_detected(binary):
     for missing in (0, 1):
         servers = Disks(binary, count=1)
         servers.alone.add(1)

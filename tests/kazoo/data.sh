@@ -1,6 +1,6 @@
 #!/bin/sh
-# A real client (kazoo) with real servers whose disks are emptied, used alone, mixed up, or lack a file: what was acknowledged stays
-# or is refused aloud, and no two servers differ (spec/10-lineage.md).
+# Uses kazoo to test servers whose disks were wiped, used standalone or swapped, or lack a file. No
+# acknowledged write may be lost silently, and no two servers may differ (spec/10-lineage.md).
 #   tests/kazoo/data.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-}"

@@ -1,6 +1,6 @@
 """Real keepright servers on loopback, for tests with kazoo.
 
-Every process is started here and ended here, by its own handle. Every wait has a limit.
+The module stops every process that it starts, and every wait has a timeout.
 """
 
 import itertools
@@ -17,7 +17,7 @@ class Ensemble:
     """Servers 1..count, each a process with a directory of its own."""
 
     def __init__(self, binary, count=3, lines=lambda sid: []):
-        """`lines` gives what a server's zoo.cfg holds beside the usual."""
+        """`lines` returns the additional zoo.cfg lines for a server id."""
         self.binary = os.path.abspath(binary)
         self.lines = lines
         self.dir = tempfile.mkdtemp(prefix="keepright-kazoo-")
@@ -31,10 +31,10 @@ class Ensemble:
         print(f"ensemble of {count} in {self.dir}", flush=True)
 
     def line(self, sid):
-        """Where a server is, as its line for others says, with its port for clients."""
-        return f"{self.place(sid)};127.0.0.1:{self.client_ports[sid]}"
+        """Return the `server.N` line of a server, including its client port."""
+        return f"{self.location(sid)};127.0.0.1:{self.client_ports[sid]}"
 
-    def place(self, sid):
+    def location(self, sid):
         return f"127.0.0.1:{self.peer_ports[sid]}:{self.election_ports[sid]}"
 
     def host(self, sid):
@@ -57,7 +57,7 @@ class Ensemble:
             "initLimit=10",
             "syncLimit=5",
             "maxClientCnxns=0",
-            # Small, so that snapshots are taken and needed under load.
+            # A small value makes the servers write and transfer snapshots under load.
             f"snapCount={os.environ.get('KEEPRIGHT_SNAP_COUNT', '2000')}",
             f"dataDir={home}",
             f"clientPort={self.client_ports[sid]}",
@@ -65,7 +65,7 @@ class Ensemble:
             "clientPortAddress=127.0.0.1",
         ]
         for peer in self.ids:
-            lines.append(f"server.{peer}={self.place(peer)}")
+            lines.append(f"server.{peer}={self.location(peer)}")
         lines += self.lines(sid)
         config = os.path.join(home, "zoo.cfg")
         with open(config, "w") as file:
@@ -84,7 +84,7 @@ class Ensemble:
                 self.start(sid)
 
     def kill(self, *sids):
-        """SIGKILL to these servers, at once."""
+        """Send SIGKILL to these servers at the same time."""
         processes = [self.processes.pop(sid) for sid in sids]
         for process in processes:
             process.send_signal(signal.SIGKILL)
@@ -92,7 +92,7 @@ class Ensemble:
             process.wait(10)
 
     def stop_all(self):
-        """SIGTERM to all that run. Returns the exit codes."""
+        """Send SIGTERM to all running servers, and return their exit codes."""
         for process in self.processes.values():
             process.send_signal(signal.SIGTERM)
         codes = []
@@ -106,7 +106,7 @@ class Ensemble:
         return codes
 
     def check_alive(self):
-        """Fails if a server has ended that nobody has ended."""
+        """Fail if a server has exited unexpectedly."""
         for sid, process in self.processes.items():
             if process.poll() is not None:
                 with open(os.path.join(self.home(sid), "log"), errors="replace") as log:
@@ -114,22 +114,22 @@ class Ensemble:
                 raise AssertionError(f"server {sid} has ended ({process.returncode}):\n{tail}")
 
     def word(self, sid, word):
-        """What a server answers to a four-letter word."""
+        """Return a server's response to a four-letter command."""
         address = ("127.0.0.1", self.client_ports[sid])
         with socket.create_connection(address, timeout=20) as connection:
             connection.sendall(word.encode())
-            answer = b""
+            response = b""
             while data := connection.recv(65536):
-                answer += data
-        return answer.decode()
+                response += data
+        return response.decode()
 
     def mode(self, sid):
-        """What `srvr` says of the server's role; None if it does not serve."""
+        """Return the mode that `srvr` reports, or None if the server does not serve clients."""
         try:
-            answer = self.word(sid, "srvr")
+            response = self.word(sid, "srvr")
         except OSError:
             return None
-        for line in answer.splitlines():
+        for line in response.splitlines():
             if line.startswith("Mode: "):
                 return line[len("Mode: ") :]
         return None
@@ -141,7 +141,7 @@ class Ensemble:
         return None
 
     def wait_serving(self, limit=60):
-        """Waits until every server that runs serves, and one leads. Returns the leader."""
+        """Wait until every running server serves clients, and return the leader."""
         deadline = time.monotonic() + limit
         modes = {}
         while time.monotonic() < deadline:
@@ -154,14 +154,14 @@ class Ensemble:
         raise AssertionError(f"not serving after {limit} s: {modes}; logs are in {self.dir}")
 
 
-# Below the ports that the system itself hands out (from 32768 on Linux, by default): what asks for any
-# port, as each client does, does not get one that a server is about to use, or will use again.
+# These ports are below the ephemeral range (from 32768 on Linux), so a client socket never takes a
+# port that a server is about to use.
 PORTS = range(10_000, 32_000)
 numbers = itertools.count(os.getpid() * 61)
 
 
 def free_ports(count):
-    """Ports that nobody uses at this moment, for TCP and for UDP; each time others."""
+    """Return ports that are currently free for TCP and UDP. Each call returns different ports."""
     ports = []
     for number in itertools.islice(numbers, len(PORTS)):
         if len(ports) == count:

@@ -1,4 +1,4 @@
-"""Servers with options that change whom they serve, and how: each step has an ensemble of its own."""
+"""Tests options that change which clients a server accepts. Each step has its own ensemble."""
 
 import logging
 import sys
@@ -40,8 +40,8 @@ def wait_for(what, condition, limit=30):
         time.sleep(0.02)
 
 
-def figure(ensemble, sid, name):
-    """A number that `mntr` shows."""
+def metric(ensemble, sid, name):
+    """Return the value of a metric from `mntr`."""
     for line in ensemble.word(sid, "mntr").splitlines():
         if line.startswith(f"zk_{name}\t"):
             return int(line.split("\t")[1])
@@ -52,24 +52,24 @@ def figure(ensemble, sid, name):
 def a_leader_that_must_not_serve_sends_clients_to_the_others(ensemble):
     leader = ensemble.leader()
     others = [sid for sid in ensemble.ids if sid != leader]
-    stranger = KazooClient(hosts=ensemble.host(leader), timeout=10)
+    untrusted = KazooClient(hosts=ensemble.host(leader), timeout=10)
     try:
-        stranger.start(timeout=3)
+        untrusted.start(timeout=3)
         raise AssertionError("the leader serves a client")
     except KazooTimeoutError:
         pass
     finally:
-        close(stranger)
-    # The leader is the first that the client asks.
+        close(untrusted)
+    # The client tries the leader first.
     client = connect(",".join(ensemble.host(sid) for sid in [leader, *others]))
     client.create("/e", b"mine", ephemeral=True)
-    assert figure(ensemble, leader, "num_alive_connections") <= 1, "the question itself"
+    assert metric(ensemble, leader, "num_alive_connections") <= 1, "the question itself"
     session = client.client_id
-    # A follower leads now, and sends its clients away.
+    # A former follower now leads, so it disconnects its clients.
     ensemble.kill(leader)
     new_leader = ensemble.wait_serving()
     last = next(sid for sid in others if sid != new_leader)
-    wait_for("the client is back", lambda: client.connected and figure(ensemble, last, "ephemerals_count") == 1)
+    wait_for("the client is back", lambda: client.connected and metric(ensemble, last, "ephemerals_count") == 1)
     assert client.retry(client.get, "/e")[0] == b"mine"
     assert client.client_id == session, "the session was lost"
     ensemble.start(leader)
@@ -84,29 +84,30 @@ def a_local_session_is_known_to_its_server_alone_and_ends_with_it(ensemble):
     home, other = [sid for sid in ensemble.ids if sid != ensemble.leader()]
     client = connect(ensemble.host(home))
     client.create("/a", b"written")
-    assert figure(ensemble, home, "local_sessions") == 1
-    assert figure(ensemble, other, "local_sessions") == 0
-    assert {figure(ensemble, sid, "global_sessions") for sid in ensemble.ids} == {0}
+    assert metric(ensemble, home, "local_sessions") == 1
+    assert metric(ensemble, other, "local_sessions") == 0
+    assert {metric(ensemble, sid, "global_sessions") for sid in ensemble.ids} == {0}
     try:
         client.create("/e", ephemeral=True)
         raise AssertionError("a local session makes an ephemeral")
     except EphemeralOnLocalSessionError:
         pass
     assert client.create("/a/n-", sequence=True) == "/a/n-0000000000"
-    # The same server takes it back, another one does not. The two that share it may take it from each other again and again.
+    # Only the original server resumes the session. Two clients that share it may repeatedly
+    # displace each other.
     session = client.client_id
     back = connect(ensemble.host(home), client_id=session)
     assert back.client_id == session and back.retry(back.get, "/a")[0] == b"written"
     moved = connect(ensemble.host(other), client_id=session)
     wait_for("a session of its own", lambda: moved.client_id != session)
     close(moved, back, client)
-    wait_for("nothing is left", lambda: figure(ensemble, home, "local_sessions") == 0)
+    wait_for("nothing is left", lambda: metric(ensemble, home, "local_sessions") == 0)
 
     lasting = connect(ensemble.hosts)
     session = lasting.client_id
     states = []
     lasting.add_listener(states.append)
-    ensemble.kill(next(sid for sid in ensemble.processes if figure(ensemble, sid, "local_sessions") == 1))
+    ensemble.kill(next(sid for sid in ensemble.processes if metric(ensemble, sid, "local_sessions") == 1))
     wait_for("the session is over", lambda: KazooState.LOST in states)
     wait_for("another session", lambda: lasting.connected and lasting.client_id != session)
     close(lasting)
@@ -117,14 +118,14 @@ def a_local_session_that_makes_an_ephemeral_is_one_of_the_ensemble(ensemble):
     for home in ensemble.ids:
         others = [sid for sid in ensemble.ids if sid != home]
         client = connect(",".join(ensemble.host(sid) for sid in [home, *others]))
-        assert figure(ensemble, home, "global_sessions") == 0
+        assert metric(ensemble, home, "global_sessions") == 0
         transaction = client.transaction()
         transaction.create("/p")
         transaction.create("/p/e", b"mine", ephemeral=True)
         assert transaction.commit() == ["/p", "/p/e"]
         assert client.get("/p/e")[1].ephemeralOwner == client.client_id[0]
-        assert figure(ensemble, home, "global_sessions") == 1
-        assert figure(ensemble, home, "local_sessions") == 0
+        assert metric(ensemble, home, "global_sessions") == 1
+        assert metric(ensemble, home, "local_sessions") == 0
         session = client.client_id
         ensemble.kill(home)
         ensemble.wait_serving()

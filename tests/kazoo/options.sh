@@ -1,6 +1,5 @@
 #!/bin/sh
-# A real client (kazoo) with three servers that are told to do things otherwise: a leader that serves nobody, and sessions
-# that are local to a server.
+# Uses kazoo to test a leader that does not serve clients, and local sessions.
 #   tests/kazoo/options.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-}"

@@ -1,9 +1,9 @@
 #!/bin/sh
-# kazoo 2.11's own test suite against real keepright servers, three or more at a time, which it starts and stops as it likes.
+# Runs the test suite of kazoo 2.11 against keepright servers, which the suite starts and stops.
 #   tests/kazoo/run.sh [BINARY [ARGUMENT OF PYTEST...]]     the release build if none is given
 #   tests/kazoo/run.sh target/release/keepright -k 'watch or lock'
-# kazoo and what its suite needs come from PyPI by pip, into the user's cache directory; there is also what pytest and the
-# servers have said. Takes some minutes.
+# It installs kazoo and its test dependencies into the user's cache directory, and stores the output
+# of pytest and the servers there. It takes several minutes.
 set -eu
 BINARY="${1:-}"
 shift $(($# < 1 ? $# : 1))
@@ -17,12 +17,12 @@ if ! "$suite/venv/bin/python" -c 'import jks, OpenSSL, gevent, eventlet, objgrap
     "$suite/venv/bin/python" -m pip install --quiet --disable-pip-version-check kazoo==2.11.0 'pytest<9' pytest-timeout \
         objgraph gevent eventlet pyjks 'pyOpenSSL<24' 'pure_sasl>=0.5.1'
 fi
-# The suite starts servers as `java`: that is a program of ours.
+# The suite starts servers with `java`, which suite_java.py replaces.
 mkdir -p "$suite/bin"
 printf '#!/bin/sh\nexec "%s" "%s" "$@"\n' "$suite/venv/bin/python" "$here/suite_java.py" > "$suite/bin/java"
 chmod +x "$suite/bin/java"
 PATH="$suite/bin:$PATH"
-# Which tests there are depends on the version; of the class path nothing is used.
+# The ZooKeeper version selects the tests. The class path is not used.
 ZOOKEEPER_VERSION="${ZOOKEEPER_VERSION:-3.8.0}"
 ZOOKEEPER_CLASSPATH=none
 SUITE_LOGS="$suite/servers"
@@ -36,5 +36,5 @@ status=0
     > "$suite/pytest.txt" 2>&1 || status=$?
 grep -aE '^(FAILED|ERROR|SKIPPED)' "$suite/pytest.txt" | sed "s|[^ ]*/kazoo/tests/||" || true
 grep -aE '^=* ?[0-9]+ (passed|failed|skipped|error)' "$suite/pytest.txt" | tail -1 || tail -5 "$suite/pytest.txt"
-echo "what was said is in $suite/pytest.txt and $SUITE_LOGS"
+echo "the output is in $suite/pytest.txt and $SUITE_LOGS"
 exit $status

@@ -1,4 +1,4 @@
-"""What an existing client does with the ensemble, with servers killed in between."""
+"""Tests the operations of an existing client while servers are killed."""
 
 import logging
 import sys
@@ -135,12 +135,12 @@ def a_transaction_happens_as_a_whole_or_not_at_all(ensemble, client):
 
 
 @step
-def an_acl_keeps_strangers_out(ensemble, client):
+def an_acl_rejects_other_clients(ensemble, client):
     owner = connect(ensemble.hosts)
     owner.add_auth("digest", "user:secret")
     owner.create("/private", b"mine", acl=[make_digest_acl("user", "secret", all=True)])
     assert owner.get("/private")[0] == b"mine"
-    client.sync("/private")  # The two may be at different servers.
+    client.sync("/private")  # The two clients may use different servers.
     raises(NoAuthError, client.get, "/private")
     raises(NoAuthError, client.set, "/private", b"yours")
     client.add_auth("digest", "user:secret")
@@ -153,7 +153,7 @@ def an_acl_keeps_strangers_out(ensemble, client):
 
 @step
 def a_znode_of_1_mb_is_served_by_every_server(ensemble, client):
-    # jute.maxbuffer is for the whole request; so is ZooKeeper's limit.
+    # As in ZooKeeper, jute.maxbuffer limits the whole request.
     data = bytes(range(256)) * 4000
     client.create("/large", data)
     for sid in ensemble.ids:
@@ -165,7 +165,7 @@ def a_znode_of_1_mb_is_served_by_every_server(ensemble, client):
 
 
 class Writer:
-    """Writes numbered znodes and notes what was acknowledged."""
+    """Writes numbered znodes and records the acknowledged ones."""
 
     def __init__(self, hosts, root):
         self.client = connect(hosts)
@@ -186,7 +186,7 @@ class Writer:
                 self.client.create(f"{self.root}/{name}", name.encode())
                 self.acknowledged.append(name)
             except KazooException:
-                # It may have happened or not; nobody has promised anything.
+                # The write was not acknowledged, so it may or may not have been applied.
                 self.failed += 1
                 time.sleep(0.02)
 
@@ -238,7 +238,7 @@ def the_leader_is_killed_and_the_client_carries_on(ensemble, client):
 
 @step
 def a_server_that_was_away_for_long_is_brought_back_by_a_snapshot(ensemble, client):
-    # More than the transactions that the others keep beside their snapshots (see snapCount).
+    # Write more transactions than the other servers retain in their logs (see snapCount).
     count = 6000
     away = next(sid for sid in ensemble.ids if ensemble.mode(sid) == "follower")
     ensemble.kill(away)
@@ -250,7 +250,7 @@ def a_server_that_was_away_for_long_is_brought_back_by_a_snapshot(ensemble, clie
             result.get(timeout=30)
     ensemble.start(away)
     ensemble.wait_serving()
-    # What it has taken over must also survive it.
+    # The transferred data must also survive a restart of this server.
     for _ in range(2):
         reader = connect(ensemble.host(away))
         reader.sync("/many")

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A session of a real client (kazoo) with a real ensemble of three servers, some of which are killed.
+# Runs a kazoo session against three real servers, and kills some of them.
 #   tests/kazoo/session.sh [BINARY]     the release build if none is given
 set -eu
 BINARY="${1:-}"

@@ -1,5 +1,5 @@
-# Sourced by the scripts here: sets PYTHON to an interpreter with kazoo, BINARY to the server.
-# The environment is made once, in the user's cache directory.
+# Sourced by the scripts in this folder. It sets BINARY to the server and PYTHON to an interpreter
+# with kazoo, which is cached in the user's cache directory.
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/keepright/kazoo-2.11.0"
 PYTHON="$cache/bin/python"
 if ! "$PYTHON" -c 'import kazoo' 2>/dev/null; then

@@ -1,7 +1,8 @@
 #!/bin/sh
-# A server under kazoo's own test suite: what the suite gives to Java in flags and key stores, it gets as
-# options and as one PEM file.
-#   tests/kazoo/suite-server.sh BINARY CONFIG JAAS SUPER_DIGEST KEY.pem CERTIFICATE.pem AUTHORITY.pem
+# Starts a server for kazoo's test suite. The suite's Java flags become options, and its key stores
+# become one PEM file.
+#   tests/kazoo/suite-server.sh BINARY CONFIG JAAS SUPER_DIGEST KEY.pem CERTIFICATE.pem
+#   AUTHORITY.pem
 set -eu
 umask 077
 cat "$5" "$6" > "$2.pem"

@@ -1,6 +1,6 @@
-"""Stands in for `java` when kazoo's suite starts a ZooKeeper: runs keepright with what Java is told.
+"""Replaces `java` when kazoo's suite starts ZooKeeper, and runs keepright with the same options.
 
-What the suite gives in key stores of Java, next to the configuration, is written as PEM there.
+It converts the Java key stores next to the configuration into PEM files.
 """
 
 import base64

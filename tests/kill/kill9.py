@@ -1,6 +1,6 @@
-"""Rounds of kill -9 under load: every acknowledged write must be there, on every server, and all the same.
+"""Kills servers with SIGKILL under load, and checks that every server has all acknowledged writes.
 
-A round also looks at some older rounds; the end looks at all of them, and at the files.
+Each round also rechecks some earlier rounds. The last check covers all rounds and the files.
 """
 
 import logging
@@ -19,14 +19,14 @@ from kazoo.handlers.threading import KazooTimeoutError
 from ensemble import Ensemble
 
 WRITERS = 4
-# Writers of older rounds that each round looks at.
+# The number of writers from earlier rounds that each round rechecks.
 OLDER = 12
-# How often a server is read again after the connection was lost.
+# The number of attempts to read a server, in case the connection is lost.
 ATTEMPTS = 10
 
 
 class Writer(threading.Thread):
-    """Creates numbered znodes below its root, and counts up the root's own data."""
+    """Creates numbered znodes below its root, and increments the root's data."""
 
     def __init__(self, client, root):
         super().__init__(daemon=True)
@@ -55,15 +55,15 @@ class Writer(threading.Thread):
                 self.problem = f"{self.root}/{number} was there before it was written"
                 return
             except KazooException:
-                time.sleep(0.02)  # It may have happened or not.
+                time.sleep(0.02)  # The write may or may not have been applied.
 
     def verify(self, reader):
-        """What is wrong with the writes as one server tells them; None if nothing is."""
+        """Return a description of a missing or wrong write on one server, or None."""
         present = {int(name) for name in reader.get_children(self.root)}
         if missing := self.acknowledged - present:
             return f"{len(missing)} of {len(self.acknowledged)} lost below {self.root}: {sorted(missing)[:5]}"
         if strange := {number for number in present if number > self.attempted}:
-            return f"nobody wrote {sorted(strange)[:5]} below {self.root}"
+            return f"anonymous wrote {sorted(strange)[:5]} below {self.root}"
         value = int(reader.get(self.root)[0])
         if value < self.counted:
             return f"{self.root} holds {value}, but {self.counted} was acknowledged"
@@ -81,7 +81,7 @@ def connect(hosts):
 
 
 def tree(reader, root):
-    """Every znode at and below a path: its data and its stat."""
+    """Return the data and stat of every znode in a subtree."""
     nodes, waiting = {}, [root]
     while waiting:
         asked = [(path, reader.get_async(path), reader.get_children_async(path)) for path in waiting]
@@ -94,7 +94,8 @@ def tree(reader, root):
 
 
 def read_server(ensemble, sid, writers, whole):
-    """Asks a server for the acknowledged writes. Returns what is wrong, and the trees of the writers in `whole`."""
+    """Verify the acknowledged writes on one server. Returns any problem, and the trees of the
+    writers in `whole`."""
     reader = connect(ensemble.host(sid))
     try:
         reader.sync("/")
@@ -111,7 +112,8 @@ def read_server(ensemble, sid, writers, whole):
 
 
 def compare(ensemble, writers, whole):
-    """Asks every server for the acknowledged writes, and compares the trees of the writers in `whole`."""
+    """Verify the acknowledged writes on every server, and compare the trees of the writers in
+    `whole`."""
     trees = {}
     for sid in ensemble.ids:
         for attempt in range(ATTEMPTS):
@@ -119,7 +121,8 @@ def compare(ensemble, writers, whole):
                 problem, trees[sid] = read_server(ensemble, sid, writers, whole)
                 break
             except (KazooException, KazooTimeoutError):
-                # On a busy machine a server may lose its leader, and with it its clients: reads may be repeated.
+                # On a busy machine, a server may lose its leader and disconnect its clients, so
+                # retry.
                 ensemble.wait_serving()
         else:
             problem = f"server {sid} cannot be read in {ATTEMPTS} attempts"
@@ -135,7 +138,7 @@ def compare(ensemble, writers, whole):
 
 
 def fsck(ensemble):
-    """Looks at the files of every server, which has ended."""
+    """Run fsck on the files of every stopped server."""
     for sid in ensemble.ids:
         command = [ensemble.binary, "fsck", ensemble.home(sid)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=300)
@@ -145,7 +148,7 @@ def fsck(ensemble):
 
 
 def play(ensemble, clients, number, choice, history):
-    """One round. Returns what was wrong, or None."""
+    """Run one round. Returns a description of the problem, or None."""
     clients[0].retry(clients[0].ensure_path, f"/round-{number}")
     writers = []
     for index, client in enumerate(clients):
@@ -189,8 +192,8 @@ def play(ensemble, clients, number, choice, history):
 
 def main():
     logging.basicConfig(level=logging.CRITICAL)
-    # So that the servers are ended if this is told to stop.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("told to stop"))
+    # Stop the servers if this script is terminated.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("received to stop"))
     binary, rounds = sys.argv[1], int(sys.argv[2])
     seed = int(sys.argv[3]) if sys.argv[3:] and sys.argv[3] else random.SystemRandom().randrange(10**6)
     print(f"seed {seed}; again with: SEED={seed} tests/kill/kill9.sh {rounds}", flush=True)

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Rounds of kill -9 of random servers of three, under load: no acknowledged write may be lost, and all
-# servers must hold the same tree, on the wire and on the disk.
+# Repeatedly kills random servers of three with SIGKILL under load. No acknowledged write may be
+# lost, and all servers must have the same tree, both when queried and on disk.
 #   tests/kill/kill9.sh [ROUNDS] [BINARY]     5 rounds and the release build if none are given
 # SEED=n repeats the choices of an earlier run. A round takes about 8 s.
 set -eu

@@ -1,6 +1,6 @@
-"""Servers that know each other by names: one that is not known at the start, and one that gets another address.
+"""Tests host names of peers: one that does not resolve at first, and one whose address changes.
 
-Runs in namespaces of its own, with its own /etc/hosts: see session.sh. Ends with 0 and PASSED.
+session.sh runs it in separate namespaces with their own /etc/hosts. It prints PASSED on success.
 """
 
 import os
@@ -11,14 +11,14 @@ import time
 from network import Network, run
 from session import IDS, Server, whole
 
-# Far below the minute after which any name is looked up again; in seconds.
-PATIENCE = 20
+# The time limit in seconds. It is far below the minute after which every name is resolved again.
+TIMEOUT_S = 20
 
 
 class Ensemble:
     def __init__(self, binary, folder):
         self.binary, self.folder = binary, folder
-        # The last host is where a server moves to.
+        # A server later moves to the last host.
         self.network = Network([*IDS, 4])
         self.servers, self.known = {}, {}
         self.hosts = os.path.join(folder, "hosts")
@@ -26,7 +26,7 @@ class Ensemble:
         run("mount", "--bind", self.hosts, "/etc/hosts")
 
     def name(self, hosts):
-        """From now on the names of these servers lead to these hosts."""
+        """Make the names of these servers resolve to these hosts."""
         self.known |= hosts
         with open(self.hosts, "w") as file:
             file.writelines(f"{self.network.address(host)} server{sid}.test\n" for sid, host in self.known.items())
@@ -47,14 +47,14 @@ def a_name_that_is_not_known_at_the_start_is_waited_for(ensemble):
     time.sleep(2)
     ensemble.name({3: 3})
     ensemble.start(3)
-    whole(ensemble.servers.values(), PATIENCE)
+    whole(ensemble.servers.values(), TIMEOUT_S)
 
 
 def a_name_that_moves_is_followed(ensemble):
     ensemble.stop(3)
     ensemble.name({3: 4})
     ensemble.start(3)
-    whole(ensemble.servers.values(), PATIENCE)
+    whole(ensemble.servers.values(), TIMEOUT_S)
 
 
 def main():

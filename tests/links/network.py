@@ -1,6 +1,6 @@
-"""Hosts of one's own: a network namespace for each server, and a router between them that can lose what goes from one to another.
+"""A test network: one namespace per server, and a router that can drop traffic in either direction.
 
-Runs in a network namespace, which is the router. All of it ends with the process.
+The router is the namespace in which this script runs. All namespaces end with the process.
 """
 
 import subprocess
@@ -15,7 +15,7 @@ class Network:
         run("ip", "link", "set", "lo", "up")
         with open("/proc/sys/net/ipv4/ip_forward", "w") as file:
             file.write("1")
-        # Each namespace lives as long as a process in it.
+        # A namespace exists while a process runs in it.
         self.holders = {sid: subprocess.Popen(["unshare", "--net", "sleep", "3600"]) for sid in ids}
         self.cuts = set()
         for sid, holder in self.holders.items():
@@ -23,7 +23,7 @@ class Network:
 
     def join(self, sid, pid):
         while subprocess.run(["ip", "link", "add", f"to{sid}", "type", "veth", "peer", "name", "eth0", "netns", str(pid)]).returncode:
-            pass  # The process is not in its namespace yet: the name is taken in this one.
+            pass  # The process has not entered its namespace yet, so the name is still in use here.
         run("ip", "addr", "add", f"10.77.{sid}.254/24", "dev", f"to{sid}")
         run("ip", "link", "set", f"to{sid}", "up")
         for words in (
@@ -38,11 +38,11 @@ class Network:
         return f"10.77.{sid}.1"
 
     def inside(self, sid):
-        """What a command begins with that is to run on that host."""
+        """Return the command prefix that runs a program on a server's host."""
         return ["nsenter", "--net", f"--target={self.holders[sid].pid}"]
 
     def cut(self, cuts):
-        """From now on just what goes from a server to another one of these pairs is lost."""
+        """Drop the traffic for exactly these (sender, receiver) pairs."""
 
         def rule(verb, pair):
             source, target = (self.address(sid) for sid in pair)

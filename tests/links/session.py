@@ -1,6 +1,7 @@
-"""A leader whenever there can be one: three servers, and each graph of who hears whom.
+"""Checks that three servers have a leader in every connectivity graph that allows one.
 
-Ends with 0 and PASSED, or says in which graphs it took longer than a second without an acknowledged write, or who led where nobody could.
+It prints PASSED, or lists the graphs in which writes paused for more than a second or a server led
+without a quorum.
 """
 
 import itertools
@@ -17,14 +18,15 @@ from network import Network
 
 IDS = (1, 2, 3)
 PORT = 2181
-# The longest time without an acknowledged write that is right, and for how long that is measured after a cut; in seconds.
+# The longest allowed pause between acknowledged writes, and the measuring window, in seconds.
 LIMIT = next((float(word[8:]) for word in sys.argv if word.startswith("--limit=")), 1.0)
 WINDOW = LIMIT + 1.5
 PAIRS = list(itertools.permutations(IDS, 2))
 
 
 class Server:
-    """A process on a host of its own, with ZooKeeper's default durations. `name` says how a configuration calls a server."""
+    """A server on its own host, with ZooKeeper's default timeouts. `name` returns a server's host
+    name."""
 
     def __init__(self, sid, binary, network, folder, host=None, name=None):
         host, name = host or sid, name or network.address
@@ -45,14 +47,15 @@ class Server:
         try:
             with socket.create_connection((self.address, PORT), timeout=2) as connection:
                 connection.sendall(b"srvr")
-                answer = b"".join(iter(lambda: connection.recv(4096), b"")).decode()
+                response = b"".join(iter(lambda: connection.recv(4096), b"")).decode()
         except OSError:
             return None
-        return next((line[6:] for line in answer.splitlines() if line.startswith("Mode: ")), None)
+        return next((line[6:] for line in response.splitlines() if line.startswith("Mode: ")), None)
 
 
 class Writer(threading.Thread):
-    """A client of one server that asks for one write after the other, and notes when each is acknowledged."""
+    """A client of one server that writes sequentially and records the time of each
+    acknowledgement."""
 
     def __init__(self, server):
         super().__init__(daemon=True)
@@ -102,12 +105,12 @@ def whole(servers, limit=30):
 
 
 def can_be_led(cuts):
-    """Whether a server and another one hear each other: two of three are a quorum."""
+    """Return whether two servers can reach each other in both directions, which is a quorum."""
     return any(not {(one, other), (other, one)} & cuts for one, other in itertools.combinations(IDS, 2))
 
 
 def longest_gap(writers, since):
-    """The longest time without an acknowledged write in the moments after that one."""
+    """Return the longest pause between acknowledged writes in the window after `since`."""
     time.sleep(max(0, since + WINDOW - time.monotonic()))
     done = [done for writer in writers for done in writer.acknowledged[-20_000:] if since < done < since + WINDOW]
     times = [since, *sorted(done), since + WINDOW]
@@ -117,7 +120,8 @@ def longest_gap(writers, since):
 def main():
     binary, graphs = os.path.abspath(sys.argv[1]), range(64)
     if "--all" not in sys.argv:
-        # Nothing lost; each server in the middle; the leader deaf, dumb, or alone; and others.
+        # The graphs include no failure, each server as the only link between the others, and a
+        # leader that cannot receive, cannot send, or is isolated.
         graphs = [0, 5, 18, 40, 10, 48, 58, 8, 14, 42, 50, 63]
     wrong, times = [], []
     network = Network(IDS)
@@ -129,24 +133,24 @@ def main():
             for writer in writers:
                 writer.start()
             for graph in graphs:
-                cuts = {pair for place, pair in enumerate(PAIRS) if graph >> place & 1}
+                cuts = {pair for location, pair in enumerate(PAIRS) if graph >> location & 1}
                 leader = whole(servers)
                 network.cut(cuts)
                 since = time.monotonic()
-                said = f"lost {' '.join(f'{one}>{other}' for one, other in sorted(cuts)) or 'nothing'}, led by {leader}:"
+                output = f"lost {' '.join(f'{one}>{other}' for one, other in sorted(cuts)) or 'nothing'}, led by {leader}:"
                 if can_be_led(cuts):
                     gap = longest_gap(writers, since)
                     times.append(gap)
                     is_right = gap < LIMIT
-                    said += f" {gap:.2f} s without a write"
+                    output += f" {gap:.2f} s without a write"
                 else:
                     time.sleep(2)
                     leaders = [server.sid for server in servers if server.mode() == "leader"]
                     is_right = not leaders
-                    said += f" led by {leaders}" if leaders else " nobody leads"
-                print(("ok: " if is_right else "WRONG: ") + said, flush=True)
+                    output += f" led by {leaders}" if leaders else " no leader"
+                print(("ok: " if is_right else "WRONG: ") + output, flush=True)
                 if not is_right:
-                    wrong.append(said)
+                    wrong.append(output)
                 network.cut(set())
         finally:
             for server in servers:

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Real servers in a network of their own, in which links are cut one way or both ways: is there a leader whenever there can be one?
-# Before that, names that come late or move (names.py).
+# Runs real servers in network namespaces, breaks links in one or both directions, and checks that
+# there is a leader whenever possible. It first tests late and changing host names (names.py).
 #   tests/links/session.sh [--all] [--limit=SECONDS] [BINARY]
-# A dozen graphs, or all 64; at most a second without an acknowledged write; the release build if no binary is given.
-# Needs Linux, python3, ip (Debian's iproute2) and the right to make network namespaces, which root has.
+# By default it tests twelve of the 64 graphs, allows one second without an acknowledged write, and
+# uses the release build. Needs Linux, python3, iproute2 and root.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 options=""

@@ -1,8 +1,8 @@
-"""A soak: clients that do a little of everything, for as long as is asked.
+"""A soak test with a mixed workload.
 
-Each minute has a line of what the servers hold (memory, files, descriptors, watches, sessions), of how far the slowest is behind, and of
-how long an operation takes at most.
-At the end the clients leave, and what they held has to be gone; and all servers must have the same tree.
+Each minute, it prints the servers' resource usage (memory, files, descriptors, watches, sessions),
+the largest replication lag and the highest latency. After the clients disconnect, their resources
+must be released, and all servers must have the same tree.
 """
 
 import contextlib
@@ -18,18 +18,19 @@ from kazoo.exceptions import KazooException
 from ensemble import Ensemble
 
 CLIENTS = 12
-# Znodes that each client has at a time.
+# The number of znodes that each client has at a time.
 ZNODES = 200
-# What may be more at the end than after the first minute, in which everything is warmed up.
+# The allowed growth between the end of the first minute, which is the warm-up, and the end.
 MORE_MEMORY_MB = 60
 MORE_FILES_MB = 20
 MORE_DESCRIPTORS = 5
-# How long the servers may take to agree when nobody writes any more, in seconds.
-PATIENCE = 30
+# The time in seconds that the servers may take to converge after the last write.
+TIMEOUT_S = 30
 
 
 class Worker(threading.Thread):
-    """A client that creates, changes, reads, watches and deletes, and comes back as another session now and then."""
+    """A client that creates, sets, reads, watches and deletes, and occasionally opens a new
+    session."""
 
     def __init__(self, number, host, until):
         super().__init__(daemon=True)
@@ -74,13 +75,13 @@ class Worker(threading.Thread):
                 transaction.set_data(path, data)
                 transaction.commit()
         except KazooException:
-            pass  # It is there already, or not there.
+            pass  # The znode already exists or is missing.
         self.done += 1
         self.slowest = max(self.slowest, time.monotonic() - begun)
 
 
-def figures(ensemble, sid):
-    """What `mntr` says of a server, and its memory in MB."""
+def metrics(ensemble, sid):
+    """Return a server's `mntr` metrics and its memory in MB."""
     lines = [line.split("\t") for line in ensemble.word(sid, "mntr").splitlines()]
     found = {line[0]: line[1] for line in lines if len(line) == 2}
     with open(f"/proc/{ensemble.processes[sid].pid}/status") as status:
@@ -96,7 +97,7 @@ def figures(ensemble, sid):
 
 
 def size(home):
-    """How many bytes a server's files have. Old ones are removed while this looks."""
+    """Return the size of a server's files in bytes. Old files may be deleted concurrently."""
     total = 0
     for directory, _, names in os.walk(home):
         for name in names:
@@ -106,8 +107,8 @@ def size(home):
 
 
 def report(ensemble, workers, minute):
-    """Prints and returns the largest figures of all servers."""
-    every = [figures(ensemble, sid) for sid in ensemble.ids]
+    """Print and return the maximum of each metric over all servers."""
+    every = [metrics(ensemble, sid) for sid in ensemble.ids]
     most = {name: max(one[name] for one in every) for name in every[0]}
     behind = most["zxid"] - min(one["zxid"] for one in every)
     slowest = max(worker.slowest for worker in workers)
@@ -123,7 +124,7 @@ def report(ensemble, workers, minute):
 
 
 def digests(ensemble):
-    """The digest of each server's tree, with the zxid at which it has it."""
+    """Return the digest of each server's tree with its zxid."""
     lines = [line for sid in ensemble.ids for line in ensemble.word(sid, "quor").splitlines()]
     return {line for line in lines if line.startswith("Digest: ")}
 
@@ -146,7 +147,7 @@ def main():
             first = first or last
         for worker in workers:
             worker.join(60)
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT_S
         while time.monotonic() < end:
             left = report(ensemble, workers, "after the end")
             trees = digests(ensemble)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Three servers under a mixed load for a while: does anything grow that should not?
+# Runs three servers under a mixed load, and checks that their resource usage does not grow.
 #   tests/soak/soak.sh [BINARY] [MINUTES]     the release build and 20 minutes if nothing is given
 set -eu
 BINARY="${1:-}"

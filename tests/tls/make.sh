@@ -31,8 +31,8 @@ authority other-ca
 leaf server ca /CN=localhost "subjectAltName=DNS:localhost,IP:127.0.0.1"
 leaf client ca "/C=DE/O=Acme, Inc./OU=a\\+b/CN=ann" "extendedKeyUsage=clientAuth"
 leaf client-v1 ca /CN=old
-leaf stranger other-ca /CN=ann "extendedKeyUsage=clientAuth"
-leaf stranger-v1 other-ca /CN=old
+leaf untrusted other-ca /CN=ann "extendedKeyUsage=clientAuth"
+leaf untrusted-v1 other-ca /CN=old
 openssl pkey -in "$t/server.key" -aes256 -passout pass:secret -out "$t/encrypted.key"
 cat "$t/encrypted.key" "$t/server.crt" > encrypted.pem
 openssl pkcs12 -export -in server.pem -passout pass:secret -name server -out store.p12

@@ -1,4 +1,4 @@
-"""Servers that are replaced one after the other, as the book says: what was acknowledged stays, and clients hardly notice."""
+"""Performs the book's rolling upgrade, and checks that no acknowledged write is lost."""
 
 import json
 import logging
@@ -15,7 +15,7 @@ from kazoo.exceptions import KazooException
 
 
 class Writer(threading.Thread):
-    """Creates znodes until it is told to stop, and knows which were acknowledged."""
+    """Creates znodes until it is stopped, and records the acknowledged ones."""
 
     def __init__(self, hosts):
         super().__init__()
@@ -32,12 +32,12 @@ class Writer(threading.Thread):
                 self.client.create(f"/made/{number}", b"")
                 self.made.append(str(number))
             except KazooException:
-                # Its server has gone: it may have been done, or not.
+                # The server stopped, so the write may or may not have been applied.
                 pass
 
 
 def replace(ensemble, binary):
-    """The leader last, so that there is one election and not several."""
+    """Replace each server, the leader last, so that there is only one election."""
     ensemble.binary = os.path.abspath(binary)
     leader = ensemble.wait_serving()
     for sid in [sid for sid in ensemble.ids if sid != leader] + [leader]:
@@ -46,15 +46,15 @@ def replace(ensemble, binary):
         assert process.wait(30) == 0, f"server {sid} has not ended cleanly"
         ensemble.start(sid)
         ensemble.wait_serving()
-        # Clients find their way, and write.
+        # Let the clients reconnect and write.
         time.sleep(2)
 
 
 def watch(ensemble, binary, other):
-    """Replaces all servers twice. Returns what the load has measured, and the writer."""
+    """Replace all servers twice. Returns the load generator's results and the writer."""
     writer = Writer(ensemble.hosts)
     writer.start()
-    # Of the two, one may be so old that it has no such command.
+    # One of the two builds may be too old to have this command.
     load = [binary, "bench", ensemble.hosts, "--rate", "300", "--reads", "50", "--seconds", "600", "--json"]
     load = subprocess.Popen(load, stdout=subprocess.PIPE)
     try:
@@ -64,9 +64,9 @@ def watch(ensemble, binary, other):
     finally:
         writer.ends.set()
         load.send_signal(signal.SIGINT)
-        told, _ = load.communicate(timeout=60)
+        received, _ = load.communicate(timeout=60)
     writer.join(60)
-    return json.loads(told), writer
+    return json.loads(received), writer
 
 
 def main(binary, other):
@@ -74,19 +74,19 @@ def main(binary, other):
     try:
         ensemble.start_all()
         ensemble.wait_serving()
-        figures, writer = watch(ensemble, binary, other)
+        metrics, writer = watch(ensemble, binary, other)
         missing = set(writer.made) - set(writer.client.get_children("/made"))
         writer.client.stop()
     finally:
         codes = ensemble.stop_all()
     assert not missing, f"acknowledged and gone: {sorted(missing)[:10]}"
-    assert len(writer.made) > 100 and figures["writes"]["count"] > 100, (len(writer.made), figures)
-    assert figures["rejected"] == 0, figures
+    assert len(writer.made) > 100 and metrics["writes"]["count"] > 100, (len(writer.made), metrics)
+    assert metrics["rejected"] == 0, metrics
     assert codes == [0, 0, 0], codes
-    pause, lost = figures["longest_pause_ms"], figures["lost"]
+    pause, lost = metrics["longest_pause_ms"], metrics["lost"]
     print(f"{len(writer.made)} znodes were acknowledged and are there; the longest pause of a client: {pause} ms; {lost} requests lost")
 
 
-# Connections break, as they should.
+# Disconnects are expected, so do not log them.
 logging.disable(logging.WARNING)
 main(*sys.argv[1:])

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Replaces the servers of an ensemble one after the other by those of another build, under load, and back.
+# Performs a rolling upgrade of an ensemble to another build under load, and then a rollback.
 #   tests/upgrade/upgrade.sh [OTHER [BINARY]]     OTHER takes over from BINARY; if none is given, the release build from itself
 set -eu
 OTHER="${1:-}"

@@ -1,13 +1,15 @@
 #!/bin/sh
-# Tests of Apache ZooKeeper 3.9.5 that see a server only by its port, with keepright behind it: their own source, compiled and run by JUnit.
+# Compiles those tests of Apache ZooKeeper 3.9.5 that use only the client port, and runs them
+# against keepright with JUnit.
 #   tests/zookeeper/apache.sh [BINARY [CLASS...]]
-# The release build and all that are listed below if nothing is given. Needs a JDK and Debian's packages junit5 and libmockito-java (installed
-# by apt-get if it may), and ZooKeeper's source: a clone in ZOOKEEPER_SOURCE, or one is made from GitHub. Takes ten minutes.
+# By default it uses the release build and all tests listed below, which takes ten minutes. Needs a
+# JDK, Debian's junit5 and libmockito-java, and ZooKeeper's source, from ZOOKEEPER_SOURCE or cloned
+# from GitHub.
 set -eu
 BINARY="${1:-}"
 shift $(($# < 1 ? $# : 1))
 . "$(dirname "$0")/../clients/setup.sh"
-# What else there is watches the inside of the server, or has parts that only Java has.
+# The other tests inspect the server's internals or need Java-only components.
 [ $# -gt 0 ] || set -- GetAllChildrenNumberTest GetEphemeralsTest ZKUtilTest ZooKeeperTest test.ACLRootTest test.AsyncOpsTest test.AuthTest \
     test.CheckTest test.ChrootTest test.ClientTest test.CreateTest test.DigestAuthDisabledTest test.EnforceQuotaTest test.EnsembleAuthTest \
     test.FourLetterWordsTest test.FourLetterWordsWhiteListTest test.GetChildren2Test test.KeyAuthClientTest test.MultiAsyncTransactionTest \
@@ -35,14 +37,14 @@ for class in "$@"; do
     files="$files source/org/apache/zookeeper/$(echo "$class" | tr . /).java"
     classes="$classes --select-class=org.apache.zookeeper.$class"
 done
-# In place of the class that tells what a server says inside of Java.
+# Replace the class that reads the server's state through JMX.
 cp "$HERE/apache/JMXEnv.java" source/org/apache/zookeeper/test/
 # shellcheck disable=SC2086 # One word for each file and class.
 javac -nowarn -proc:none -d classes -cp "$jars" -sourcepath source "$HERE/apache/Keepright.java" $files
 export KEEPRIGHT="$BINARY" KEEPRIGHT_LOG="$tests/keepright.log"
-# The digest is that of super:test, as in Apache's own build. What is wrong is said by judge.py.
+# The digest is for super:test, as in Apache's build. results.py evaluates the failures.
 # shellcheck disable=SC2086
 java -Dzookeeper.serverCnxnFactory=Keepright -Dzookeeper.4lw.commands.whitelist='*' -Dbuild.test.dir="$tests" -Dtest.data.dir="$tests" \
     -Dzookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU= -cp "classes:$jars" \
     org.junit.platform.console.ConsoleLauncher --disable-banner --disable-ansi-colors --details=tree --reports-dir=reports $classes || true
-exec python3 "$HERE/apache/judge.py" reports
+exec python3 "$HERE/apache/results.py" reports

@@ -1,6 +1,6 @@
-"""Moves data directories between Apache ZooKeeper 3.8 and keepright, and compares what the servers hold.
+"""Moves data directories between Apache ZooKeeper 3.8 and keepright, and compares their content.
 
-Every process is started here and ended here, by its own handle. Every wait has a limit.
+The script stops every process that it starts, and every wait has a timeout.
 """
 
 import json
@@ -23,11 +23,11 @@ from kazoo.security import ACL, Permissions, make_acl, make_digest_acl
 
 from ensemble import free_ports
 
-# Long enough that no session ends while this runs.
+# The timeout is long enough that no session expires during the test.
 SESSION_TIMEOUT = 600
 SESSIONS = 5
 EPHEMERALS = 200
-# What a server writes there is its own configuration, or keepright's secret, which nobody may read.
+# These znodes hold a server's own configuration or keepright's unreadable secret, so they differ.
 NOT_COMPARED = {"/zookeeper/config", "/zookeeper/keepright"}
 
 HOLDER = """
@@ -87,15 +87,15 @@ class Server:
         raise AssertionError(f"{self.home} does not serve:\n{tail}")
 
     def word(self, word):
-        answer = b""
+        response = b""
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=20) as connection:
                 connection.sendall(word.encode())
                 while data := connection.recv(65536):
-                    answer += data
+                    response += data
         except OSError:
             pass
-        return answer
+        return response
 
     def end(self, how):
         if self.process and self.process.poll() is None:
@@ -147,7 +147,7 @@ def connect(server):
 
 
 def in_windows(calls, window=500):
-    """Carries out asynchronous calls, so many at a time; gives back what came of each."""
+    """Run asynchronous calls, `window` at a time, and return their results."""
     results = []
     pending = []
     for call in calls:
@@ -159,10 +159,10 @@ def in_windows(calls, window=500):
 
 
 def populate(server, count):
-    """Writes some of everything, and leaves so many znodes at least. Returns the processes that hold sessions, and their
-    ids with their passwords."""
+    """Write at least `count` znodes of all kinds. Returns the processes that hold sessions, and the
+    session ids with their passwords."""
     client = connect(server)
-    # Every fiftieth is deleted again.
+    # Every fiftieth znode is deleted again.
     count = count * 50 // 49 + 50
     acls = [
         None,
@@ -222,7 +222,7 @@ def populate(server, count):
         holders.append(holder)
         line = holder.stdout.readline()
         if not line:
-            raise AssertionError(f"session {number} does not come to be")
+            raise AssertionError(f"session {number} was not created")
         number, password = line.split()
         ids.append((int(number), bytes.fromhex(password.decode())))
     client.stop()
@@ -237,7 +237,7 @@ def end_holders(holders):
 
 
 def tree(server):
-    """Every znode: its data, its stat, its ACL."""
+    """Return the data, stat and ACL of every znode."""
     client = connect(server)
     client.sync("/")
     nodes, waiting = {}, ["/"]
@@ -256,14 +256,14 @@ def tree(server):
         ]
     client.stop()
     client.close()
-    # The secret is one znode more.
+    # keepright stores its secret in one additional znode.
     data, stat, acl = nodes["/zookeeper"]
     stat = ZnodeStat(*stat)._replace(cversion=0, pzxid=0, numChildren=0)
     return {**nodes, "/zookeeper": (data, tuple(stat), acl)}
 
 
 def owned_by(client, session):
-    """The ephemerals of a session."""
+    """Return the ephemeral znodes of a session."""
     client.sync("/sessions")
     paths = [f"/sessions/{name}" for name in client.get_children("/sessions")]
     stats = in_windows(lambda path=path: client.exists_async(path) for path in paths)
@@ -271,7 +271,8 @@ def owned_by(client, session):
 
 
 def come_back(server, session, kept):
-    """A client comes back with a session's id and password. It has the session if that is `kept`, and ends it."""
+    """Reconnect with a session's id and password, check that it resumes only if `kept`, and close
+    it."""
     client = KazooClient(hosts=server.hosts, timeout=SESSION_TIMEOUT, client_id=session)
     client.start(timeout=60)
     number = session[0]
@@ -320,7 +321,7 @@ def last_of(kind, server):
 
 
 def open_sessions(home):
-    """The sessions that keepright finds in a directory: those of the snapshot and the log."""
+    """Return the sessions that keepright finds in the snapshot and log of a directory."""
     run = subprocess.run(
         [Keepright.binary, "dump", home, "--json"], capture_output=True, text=True, timeout=300, check=True
     )
@@ -351,7 +352,8 @@ def fsck(home):
 
 
 def move(home, origin, target, count, options, keep_going):
-    """Writes with a server of one kind, kills it, and starts one of the other kind on a copy."""
+    """Write with one kind of server, kill it, and start the other kind on a copy of its
+    directory."""
     print(f"{origin.name} to {target.name}, {count} znodes{', ' + options.strip() if options else ''}", flush=True)
     first = origin(os.path.join(home, "first"), options)
     holders = []
@@ -374,9 +376,9 @@ def move(home, origin, target, count, options, keep_going):
         if not before[0] <= after[0] or not before[1] <= after[1]:
             raise AssertionError(f"the epochs went from {before} to {after}")
         print(f"    epochs {before}, then {after}; {len(sessions)} open sessions", flush=True)
-        # ZooKeeper cannot know the passwords that are made with our secret.
+        # ZooKeeper cannot verify the passwords that keepright derives from its secret.
         come_back(second, sessions[0], kept=origin is ZooKeeper)
-        # It goes on, and the other one understands that again.
+        # The target server writes more, and the original server must read that too.
         client = connect(second)
         client.create("/written-after", b"on")
         client.stop()
@@ -398,8 +400,8 @@ def move(home, origin, target, count, options, keep_going):
     shutil.rmtree(home)
 
 
-def blurred(home):
-    """Kills ZooKeeper while it writes znodes and snapshots at once: both must make the same of its files."""
+def fuzzy_snapshot(home):
+    """Kill ZooKeeper while it writes a fuzzy snapshot. Both servers must recover the same tree."""
     print("ZooKeeper killed while it writes a snapshot under load: the same tree in both", flush=True)
     options = "snapCount=600\n"
     first = ZooKeeper(os.path.join(home, "first"), options)
@@ -426,7 +428,7 @@ def blurred(home):
     try:
         first.start()
         clients = [connect(first) for _ in range(4)]
-        # Something for the snapshots to be busy with.
+        # Add enough znodes that a snapshot takes some time.
         in_windows(lambda n=n: clients[0].create_async(f"/ballast-{n}", b"b" * 200) for n in range(10000))
         for number, client in enumerate(clients):
             client.create(f"/load-{number}/turn", b"0", makepath=True)
@@ -455,18 +457,18 @@ def blurred(home):
 
 def main():
     logging.basicConfig(level=logging.CRITICAL)
-    # So that what was started is ended if this is told to stop.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("told to stop"))
+    # Stop the started processes if this script is terminated.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("received to stop"))
     Keepright.binary, count = os.path.abspath(sys.argv[1]), int(sys.argv[2])
     only = {int(number) for number in sys.argv[3:]}
     few = max(1000, count // 20)
-    # More znodes than it takes for a snapshot.
+    # Write enough znodes to trigger a snapshot.
     small = "snapCount=700\n"
     home = tempfile.mkdtemp(prefix="keepright-both-ways-")
     steps = [
         lambda dir: move(dir, ZooKeeper, Keepright, count, "", True),
         lambda dir: move(dir, Keepright, ZooKeeper, count, "", True),
-        blurred,
+        fuzzy_snapshot,
     ]
     for method in ["gz", "snappy"]:
         options = f"{small}snapshot.compression.method={method}\n"

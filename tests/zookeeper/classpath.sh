@@ -9,7 +9,7 @@ command -v java > /dev/null || packages="default-jre-headless"
 case "${1:-3.8}" in
     3.8) [ -e /usr/share/java/zookeeper.jar ] || packages="$packages zookeeper" ;;
     3.9) ;;
-    *) echo "there is no ZooKeeper $1 here: say 3.8 or 3.9" >&2; exit 2 ;;
+    *) echo "there is no ZooKeeper $1 here: choose 3.8 or 3.9" >&2; exit 2 ;;
 esac
 if [ -n "$packages" ]; then
     echo "installing Debian's packages $packages" >&2

@@ -1,4 +1,5 @@
-"""Starts Apache ZooKeeper with the configurations of src/config/tests/as_zookeeper.txt, and compares what it does with what is said there."""
+"""Starts Apache ZooKeeper with each configuration in src/config/tests/as_zookeeper.txt, and
+compares the result with that file."""
 
 import json
 import os
@@ -17,11 +18,11 @@ LIST = Path(__file__).resolve().parents[2] / "src/config/tests/as_zookeeper.txt"
 USUAL = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "dataDir": "DIR", "clientPort": "2181", "clientPortAddress": "127.0.0.1"}
 PORTS = ["2181", "2182", "2281", "2888", "2889", "2890", "3888", "3889", "3890"]
 JAVA = ["java", "-Dzookeeper.admin.enableServer=false", "-cp", os.environ["ZOOKEEPER_CLASSPATH"], "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
-# A process that is there after this time has started, if it has not answered before. On a busy machine Java takes some seconds.
+# A process that still runs after this time counts as started. Java can take seconds to start.
 LIMIT = 20
 
 
-def answers(port):
+def responses(port):
     for host in ["127.0.0.1", "::1"]:
         try:
             with socket.create_connection((host, port), 2) as connection:
@@ -34,7 +35,7 @@ def answers(port):
 
 
 def starts(row):
-    """Whether ZooKeeper starts with `myid` and the lines of a row, a JSON text each."""
+    """Return whether ZooKeeper starts with a row's `myid` and lines, each given as JSON."""
     my_id, end = json.JSONDecoder().raw_decode(row)
     text = json.loads(row[end:])
     usual = [f"{key}={value}" for key, value in USUAL.items() if not re.search(key + "(?![A-Za-z])", text)]
@@ -51,7 +52,7 @@ def starts(row):
         server = subprocess.Popen([*JAVA, str(config)], cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             end = time.monotonic() + LIMIT
-            while server.poll() is None and time.monotonic() < end and not answers(ports["2181"]):
+            while server.poll() is None and time.monotonic() < end and not responses(ports["2181"]):
                 time.sleep(0.2)
             return server.poll() is None
         finally:
@@ -59,20 +60,20 @@ def starts(row):
             server.wait()
 
 
-def judge(line):
-    said, _, row = line.split(maxsplit=2)
-    return starts(row) == (said == "starts") or line
+def evaluate(line):
+    output, _, row = line.split(maxsplit=2)
+    return starts(row) == (output == "starts") or line
 
 
 def main():
     lines = [line for line in LIST.read_text(encoding="utf-8").splitlines() if line and line[0] != "#"]
     with ThreadPoolExecutor(os.cpu_count()) as several:
-        judged = list(several.map(judge, lines))
-    for line in judged:
+        results = list(several.map(evaluate, lines))
+    for line in results:
         if line is not True:
             print(f"it does something else: {line}")
-    right = judged.count(True)
-    print(f"{right} of {len(lines)} configurations do what is said of them")
+    right = results.count(True)
+    print(f"{right} of {len(lines)} configurations behave as recorded")
     sys.exit(right < len(lines))
 
 

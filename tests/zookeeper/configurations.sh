@@ -1,7 +1,8 @@
 #!/bin/sh
-# Starts Apache ZooKeeper 3.9.5 with each configuration of src/config/tests/as_zookeeper.txt: does it do what is said there?
+# Checks that Apache ZooKeeper 3.9.5 handles each configuration as src/config/tests/as_zookeeper.txt
+# states.
 #   tests/zookeeper/configurations.sh
-# Needs Java; ZooKeeper is installed by classpath.sh. Takes ten minutes. What keepright does with them is among the unit tests.
+# Needs Java, and takes ten minutes. The unit tests check the same configurations with keepright.
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 ZOOKEEPER_CLASSPATH="$("$here/classpath.sh" 3.9)"

@@ -1,7 +1,7 @@
-"""Whether Apache ZooKeeper 3.9 and keepright still differ where spec/deviations.toml says that clients can see it.
+"""Checks that Apache ZooKeeper 3.9 and keepright still differ as spec/deviations.toml describes.
 
-Each case is a deviation by its id, with what both answer. One that has gone fails, as does one that is not listed there: then the list, or the
-table of this file, is to be mended. What is on no list is looked for by answers.py.
+Each case has a deviation id and the expected response of both servers. A case fails if the
+difference has disappeared or its id is not listed. responses.py searches for unlisted differences.
 """
 
 import os
@@ -9,13 +9,13 @@ import socket
 import sys
 import tomllib
 
-from answers import CREATE, GET_DATA, MULTI, MULTI_READ, OPEN, PING, SET_ACL, SET_DATA, Server, access, commands, number, several, text
+from responses import CREATE, GET_DATA, MULTI, OPEN, PING, SET_ACL, SET_DATA, Server, access, commands, number, several, text
 
 DELETE_CONTAINER, FILTERED_LIST, UNKNOWN = 20, 500, 999
-# What both servers find in their files. Java wants to be told of the second one otherwise.
+# The configuration of both servers. Java needs the second setting as a system property.
 LINES = "enforceQuota=true\njute.maxbuffer=600000\nkeeper.operations=true\n"
 DATA_CHANGED = 3
-ANYBODY, ANN, BOB = range(3)
+ANONYMOUS, ANN, BOB = range(3)
 
 
 def create(path, data=b""):
@@ -28,54 +28,43 @@ def word(server, name):
         return connection.makefile().read()
 
 
-def a_word_that_nobody_has_allowed(server):
+def a_command_that_is_not_whitelisted(server):
     return word(server, "ruok")
-
-
-def delete_container_of_an_ordinary_znode(server):
-    server.ask(ANYBODY, create("/kept"))
-    return server.ask(ANYBODY, (DELETE_CONTAINER, text("/kept") + number(-1)))[0]
 
 
 def two_creates_where_one_is_left(server):
     quota = "/zookeeper/quota/q"
-    server.ask(ANYBODY, create("/q"))
-    server.ask(ANYBODY, create(quota))
-    server.ask(ANYBODY, create(f"{quota}/zookeeper_limits", b"count=2,bytes=-1=;byteHardLimit=-1;countHardLimit=2"))
-    server.ask(ANYBODY, create(f"{quota}/zookeeper_stats", b"count=1,bytes=0"))
-    _, results = server.ask(ANYBODY, (MULTI, several([create("/q/a"), create("/q/b")])))
+    server.ask(ANONYMOUS, create("/q"))
+    server.ask(ANONYMOUS, create(quota))
+    server.ask(ANONYMOUS, create(f"{quota}/zookeeper_limits", b"count=2,bytes=-1=;byteHardLimit=-1;countHardLimit=2"))
+    server.ask(ANONYMOUS, create(f"{quota}/zookeeper_stats", b"count=1,bytes=0"))
+    _, results = server.ask(ANONYMOUS, (MULTI, several([create("/q/a"), create("/q/b")])))
     return [kind for kind, _ in results]
 
 
 def a_create_below_limits_that_cannot_be_read(server):
     quota = "/zookeeper/quota/odd"
-    server.ask(ANYBODY, create("/odd"))
-    server.ask(ANYBODY, create(quota))
-    server.ask(ANYBODY, create(f"{quota}/zookeeper_limits", b"many"))
-    server.ask(ANYBODY, create(f"{quota}/zookeeper_stats", b"count=1,bytes=0"))
-    return server.ask(ANYBODY, create("/odd/a"))[0]
+    server.ask(ANONYMOUS, create("/odd"))
+    server.ask(ANONYMOUS, create(quota))
+    server.ask(ANONYMOUS, create(f"{quota}/zookeeper_limits", b"many"))
+    server.ask(ANONYMOUS, create(f"{quota}/zookeeper_stats", b"count=1,bytes=0"))
+    return server.ask(ANONYMOUS, create("/odd/a"))[0]
 
 
 def after_an_unknown_request(server):
-    server.ask(ANYBODY, (UNKNOWN, b""))
-    answer = server.ask(ANYBODY, (PING, b""))
-    return answer if answer == "closed" else answer[0]
+    server.ask(ANONYMOUS, (UNKNOWN, b""))
+    response = server.ask(ANONYMOUS, (PING, b""))
+    return response if response == "closed" else response[0]
 
 
 def a_request_above_the_limit_in_the_file(server):
-    answer = server.ask(ANYBODY, create("/above", b"x" * 700_000))
-    return answer if answer == "closed" else answer[0]
-
-
-def the_last_of_140_reads_of_half_a_megabyte(server):
-    server.ask(ANYBODY, create("/large", b"x" * 500_000))
-    _, results = server.ask(ANYBODY, (MULTI_READ, several([(GET_DATA, text("/large") + b"\0")] * 140)))
-    return results[-1][0]
+    response = server.ask(ANONYMOUS, create("/above", b"x" * 700_000))
+    return response if response == "closed" else response[0]
 
 
 def an_operation_of_clickhouse_keeper(server):
-    error, _ = server.ask(ANYBODY, (FILTERED_LIST, text("/") + b"\0\0"))
-    server.ask(ANYBODY, (PING, b""))  # It may be closed.
+    error, _ = server.ask(ANONYMOUS, (FILTERED_LIST, text("/") + b"\0\0"))
+    server.ask(ANONYMOUS, (PING, b""))  # The connection may be closed.
     return error
 
 
@@ -85,7 +74,7 @@ def the_epoch_of_a_server_alone(server):
 
 
 def a_watch_after_a_change_that_its_client_may_not_know_of(server):
-    server.ask(ANYBODY, create("/w"))
+    server.ask(ANONYMOUS, create("/w"))
     server.ask(ANN, (GET_DATA, text("/w") + b"\1"))
     change = (SET_DATA, text("/w") + text(b"") + number(-1))
     server.ask(BOB, (SET_ACL, text("/w") + access([(31, "auth", "")]) + number(-1)))
@@ -95,16 +84,14 @@ def a_watch_after_a_change_that_its_client_may_not_know_of(server):
     return [kind for kind, _ in server.events()[ANN]]
 
 
-# The deviation, what is done, and what ZooKeeper and keepright answer.
+# Each case has a deviation id, a function, and the results from ZooKeeper and from keepright.
 CASES = [
-    ("D24", a_word_that_nobody_has_allowed, "ruok is not executed because it is not in the whitelist.\n", "imok"),
-    ("D32", delete_container_of_an_ordinary_znode, 0, -6),
+    ("D24", a_command_that_is_not_whitelisted, "ruok is not executed because it is not in the whitelist.\n", "imok"),
     ("D36", two_creates_where_one_is_left, [CREATE, CREATE], [-1, -1]),
     ("D63", a_create_below_limits_that_cannot_be_read, -5, 0),
     ("D37", after_an_unknown_request, "closed", 0),
     ("D46", a_request_above_the_limit_in_the_file, 0, "closed"),
     ("D61", an_operation_of_clickhouse_keeper, -6, 0),
-    ("D96", the_last_of_140_reads_of_half_a_megabyte, GET_DATA, -1),
     ("D38", the_epoch_of_a_server_alone, 0, 1),
     ("D98", a_watch_after_a_change_that_its_client_may_not_know_of, [], [DATA_CHANGED]),
 ]

@@ -1,8 +1,9 @@
 #!/bin/sh
-# Whether `keepright status`, `keepright shell` and `keepright bench` serve an ensemble of Apache's ZooKeeper 3.8 that answers srvr
-# alone, its default.
+# Checks that `keepright status`, `keepright shell` and `keepright bench` work with an Apache
+# ZooKeeper 3.8 ensemble that allows only `srvr`, which is its default.
 #   tests/zookeeper/operators.sh [BINARY]     the release build of keepright if none is given
-# Needs Java and ZooKeeper: Debian's packages are installed if they may be. Everything stays on this machine.
+# Needs Java and ZooKeeper: Debian's packages are installed if they may be. Everything stays on this
+# machine.
 set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 BINARY="${1:-$root/target/release/keepright}"
@@ -27,7 +28,7 @@ for id in 1 2 3; do
     pids="$pids $!"
 done
 
-# wait_for CODE: until the exit code of status is this.
+# wait_for CODE: waits until `status` exits with this code.
 wait_for() {
     for _ in $(seq 60); do
         code=0
@@ -40,12 +41,12 @@ wait_for() {
     exit 1
 }
 
-# expect WORDS COMMAND...: what a command of the shell prints.
+# expect TEXT COMMAND...: checks the output of a shell command.
 expect() {
     words="$1"
     shift
-    said="$("$BINARY" shell "127.0.0.1:$PORT" "$@" 2>&1)" || true
-    [ "$said" = "$words" ] || { echo "$*: $said"; exit 1; }
+    output="$("$BINARY" shell "127.0.0.1:$PORT" "$@" 2>&1)" || true
+    [ "$output" = "$words" ] || { echo "$*: $output"; exit 1; }
 }
 
 wait_for 0

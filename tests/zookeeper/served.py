@@ -1,6 +1,7 @@
-"""Asks Apache ZooKeeper 3.9.5 and keepright for everything that a client can ask for, and counts what is served.
+"""Counts the operations, commands and metrics that Apache ZooKeeper 3.9.5 and keepright support.
 
-An operation is served if the server knows what it means, whatever it answers. Every word is allowed, and each server stands alone.
+An operation counts as supported if the server recognizes it, whatever its result. Each server runs
+standalone with all four-letter commands enabled.
 """
 
 import os
@@ -9,7 +10,7 @@ import socket
 import struct
 import sys
 
-from answers import OPEN, Client, Server, access, long, number, several, text
+from responses import OPEN, Client, Server, access, long, number, several, text
 
 UNIMPLEMENTED, MALFORMED = -6, -5
 HERE = text("/a")
@@ -58,11 +59,11 @@ WORDS = "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat s
 
 REFUSED = re.compile("is not (served|executed)")
 # One metric has up to nine lines.
-FIGURE = re.compile("^zk_((avg|min|max|cnt|sum|p[0-9]+)_)?")
+METRIC_SUFFIX = re.compile("^zk_((avg|min|max|cnt|sum|p[0-9]+)_)?")
 
 
 def is_served(port, operation):
-    """A server of ZooKeeper closes the connection when it does not know an operation."""
+    """ZooKeeper closes the connection after an unknown operation."""
     client = Client(port, None)
     try:
         return client.ask(*operation)[0] not in (UNIMPLEMENTED, MALFORMED)
@@ -74,27 +75,27 @@ def is_served(port, operation):
 
 def word(port, name):
     with socket.create_connection(("127.0.0.1", port), 10) as connection:
-        # Only stmk has something behind it.
+        # Only stmk has an argument.
         connection.sendall(name.encode() + (long(2) if name == "stmk" else b""))
-        answer = b""
+        response = b""
         try:
             while part := connection.recv(65536):
-                answer += part
+                response += part
         except ConnectionError:
             pass
-        return answer.decode()
+        return response.decode()
 
 
 def look(command):
-    """What a server has: operations, those of ClickHouse Keeper, words, and the names of its metrics
-    but for those that depend on the names of znodes."""
+    """Return a server's operations, Keeper operations, commands and metric names, except the
+    metrics that depend on znode names."""
     server = Server(command)
     try:
         Client(server.port, None).ask(1, HERE + text(b"") + access(OPEN) + number(0))
         operations, keeper = ([kind for kind, body in all.items() if is_served(server.port, (kind, body))] for all in (OPERATIONS, KEEPER))
-        answers = {name: word(server.port, name) for name in WORDS}
-        words = [name for name, answer in answers.items() if not REFUSED.search(answer)]
-        metrics = {FIGURE.sub("", line.split("\t")[0]) for line in answers["mntr"].splitlines() if "\t" in line}
+        responses = {name: word(server.port, name) for name in WORDS}
+        words = [name for name, response in responses.items() if not REFUSED.search(response)]
+        metrics = {METRIC_SUFFIX.sub("", line.split("\t")[0]) for line in responses["mntr"].splitlines() if "\t" in line}
         metrics = {name for name in metrics if not name.endswith("_per_namespace")}
         return operations, keeper, words, metrics
     finally:

@@ -1,6 +1,6 @@
 #!/bin/sh
-# How many of ZooKeeper's and ClickHouse Keeper's operations, words and metrics Apache ZooKeeper 3.9.5 and keepright have: the
-# table of the README.
+# Counts how many of ZooKeeper's and ClickHouse Keeper's operations, commands and metrics Apache
+# ZooKeeper 3.9.5 and keepright support.
 #   tests/zookeeper/served.sh [BINARY]     the release build if none is given
 # Needs Java; ZooKeeper is installed by classpath.sh. Takes half a minute.
 set -eu

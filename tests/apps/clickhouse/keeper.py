@@ -1,7 +1,8 @@
-"""A ClickHouse that has its tables in keepright, and is told that this is ClickHouse Keeper. What it asks for passes through a proxy that
-counts the operations which ZooKeeper does not have. Rows are inserted while the leader of keepright is killed.
+"""Runs ClickHouse with keepright configured as its ClickHouse Keeper, and inserts rows while the
+leader is killed. A proxy counts the operations that ZooKeeper does not have.
 
-A ReplicatedMergeTree is only created and dropped: this build of ClickHouse has no port for other replicas, and needs one to fill it."""
+A ReplicatedMergeTree is only created and dropped, because this build of ClickHouse has no
+interserver port, which it needs to insert into such a table."""
 
 import collections
 import os
@@ -23,7 +24,7 @@ OPERATIONS = {
     506: "FilteredListWithStatsAndData",
     507: "ListRecursive",
 }
-# An operation of a multi: its opcode, that it is not the end, and no error.
+# The header of an operation in a multi: its opcode, a false end marker and no error.
 PART = re.compile(rb"\x00\x00\x01([\xf4-\xfb])\x00\xff\xff\xff\xff")
 ROWS = 60
 
@@ -35,7 +36,7 @@ CONFIG = """<clickhouse>
 
 
 class Proxy:
-    """A port for a server of keepright, which counts what it is asked for."""
+    """A proxy for one keepright server that counts requests by opcode."""
 
     counts = collections.Counter()
 

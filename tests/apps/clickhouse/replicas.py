@@ -1,6 +1,6 @@
-"""Two ClickHouse servers with a replicated table, whose parts are listed in keepright. Rows are inserted while the leader of keepright is
-killed, and while a replica is down. An insertion that fails is repeated: ClickHouse finds in keepright whether it has the block already,
-so at the end each row is there once, on both."""
+"""Runs two ClickHouse servers with a replicated table, and inserts rows while the keepright leader
+is killed and while a replica is down. Failed inserts are retried. ClickHouse deduplicates blocks
+through keepright, so both replicas must contain each row once."""
 
 import os
 import subprocess
@@ -60,16 +60,16 @@ class Replica:
         self.process.wait(10)
 
     def ask(self, query, rows=""):
-        """The answer to a query; it may fail."""
+        """Run a query and return its result. Raises an exception if it fails."""
         address = f"http://127.0.0.1:{self.http}/?query={urllib.parse.quote(query)}"
         try:
-            with urllib.request.urlopen(address, rows.encode(), 30) as answer:
-                return answer.read().decode().strip()
+            with urllib.request.urlopen(address, rows.encode(), 30) as response:
+                return response.read().decode().strip()
         except urllib.error.HTTPError as error:
             raise OSError(error.read().decode()) from None
 
     def insist(self, query, rows=""):
-        """Repeats a query until it succeeds. Returns the answer, and how often it has failed."""
+        """Retry a query until it succeeds. Returns the result and the number of failures."""
         deadline = time.monotonic() + LIMIT
         failures = 0
         while True:
@@ -95,8 +95,6 @@ def replicas(servers):
                 "CREATE TABLE IF NOT EXISTS numbers (day Date, number UInt64) ENGINE = ReplicatedMergeTree('/tables/numbers', '{replica}') "
                 "PARTITION BY day ORDER BY number"
             )
-        # Before the leader is killed: once this version has had to begin a new session, it never ends an ALTER, with Apache ZooKeeper
-        # 3.9.4 as well.
         a.insist("ALTER TABLE numbers ADD COLUMN note String DEFAULT 'none'")
         failures = 0
         for block in range(BLOCKS):

@@ -1,10 +1,11 @@
-"""The twelve workloads with which ClickHouse stresses its Keeper, in their proportions, while the leader is killed.
+"""Runs the twelve stress workloads of ClickHouse Keeper while the leader is killed.
 
-ClickHouse has a program for them, `keeper-bench`, of which there is no package. So the requests are made here: the same kinds in the same
-shares, with the same sizes of data, on the same znodes. Every request must be answered, by nothing but what can happen (a znode that is
-there already or not any more, a connection that is lost), and in the end all servers must have the same tree.
+ClickHouse's `keeper-bench` is not packaged, so this script generates the same mix of requests, with
+the same data sizes and znodes. Every request must complete. The only allowed errors are an existing
+znode, a missing znode and a lost connection. At the end, all servers must have the same tree.
 
-Sessions are fewer than there (24, each with 8 requests on their way, and not up to 1,000), and read multis are single reads."""
+The script uses 24 sessions with 8 requests in flight each, instead of up to 1,000 sessions, and it
+sends single reads instead of read multis."""
 
 import collections
 import logging
@@ -23,11 +24,11 @@ CLIENTS = 24
 OUTSTANDING = 8
 SECONDS = 8
 SMALL, LARGE, ENTRY = (0, 162), (1024, 4096), (100, 300)
-PATIENCE = 30
+TIMEOUT_S = 30
 
 MIX = {"get": 38, "create": 34, "set": 9, "multi": 11, "list": 4}
-# The shares of the requests, the bytes of data, how many operations a multi has, how many creates are deletes, and whether lists and reads
-# of the shared znode leave watches.
+# Each workload has its request mix, data sizes in bytes, operations per multi, share of deletes,
+# and whether lists and reads of the shared znode set watches.
 WORKLOADS = {
     "read_requests": ({"get": 90, "list": 10}, SMALL, None, 0, ()),
     "read_multi_requests": ({"get": 85, "list": 15}, SMALL, None, 0, ()),
@@ -42,19 +43,19 @@ WORKLOADS = {
     "registry_churn": ({"list": 70, "get": 27, "create": 3}, ENTRY, None, 0.5, ("list",)),
     "registry_fanout": ({"list": 70, "get": 27, "create": 3}, ENTRY, None, 0.5, ("list", "get")),
 }
-# The last two are those of the other operations of a multi.
+# The last two errors are reported for the other operations of a failed multi.
 POSSIBLE = (NodeExistsError, NoNodeError, ConnectionLoss, SessionExpiredError, OperationTimeoutError, RolledBackError, RuntimeInconsistency)
 
 
 class Worker(threading.Thread):
-    """A session that always has some requests on their way."""
+    """A session that keeps several requests in flight."""
 
     def __init__(self, number, hosts, workload, root):
         super().__init__(daemon=True)
         self.shares, self.sizes, self.multi, self.deletes, self.watched = workload
         self.root, self.random = root, random.Random(number)
         self.client = KazooClient(hosts, timeout=10)
-        self.answers, self.events = collections.Counter(), 0
+        self.responses, self.events = collections.Counter(), 0
         self.names = []
         self.until = 0
 
@@ -65,14 +66,14 @@ class Worker(threading.Thread):
                 waiting.append(self.ask(self.random.choices(*zip(*self.shares.items()))[0]))
             self.settle(waiting.popleft())
 
-    def settle(self, answer):
+    def settle(self, response):
         try:
-            results = answer.get(timeout=60)
+            results = response.get(timeout=60)
             errors = [result for result in results if isinstance(result, Exception)] if isinstance(results, list) else []
-        except Exception as error:  # Whatever it is, it is counted.
+        except Exception as error:  # Every kind of error is counted.
             errors = [error]
         kinds = {type(error).__name__ for error in errors if not isinstance(error, POSSIBLE)}
-        self.answers.update(kinds or ["lost" if any(isinstance(error, ConnectionLoss) for error in errors) else "answered"])
+        self.responses.update(kinds or ["lost" if any(isinstance(error, ConnectionLoss) for error in errors) else "completed"])
 
     def data(self):
         return b"x" * self.random.randint(*self.sizes)
@@ -122,19 +123,19 @@ def run(servers, name):
         worker.start()
     time.sleep(SECONDS / 2)
     servers.kill_leader()
-    answers = collections.Counter()
+    responses = collections.Counter()
     for worker in workers:
         worker.join(120)
-        assert not worker.is_alive(), f"{name}: a request is never answered"
-        answers += worker.answers
+        assert not worker.is_alive(), f"{name}: a request received no response"
+        responses += worker.responses
         worker.client.stop()
         worker.client.close()
     servers.start_all()
     servers.wait_serving()
     events = sum(worker.events for worker in workers)
-    print(f"  {name}: {answers.pop('answered', 0)} requests, {answers.pop('lost', 0)} lost with the leader, {events} events", flush=True)
-    assert not answers, f"{name}: {dict(answers)}"
-    assert events or not workers[0].watched, f"{name}: nobody was told of a change"
+    print(f"  {name}: {responses.pop('completed', 0)} requests, {responses.pop('lost', 0)} lost with the leader, {events} events", flush=True)
+    assert not responses, f"{name}: {dict(responses)}"
+    assert events or not workers[0].watched, f"{name}: no watch event was received"
 
 
 def digests(servers):
@@ -145,11 +146,11 @@ def digests(servers):
 def workloads(servers):
     for name in WORKLOADS:
         run(servers, name)
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT_S
     while len(trees := digests(servers)) > 1 and time.monotonic() < end:
         time.sleep(1)
     assert len(trees) == 1, f"the trees differ: {trees}"
 
 
-logging.getLogger("kazoo").setLevel(logging.ERROR)  # It tells of each connection that is lost.
+logging.getLogger("kazoo").setLevel(logging.ERROR)  # It would log each lost connection.
 with_servers(sys.argv[1], workloads)

@@ -20,13 +20,13 @@ import org.apache.curator.retry.RetryNTimes;
 import org.apache.zookeeper.CreateMode;
 
 /**
- * Recipes of Apache Curator while the leader is killed. The servers are named by HOSTS; see ../../clients/run.py for what this says.
- * With an argument it is one of the processes that contend for a mutex.
+ * Runs Apache Curator's recipes while the leader is killed. HOSTS lists the servers, and
+ * ../../clients/run.py describes the output. With an argument, it is one of the mutex contenders.
  */
 public class Recipes {
     static final int PROCESSES = 3;
     static final int TURNS = 200;
-    /** Seconds, for whatever is waited for. */
+    /** The timeout of each wait in seconds. */
     static final int LIMIT = 60;
 
     static CuratorFramework connect() throws Exception {
@@ -53,16 +53,16 @@ public class Recipes {
         return Long.parseLong(new String(client.getData().forPath(path)));
     }
 
-    static void say(String what) {
+    static void report(String what) {
         System.out.println(what);
     }
 
-    /** Counts in a znode without looking at versions: if two processes ever have the mutex at once, a count is lost. */
+    /** Increments a znode without a version check, so a broken mutex loses an increment. */
     static void contend() throws Exception {
         try (var client = connect()) {
             var mutex = new InterProcessMutex(client, "/mutex");
             for (int turn = 0; turn < TURNS; turn++) {
-                check(mutex.acquire(LIMIT, TimeUnit.SECONDS), "the mutex was not to be had");
+                check(mutex.acquire(LIMIT, TimeUnit.SECONDS), "the mutex could not be acquired");
                 try {
                     client.setData().forPath("/count", Long.toString(number(client, "/count") + 1).getBytes());
                 } finally {
@@ -73,15 +73,15 @@ public class Recipes {
     }
 
     static void mutex(CuratorFramework client) throws Exception {
-        say("- " + PROCESSES + " processes count under a mutex while the leader is killed");
+        report("- " + PROCESSES + " processes count under a mutex while the leader is killed");
         client.create().forPath("/count", "0".getBytes());
         var processes = new ArrayList<Process>();
         for (int number = 0; number < PROCESSES; number++) {
             processes.add(new ProcessBuilder("java", "Recipes", "contend").inheritIO().start());
         }
         try {
-            eventually(() -> number(client, "/count") > PROCESSES * TURNS / 10, "nobody counts");
-            say("KILL leader");
+            eventually(() -> number(client, "/count") > PROCESSES * TURNS / 10, "the counter does not advance");
+            report("KILL leader");
             for (var process : processes) {
                 check(process.waitFor(3 * LIMIT, TimeUnit.SECONDS) && process.exitValue() == 0, "a process has failed");
             }
@@ -106,7 +106,7 @@ public class Recipes {
     }
 
     static void cache(CuratorFramework client, CuratorFramework other) throws Exception {
-        say("- a cache and a persistent node, before and after the leader is killed");
+        report("- a cache and a persistent node, before and after the leader is killed");
         var lost = new CountDownLatch(1);
         var back = new CountDownLatch(1);
         client.getConnectionStateListenable().addListener((any, state) -> {
@@ -120,7 +120,7 @@ public class Recipes {
             node.start();
             check(node.waitForInitialCreate(LIMIT, TimeUnit.SECONDS), "there is no node");
             eventually(() -> cache.get("/cached/0").isPresent(), "the cache stays empty");
-            say("KILL leader");
+            report("KILL leader");
             for (int number = 0; number < 100; number++) {
                 other.create().orSetData().forPath("/cached/" + number % 70, Integer.toString(number).getBytes());
             }
@@ -135,11 +135,11 @@ public class Recipes {
     }
 
     static void others(CuratorFramework client, CuratorFramework other) throws Exception {
-        say("- a latch of leaders");
+        report("- a latch of leaders");
         try (var second = new LeaderLatch(other, "/latch", "second")) {
             try (var first = new LeaderLatch(client, "/latch", "first")) {
                 first.start();
-                check(first.await(LIMIT, TimeUnit.SECONDS), "nobody leads");
+                check(first.await(LIMIT, TimeUnit.SECONDS), "anonymous leads");
                 second.start();
                 eventually(() -> second.getParticipants().size() == 2, "the second has not come");
                 check(!second.hasLeadership() && second.getLeader().getId().equals("first"), "two lead");
@@ -147,7 +147,7 @@ public class Recipes {
             check(second.await(LIMIT, TimeUnit.SECONDS), "the second does not follow");
         }
 
-        say("- a lock for readers and writers, a semaphore, a barrier, a number");
+        report("- a lock for readers and writers, a semaphore, a barrier, a number");
         var here = new InterProcessReadWriteLock(client, "/lock");
         var there = new InterProcessReadWriteLock(other, "/lock");
         here.readLock().acquire();
@@ -155,7 +155,7 @@ public class Recipes {
         there.readLock().release();
         check(!there.writeLock().acquire(1, TimeUnit.SECONDS), "one writes while another reads");
         here.readLock().release();
-        check(there.writeLock().acquire(LIMIT, TimeUnit.SECONDS), "nobody can write");
+        check(there.writeLock().acquire(LIMIT, TimeUnit.SECONDS), "anonymous can write");
         there.writeLock().release();
         var lease = new InterProcessSemaphoreV2(client, "/semaphore", 1).acquire();
         var semaphore = new InterProcessSemaphoreV2(other, "/semaphore", 1);
@@ -185,7 +185,7 @@ public class Recipes {
             mutex(client);
             cache(client, other);
             others(client, other);
-            say("PASSED");
+            report("PASSED");
         }
     }
 }

@@ -1,5 +1,5 @@
-"""Jobs of taskflow, which a conductor does while the leader is killed, and a lock of tooz that is held all the time. The servers are
-named by HOSTS; see ../../clients/run.py for what this says."""
+"""Runs taskflow jobs and holds a tooz lock while the leader is killed. HOSTS lists the servers, and
+../../clients/run.py describes the output."""
 
 import os
 import threading
@@ -44,17 +44,17 @@ def coordinator(name):
     return found
 
 
-def board_of(store, place):
-    board = boards.fetch("counts", {"board": "zookeeper", "path": "/jobs", **place}, persistence=store)
+def board_of(store, location):
+    board = boards.fetch("counts", {"board": "zookeeper", "path": "/jobs", **location}, persistence=store)
     board.connect()
     return board
 
 
-def conduct(store, place):
-    """A conductor that asks for a job just when the connection is lost ends. As a supervisor would, this starts another one, with a
-    session of its own: what the first one had claimed is free then."""
+def conduct(store, location):
+    """Run conductors as a supervisor would. A conductor exits if it loses its connection while it
+    requests a job. Its successor has a new session, so the old claims are released."""
     while True:
-        with closing(board_of(store, place)) as board, suppress(JobFailure):
+        with closing(board_of(store, location)) as board, suppress(JobFailure):
             conductors.fetch("blocking", "conductor", board, persistence=store, engine="serial").run()
 
 
@@ -63,11 +63,11 @@ def main():
     assert a.get_lock(b"work").acquire()
 
     print(f"- {JOBS} jobs are done while the leader is killed", flush=True)
-    place = {"hosts": os.environ["HOSTS"].split(","), "timeout": 15.0}
-    store = stores.fetch({"connection": "zookeeper", "path": "/taskflow", **place})
+    location = {"hosts": os.environ["HOSTS"].split(","), "timeout": 15.0}
+    store = stores.fetch({"connection": "zookeeper", "path": "/taskflow", **location})
     with closing(store.get_connection()) as connection:
         connection.upgrade()
-    board = board_of(store, place)
+    board = board_of(store, location)
     for number in range(JOBS):
         book = models.LogBook(f"book-{number}")
         detail = models.FlowDetail("count", f"flow-{number}")
@@ -76,7 +76,7 @@ def main():
             connection.save_logbook(book)
         engines.save_factory_details(detail, flow, [], {}, backend=store)
         board.post(f"count-{number}", book=book, details={"store": {"number": number}})
-    threading.Thread(target=conduct, args=(store, place), daemon=True).start()
+    threading.Thread(target=conduct, args=(store, location), daemon=True).start()
     wait(lambda: len(done) > JOBS // 4, "no job is done")
     print("KILL leader", flush=True)
     wait(lambda: len(done) == JOBS and board.job_count == 0, f"{JOBS - len(done)} jobs are not done")

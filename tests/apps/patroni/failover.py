@@ -1,5 +1,6 @@
-"""Three PostgreSQL servers under Patroni, which keeps in keepright who is the primary. While rows are written, the leader of keepright
-is killed: the primary stays. Then the primary is killed: another one takes over, and has every row that was acknowledged."""
+"""Runs three PostgreSQL servers under Patroni, which elects the primary through keepright. The
+primary must survive a keepright leader failure. After the primary is killed, its successor must
+have every acknowledged row."""
 
 import glob
 import json
@@ -17,13 +18,13 @@ from program import with_servers
 
 TOOLS = os.path.dirname(sys.executable)
 NAMES = ["a", "b", "c"]
-# Patroni gives a primary up after the session timeout, which is Patroni's `ttl`; 20 is the least that it allows.
+# Patroni replaces a primary after the session timeout, which is its `ttl`. The minimum is 20 s.
 TTL = 20
 LIMIT = 120
 
 
 class Database:
-    """One PostgreSQL with its Patroni: they live and die together, as on a machine of their own."""
+    """One PostgreSQL server and its Patroni, which are started and killed together."""
 
     def __init__(self, servers, name):
         self.home = os.path.join(servers.dir, f"patroni-{name}")
@@ -75,7 +76,7 @@ class Database:
 
 
 class Writer(threading.Thread):
-    """Writes one number after the other to whoever is the primary, and remembers which were acknowledged."""
+    """Writes consecutive numbers to the current primary, and records the acknowledged ones."""
 
     def __init__(self, databases):
         super().__init__(daemon=True)
@@ -99,17 +100,17 @@ class Writer(threading.Thread):
                 time.sleep(0.1)
 
     def expect_more(self):
-        """Waits until something more is written."""
+        """Wait until another row has been written."""
         before = len(self.written)
         eventually(lambda: len(self.written) > before + 10, "nothing is written")
 
 
 def members(databases):
-    """What Patroni says of everyone: role and state."""
+    """Return the role and state that Patroni reports for each member."""
     for one in databases:
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{one.rest}/cluster", timeout=5) as answer:
-                return {member["name"]: (member["role"], member["state"]) for member in json.load(answer)["members"]}
+            with urllib.request.urlopen(f"http://127.0.0.1:{one.rest}/cluster", timeout=5) as response:
+                return {member["name"]: (member["role"], member["state"]) for member in json.load(response)["members"]}
         except (OSError, KeyError):
             continue
     return {}
@@ -124,7 +125,7 @@ def eventually(holds, otherwise):
 
 
 def primary_with_replicas(databases):
-    """The name of the primary, once all others follow it, and one of them synchronously."""
+    """Wait until all replicas follow the primary, one synchronously, and return its name."""
 
     def found():
         all_of_them = members(databases)
@@ -149,7 +150,7 @@ def failover(servers):
         writer.expect_more()
 
         servers.kill_leader()
-        # Longer than a session lasts: would the primary have lost its own, another one would be there by now.
+        # Wait longer than the session timeout, so that a lost session would cause a failover.
         time.sleep(TTL + 5)
         assert primary_with_replicas(databases) == primary, "the primary has changed"
         writer.expect_more()

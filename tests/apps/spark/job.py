@@ -1,4 +1,5 @@
-"""A job that adds numbers up, again and again until a line comes in. Told is the address of the masters."""
+"""A job that repeatedly sums numbers until it reads a line. The argument is the masters'
+address."""
 
 import sys
 import threading

@@ -1,5 +1,6 @@
-"""Two Spark masters, which choose the one that leads in keepright and keep there what they know, one worker, and a job. The leader of
-keepright is killed, and then the master that leads: each time the other one takes over, and the job ends as if nothing had happened."""
+"""Runs two Spark masters that store their state and elect their leader in keepright, one worker and
+a job. It kills the keepright leader and then the active master. Each time the other master becomes
+active, and the job completes."""
 
 import json
 import os
@@ -18,7 +19,7 @@ LIMIT = 600  # Java and Spark start several times, and a busy machine takes minu
 
 
 class Master:
-    """A master, and whoever starts it again when it ends."""
+    """A Spark master that is restarted whenever it exits."""
 
     def __init__(self, servers, number):
         self.port, self.web = free_ports(2)
@@ -32,12 +33,12 @@ class Master:
         self.process = spark_class("org.apache.spark.deploy.master.Master", *address, log=self.log, SPARK_DAEMON_JAVA_OPTS=self.options)
 
     def state(self):
-        """What it says of itself: ALIVE, RECOVERING or STANDBY. It is started again if it has ended."""
+        """Return ALIVE, RECOVERING or STANDBY. Restarts the master if it has exited."""
         if self.process.poll() is not None:
             self.start()
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.web}/json/", timeout=10) as answer:
-                return json.load(answer)["status"]
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.web}/json/", timeout=10) as response:
+                return json.load(response)["status"]
         except OSError:
             return None
 
@@ -50,7 +51,7 @@ def spark_class(name, *arguments, log, **environment):
 
 
 def leading(masters):
-    """The master that leads, once the other one stands by."""
+    """Wait until one master is active and the other is on standby, and return the active one."""
     deadline = time.monotonic() + LIMIT
     while sorted(map(str, states := [master.state() for master in masters])) != ["ALIVE", "STANDBY"]:
         assert time.monotonic() < deadline, f"the masters are {states}"
@@ -69,19 +70,19 @@ def standby(servers):
         job = Program([sys.executable, JOB, url], {"SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": sys.executable})
         job.expect("^the job runs$", LIMIT)
         servers.kill_leader()
-        # A master that loses its connection for a moment gives up, on purpose.
+        # By design, a master exits when it loses its connection.
         print(f"  master {masters.index(leading(masters))} leads", flush=True)
         leader = leading(masters)
         leader.process.kill()
         leader.process.wait(10)
         print(f"  master {masters.index(leader)} is killed", flush=True)
         assert leading(masters) != leader, "the master that was killed leads again"
-        job.say("end")
+        job.send_line("end")
         print(f"  the job ends: {job.expect('^the sum is .*$', LIMIT).group()}", flush=True)
         again = Program([sys.executable, JOB, url], {"SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": sys.executable})
         job.end()
         job = again
-        job.say("end")
+        job.send_line("end")
         print(f"  another one as well: {job.expect('^the sum is .*$', LIMIT).group()}", flush=True)
     finally:
         if job:

@@ -1,5 +1,5 @@
-/* A session of the C library, for what its command line has no words for: versions, transactions, ACLs. The servers
- * are named by HOSTS; see ../run.py for what it says. */
+/* Tests the features of the C library that its command line lacks: versions, transactions and ACLs.
+ * HOSTS lists the servers, and ../run.py describes the output. */
 
 #include <inttypes.h>
 #include <pthread.h>
@@ -26,12 +26,12 @@ static void expect(const char *what, int expected, int found) {
     if (expected != found) fail(what, expected, found);
 }
 
-static void say(const char *what) {
+static void report(const char *what) {
     printf("- %s\n", what);
     fflush(stdout);
 }
 
-/* Waits until a number that a callback changes is what it should be. */
+/* Waits until a callback has set a number to the expected value. */
 static void wait_for(const char *what, int *number, int expected) {
     struct timespec deadline;
     clock_gettime(CLOCK_REALTIME, &deadline);
@@ -77,7 +77,7 @@ int main(void) {
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
     zhandle_t *zh = connect_to(hosts);
 
-    say("versions");
+    report("versions");
     expect("create", ZOK, zoo_create(zh, "/a", "one", 3, &ZOO_OPEN_ACL_UNSAFE, 0, name, sizeof name));
     expect("create again", ZNODEEXISTS, zoo_create(zh, "/a", "one", 3, &ZOO_OPEN_ACL_UNSAFE, 0, name, sizeof name));
     expect("set", ZOK, zoo_set2(zh, "/a", "two", 3, 0, &stat));
@@ -87,7 +87,7 @@ int main(void) {
     expect("get", ZOK, zoo_get(zh, "/a", 0, data, &length, &stat));
     expect("the data", 0, length == 3 ? memcmp(data, "two", 3) : length);
 
-    say("sequences and ephemerals");
+    report("sequences and ephemerals");
     int mode = ZOO_EPHEMERAL_SEQUENTIAL;
     expect("create", ZOK, zoo_create(zh, "/a/n-", "", 0, &ZOO_OPEN_ACL_UNSAFE, mode, name, sizeof name));
     expect("the name", 0, strcmp(name, "/a/n-0000000000"));
@@ -96,7 +96,7 @@ int main(void) {
     expect("a child of it", ZNOCHILDRENFOREPHEMERALS,
            zoo_create(zh, "/a/n-0000000000/x", "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, name, sizeof name));
 
-    say("transactions");
+    report("transactions");
     zoo_op_t operations[3];
     zoo_op_result_t results[3];
     zoo_create_op_init(&operations[0], "/t", "x", 1, &ZOO_OPEN_ACL_UNSAFE, 0, name, sizeof name);
@@ -113,20 +113,20 @@ int main(void) {
     expect("its third", ZRUNTIMEINCONSISTENCY, results[2].err);
     expect("it has no effect", ZOK, zoo_exists(zh, "/t", 0, &stat));
 
-    say("ACLs");
+    report("ACLs");
     zhandle_t *owner = connect_to(hosts);
     expect("auth", ZOK, zoo_add_auth(owner, "digest", "user:pass", 9, on_auth, NULL));
     wait_for("proved", &authenticated, ZOK);
     expect("create", ZOK, zoo_create(owner, "/mine", "m", 1, &ZOO_CREATOR_ALL_ACL, 0, name, sizeof name));
     length = sizeof data;
-    expect("a stranger's sync", ZOK, zoo_exists(zh, "/a", 0, &stat));
-    expect("a stranger's set", ZNOAUTH, zoo_set(zh, "/mine", "x", 1, -1));
-    expect("a stranger's get", ZNOAUTH, zoo_get(zh, "/mine", 0, data, &length, &stat));
+    expect("a untrusted's sync", ZOK, zoo_exists(zh, "/a", 0, &stat));
+    expect("a untrusted's set", ZNOAUTH, zoo_set(zh, "/mine", "x", 1, -1));
+    expect("a untrusted's get", ZNOAUTH, zoo_get(zh, "/mine", 0, data, &length, &stat));
     length = sizeof data;
     expect("the owner's get", ZOK, zoo_get(owner, "/mine", 0, data, &length, &stat));
     zookeeper_close(owner);
 
-    say("a watch and an ephemeral outlive the server");
+    report("a watch and an ephemeral outlive the server");
     expect("create", ZOK, zoo_create(zh, "/watched", "0", 1, &ZOO_OPEN_ACL_UNSAFE, 0, name, sizeof name));
     length = sizeof data;
     expect("get with a watch", ZOK, zoo_get(zh, "/watched", 1, data, &length, &stat));

@@ -1,5 +1,5 @@
-//! As much of the crate `testcontainers` as the suite of zookeeper-client uses. What it takes for containers with ZooKeeper are processes of
-//! keepright: the program is named by KEEPRIGHT.
+//! The subset of the crate `testcontainers` that the tests of zookeeper-client use. Each
+//! "container" is a keepright process, and `KEEPRIGHT` names the binary.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub mod clients {
     pub use super::Cli;
@@ -29,7 +29,7 @@ pub mod images {
     }
 }
 
-/// A container is started when its server answers, whatever is asked for.
+/// A readiness condition. It is ignored, because a container is ready when its server responds.
 pub enum WaitFor {
     Healthcheck,
 }
@@ -51,7 +51,7 @@ impl Healthcheck {
     }
 }
 
-/// Options for Java, and which file or folder of this machine stands for which path in the container.
+/// The Java options of a container, and its mounts of local files and folders.
 #[derive(Default)]
 pub struct GenericImage {
     properties: Vec<String>,
@@ -102,7 +102,7 @@ impl GenericImage {
         self
     }
 
-    /// What the container would read, with paths and ports of this machine.
+    /// Returns the container's configuration, translated to local paths and ports.
     fn translated(&self, text: &str) -> String {
         let volumes = self.volumes.iter().rev();
         volumes.fold(text.to_owned(), |text, (there, here)| {
@@ -152,7 +152,7 @@ impl Cli {
             client: PhantomData,
         };
         container.start();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !container.serves().unwrap_or(false) {
             assert!(Instant::now() < deadline, "{}", read(&container.log()));
             sleep(Duration::from_millis(50));
@@ -161,7 +161,7 @@ impl Cli {
     }
 }
 
-/// The client port in the line of the server itself.
+/// Returns the client port from the server's own `server.N` line.
 fn own_port(image: &GenericImage, config: &str) -> u16 {
     let id = fs::read_to_string(image.volumes["/data"].join("myid")).unwrap();
     let start = format!("server.{}=", id.trim());
@@ -202,11 +202,11 @@ impl<I> Container<'_, I> {
     }
 
     fn serves(&self) -> std::io::Result<bool> {
-        let mut answer = String::new();
+        let mut response = String::new();
         let mut connection = TcpStream::connect(("127.0.0.1", self.port))?;
         connection.write_all(b"srvr")?;
-        connection.read_to_string(&mut answer)?;
-        Ok(answer.contains("Mode: "))
+        connection.read_to_string(&mut response)?;
+        Ok(response.contains("Mode: "))
     }
 
     pub fn stop(&self) {
@@ -236,10 +236,10 @@ pub struct LogStream(PathBuf);
 
 impl LogStream {
     pub fn wait_for_message(self, message: &str) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !read(&self.0).contains(message) {
             if Instant::now() > deadline {
-                return Err(format!("the log never says {message:?}"));
+                return Err(format!("the log does not contain {message:?}"));
             }
             sleep(Duration::from_millis(100));
         }

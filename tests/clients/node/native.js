@@ -1,10 +1,11 @@
-// A session of npm's zookeeper, a shell around Apache's C library. The servers are named by HOSTS; see ../run.py for what it says.
+// Tests a session of npm's zookeeper package. HOSTS lists the servers, and ../run.py describes the
+// output.
 'use strict';
 const assert = require('assert');
 const { once } = require('events');
 const { constants, Promise: ZooKeeper } = require(process.env.MODULES + '/zookeeper');
 
-const say = (what) => console.log(`- ${what}`);
+const report = (what) => console.log(`- ${what}`);
 
 async function connect() {
     const client = new ZooKeeper({ connect: process.env.HOSTS, timeout: 10000, debug_level: constants.ZOO_LOG_LEVEL_ERROR });
@@ -16,16 +17,16 @@ async function connect() {
 async function main() {
     const client = await connect();
 
-    say('versions');
+    report('versions');
     assert.strictEqual(await client.create('/a', 'one', 0), '/a');
     assert.strictEqual((await client.set('/a', 'two', 0)).version, 1);
     await assert.rejects(client.set('/a', 'three', 0), /bad version/);
 
-    say('the session, its ephemeral and its watch outlive the server');
+    report('the session, its ephemeral and its watch outlive the server');
     await client.create('/eph', 'mine', constants.ZOO_EPHEMERAL);
     let fired;
     const fires = new Promise((resolve) => { fired = resolve; });
-    // It is also told that the connection is lost, and then that there is another one.
+    // The watcher is also called for the disconnect and the reconnect.
     await client.w_get('/a', (type, state, path) => type !== constants.ZOO_SESSION_EVENT && fired([type, path]));
     const session = client.client_id;
     const back = once(client, 'connect');
@@ -36,7 +37,7 @@ async function main() {
     await client.set('/a', 'three', 1);
     assert.deepStrictEqual(await fires, [constants.ZOO_CHANGED_EVENT, '/a']);
 
-    say('the session ends, and its ephemeral with it');
+    report('the session ends, and its ephemeral with it');
     const other = await connect();
     await other.sync('/');
     const gone = new Promise((resolve) => other.w_exists('/eph', resolve));

@@ -1,10 +1,11 @@
-// A session of node-zookeeper-client. The servers are named by HOSTS; see ../run.py for what it says.
+// Tests a session of node-zookeeper-client. HOSTS lists the servers, and ../run.py describes the
+// output.
 'use strict';
 const assert = require('assert');
 const zookeeper = require(process.env.MODULES + '/node-zookeeper-client');
 const { CreateMode, Event, Exception, State } = zookeeper;
 
-// What is called back once, as a promise.
+// Converts a call with a callback into a promise.
 const call = (target, method, ...rest) =>
     new Promise((resolve, reject) =>
         target[method](...rest, (error, ...results) => (error ? reject(error) : resolve(results))));
@@ -14,7 +15,7 @@ async function fails(code, promise) {
     assert(error instanceof Exception && error.getCode() === code, `expected ${code}, found ${error}`);
 }
 
-const say = (what) => console.log(`- ${what}`);
+const report = (what) => console.log(`- ${what}`);
 
 async function connect() {
     const client = zookeeper.createClient(process.env.HOSTS, { sessionTimeout: 10000, retries: 3 });
@@ -26,7 +27,7 @@ async function connect() {
 async function main() {
     const client = await connect();
 
-    say('versions');
+    report('versions');
     assert.strictEqual((await call(client, 'create', '/a', Buffer.from('one')))[0], '/a');
     await fails(Exception.NODE_EXISTS, call(client, 'create', '/a', Buffer.from('one')));
     assert.strictEqual((await call(client, 'setData', '/a', Buffer.from('two'), 0))[0].version, 1);
@@ -34,7 +35,7 @@ async function main() {
     assert.strictEqual((await call(client, 'getData', '/a', () => {}))[0].toString(), 'two');
     await fails(Exception.NO_NODE, call(client, 'getData', '/nowhere', () => {}));
 
-    say('sequences and ephemerals');
+    report('sequences and ephemerals');
     const [ephemeral] = await call(client, 'create', '/a/n-', Buffer.from('e'), CreateMode.EPHEMERAL_SEQUENTIAL);
     assert.strictEqual(ephemeral, '/a/n-0000000000');
     const [stat] = await call(client, 'exists', ephemeral, () => {});
@@ -42,14 +43,14 @@ async function main() {
     await fails(Exception.NO_CHILDREN_FOR_EPHEMERALS, call(client, 'create', `${ephemeral}/x`, Buffer.from('')));
     await fails(Exception.NOT_EMPTY, call(client, 'remove', '/a', -1));
 
-    say('transactions');
+    report('transactions');
     await call(client.transaction().create('/t', Buffer.from('x')).setData('/t', Buffer.from('y'), 0).check('/a', 1),
         'commit');
     await fails(Exception.BAD_VERSION,
         call(client.transaction().remove('/t', 1).setData('/a', Buffer.from('y'), 7), 'commit'));
     assert.strictEqual((await call(client, 'getData', '/t', () => {}))[0].toString(), 'y');
 
-    say('ACLs');
+    report('ACLs');
     const owner = await connect();
     owner.addAuthInfo('digest', Buffer.from('user:pass'));
     await call(owner, 'create', '/mine', Buffer.from('m'), zookeeper.ACL.CREATOR_ALL_ACL);
@@ -57,7 +58,7 @@ async function main() {
     await fails(Exception.NO_AUTH, call(client, 'getData', '/mine', () => {}));
     assert.strictEqual((await call(owner, 'getData', '/mine', () => {}))[0].toString(), 'm');
 
-    say('a watch and an ephemeral outlive the server');
+    report('a watch and an ephemeral outlive the server');
     const events = [];
     let fired;
     const fires = new Promise((resolve) => { fired = resolve; });
@@ -76,7 +77,7 @@ async function main() {
     assert.strictEqual(events[0].getType(), Event.NODE_CHILDREN_CHANGED);
     assert.strictEqual(events[0].getPath(), '/t');
 
-    say('the session ends, and its ephemerals with it');
+    report('the session ends, and its ephemerals with it');
     const gone = new Promise((resolve) => call(owner, 'exists', ephemeral, resolve));
     assert((await call(owner, 'exists', ephemeral))[0]);
     client.close();

@@ -1,5 +1,5 @@
-// The dashboard, drawn by Grafana's own components from the answers of Prometheus in `told`. What a panel does not say has the values that
-// Grafana gives it.
+// Renders the dashboard with Grafana's components from the Prometheus results in `results`.
+// Settings that a panel omits have Grafana's default values.
 import { createRoot } from 'react-dom/client'
 import { createTheme, dateTime, FieldType, getDisplayProcessor, getFieldDisplayValues, toDataFrame } from '@grafana/data'
 import { BigValue, PanelChrome, ThemeContext, TimeSeries } from '@grafana/ui'
@@ -21,11 +21,11 @@ const defaults = {
 }
 const column = 58, row = 38
 
-function frames(panel, answers) {
+function frames(panel, responses) {
   const config = { ...defaults[panel.type], ...panel.fieldConfig.defaults }
   const steps = config.thresholds.steps.map((step) => ({ ...step, value: step.value ?? -Infinity }))
   config.thresholds = { ...config.thresholds, steps }
-  const all = answers.flatMap(({ target, series }) => series.map((one) => ({ target, ...one })))
+  const all = responses.flatMap(({ target, series }) => series.map((one) => ({ target, ...one })))
   return all.map(({ target, metric, values }, seriesIndex) => {
     const displayNameFromDS = target.legendFormat.replace(/\{\{(\w+)\}\}/g, (_, label) => metric[label] ?? '')
     const frame = toDataFrame({ refId: target.refId, fields: [
@@ -48,11 +48,11 @@ function Stat({ panel, data, width, height }) {
       count={values.length} {...options} />)}</div>
 }
 
-function Panel({ panel, answers }) {
+function Panel({ panel, responses }) {
   const { x, y, w, h } = panel.gridPos
-  const data = frames(panel, answers)
+  const data = frames(panel, responses)
   const legend = { showLegend: true, displayMode: 'list', placement: 'bottom', calcs: [] }
-  const timeRange = { from: dateTime(told.begin * 1000), to: dateTime(told.end * 1000), raw: { from: 'now-1h', to: 'now' } }
+  const timeRange = { from: dateTime(results.begin * 1000), to: dateTime(results.end * 1000), raw: { from: 'now-1h', to: 'now' } }
   const draw = (width, height) => {
     if (!data.length) return <p className="nothing">No data</p>
     if (panel.type === 'stat') return <Stat {...{ panel, data, width, height }} />
@@ -66,5 +66,5 @@ function Panel({ panel, answers }) {
 const page = document.body.appendChild(document.createElement('div'))
 Object.assign(page.style, { position: 'relative', font: '14px sans-serif' })
 createRoot(page).render(<ThemeContext.Provider value={theme}>
-  {told.dashboard.panels.map((panel) => <Panel key={panel.id} panel={panel} answers={told.answers[panel.id]} />)}
+  {results.dashboard.panels.map((panel) => <Panel key={panel.id} panel={panel} responses={results.responses[panel.id]} />)}
 </ThemeContext.Provider>)

@@ -5,7 +5,7 @@ import java.util.Set;
 import javax.management.MBeanServerConnection;
 import javax.management.ObjectName;
 
-/** Apache's tests wait for what a server tells of itself inside of Java. Keepright is another process, and there is nothing to wait for. */
+/** Apache's tests wait for the server's JMX beans. keepright has none, so these methods do not wait. */
 public class JMXEnv {
     public static void setUp() {}
 
@@ -14,7 +14,7 @@ public class JMXEnv {
     public static void dump() {}
 
     public static MBeanServerConnection conn() {
-        throw new UnsupportedOperationException("keepright has no beans of Java");
+        throw new UnsupportedOperationException("keepright has no JMX beans");
     }
 
     public static Set<ObjectName> ensureAll(String... names) {

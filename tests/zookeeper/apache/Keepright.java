@@ -10,11 +10,11 @@ import org.apache.zookeeper.server.ServerCnxnFactory;
 import org.apache.zookeeper.server.ZooKeeperServer;
 
 /**
- * The part of ZooKeeper that listens to clients, replaced by a process of keepright: what Apache's tests start in their own process stays
- * idle, and whoever connects to its port speaks with keepright. System properties of a test become keys of that server.
+ * Replaces ZooKeeper's client listener with a keepright process. The server that Apache's tests start
+ * stays idle, and clients connect to keepright. The test's system properties become configuration keys.
  */
 public class Keepright extends ServerCnxnFactory {
-    /** ZooKeeper reads this property once. One of the tests removes it, and later ones need it. */
+    /** ZooKeeper reads this property once. One test removes it, and later tests need it. */
     private static final String SUPERUSER = "zookeeper.DigestAuthenticationProvider.superDigest";
     private static final String SUPER_DIGEST = System.getProperty(SUPERUSER);
 
@@ -34,7 +34,7 @@ public class Keepright extends ServerCnxnFactory {
     @Override
     public void startup(ZooKeeperServer idle, boolean starts) throws IOException {
         setZooKeeperServer(idle);
-        // Beside what the test's own server would write, so that it lives as long.
+        // Store the data next to the test server's files, so that both are deleted together.
         File home = new File(idle.getTxnLogFactory().getSnapDir().getParentFile(), "keepright");
         home.mkdirs();
         File config = new File(home, "zoo.cfg");
@@ -44,14 +44,14 @@ public class Keepright extends ServerCnxnFactory {
             List.of(System.getenv("KEEPRIGHT"), "server", "--config", config.getPath(), "-D" + SUPERUSER + "=" + SUPER_DIGEST));
         for (String key : System.getProperties().stringPropertyNames()) {
             boolean counts = key.startsWith("zookeeper.") || key.equals("readonlymode.enabled") || key.equals("java.security.auth.login.config");
-            // Providers that only the tests have, and ZooKeeper's example: here their schemes are unknown.
+            // keepright does not have the test-only providers or ZooKeeper's example provider.
             boolean isTests = System.getProperty(key).matches("org.apache.zookeeper.(test|server.auth.KeyAuth).*");
             if (counts && !isTests && !List.of("zookeeper.serverCnxnFactory", SUPERUSER).contains(key)) {
                 command.add("-D" + key + "=" + System.getProperty(key));
             }
         }
         process = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.appendTo(log())).start();
-        // It may not outlive the tests, however they end.
+        // The process must not outlive the tests, even if they fail.
         Runtime.getRuntime().addShutdownHook(new Thread(process::destroyForcibly));
     }
 

@@ -259,7 +259,7 @@ fn a_certificate_has_to_name_the_host_of_its_server() {
         ("localhost", "server.pem", [true; 2], true),
         ("10.0.0.2", "server.pem", [true; 2], false),
         ("10.0.0.2", "server.pem", [false; 2], true),
-        ("localhost", "stranger.pem", [false; 2], false),
+        ("localhost", "untrusted.pem", [false; 2], false),
     ] {
         let mut pair = Pair::new([
             server(ONE, "server.pem", verify_hostnames),

@@ -1,16 +1,15 @@
-"""Stands in for the module of this name in ClickHouse's tests, which starts containers: here each test file has one server of keepright, where it
-looks for ClickHouse Keeper, and one of Apache ZooKeeper."""
+"""Replaces the module with which ClickHouse's tests start containers. Each test file gets one
+keepright server in place of ClickHouse Keeper, and one Apache ZooKeeper server."""
 
 import os
 import shutil
 import subprocess
 import tempfile
-import time
 
 from ensemble import free_ports
 from kazoo.client import KazooClient
 
-# The tests know the port. At this address nobody else has it.
+# The tests use a fixed port, so listen on an otherwise unused loopback address.
 KEEPER = ("127.0.9.1", 9181)
 # The password of the tests' superuser is `admin`.
 SUPERUSER = "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
@@ -33,9 +32,9 @@ class Server:
         client.stop()
         client.close()
 
-    def client(self, patience=15):
+    def client(self, timeout_s=15):
         client = KazooClient(hosts=self.hosts, timeout=30.0)
-        client.start(patience)
+        client.start(timeout_s)
         return client
 
     def stop(self):
@@ -44,7 +43,7 @@ class Server:
             self.process.wait(20)
 
     def restart_clickhouse(self, kill=False):
-        """As the tests call it."""
+        """Restart the server. The tests call the method by this name."""
         if kill:
             self.process.kill()
         self.stop()

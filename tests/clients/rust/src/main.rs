@@ -1,4 +1,5 @@
-//! A session of the crate zookeeper-client. The servers are named by HOSTS; see ../../run.py for what it says.
+//! Tests a session of the crate zookeeper-client. `HOSTS` lists the servers, and `../../run.py`
+//! describes the output.
 
 use std::time::Duration;
 use tokio::time::timeout;
@@ -6,7 +7,7 @@ use zookeeper_client::{
     Acls, AddWatchMode, Client, CreateMode, Error, EventType, MultiWriteError, SessionState,
 };
 
-/// For whatever is waited for.
+/// The timeout of each wait.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[tokio::main(flavor = "current_thread")]
@@ -82,9 +83,9 @@ async fn session() -> Result<(), Error> {
     );
     assert_eq!(owner.get_data("/mine").await?.0, b"m");
 
-    // This version of the crate does not set such a watch again after it has lost its server (its `resend_watches` always
-    // sends the request that has no place for it), so this comes before that.
-    println!("- a watch that stays");
+    // This version of the crate does not restore persistent watches after a reconnect, so test them
+    // before the server is killed.
+    println!("- a persistent watch");
     let mut lasting = client
         .watch("/a", AddWatchMode::PersistentRecursive)
         .await?;

@@ -1,8 +1,8 @@
-"""Asks Apache ZooKeeper 3.9 and keepright for what random requests seldom come upon: greetings, lists of watches, access lists, quotas and
-multis at their edges, and words that are sent oddly.
+"""Compares Apache ZooKeeper 3.9 and keepright on edge cases that random requests rarely reach:
+handshakes, watch lists, ACLs, quotas, multis and four-letter commands.
 
-Each scene is a function of a server that yields what a client sees there, and both servers have to show it the same. What differs on
-purpose is not asked for: spec/deviations.toml says what.
+Each scenario is a function that yields a client's observations, which must be the same on both
+servers. The scenarios avoid the intended differences in spec/deviations.toml.
 """
 
 import itertools
@@ -11,7 +11,7 @@ import struct
 import sys
 import time
 
-from answers import (
+from responses import (
     ADD_WATCH,
     AUTH,
     CHECK,
@@ -35,7 +35,7 @@ from answers import (
     REMOVE_WATCHES,
     SET_ACL,
     SET_DATA,
-    Answer,
+    Response,
     Client,
     Server,
     access,
@@ -54,14 +54,15 @@ QUIET = 0.5
 
 
 class Session(Client):
-    """A session of which everything is said and heard as it stands on the wire."""
+    """A session that sends and receives raw protocol messages."""
 
-    def __init__(self, server, **greeting):
+    def __init__(self, server, **handshake):
         self.connection, self.events = socket.create_connection(("127.0.0.1", server.port), 5), []
-        self.answer = self.greet(**greeting)
+        self.response = self.greet(**handshake)
 
     def greet(self, timeout=40_000, session=0, password=bytes(16), zxid=0, read_only=b"\0"):
-        """The timeout, whether there is a session, the length of the password, and what comes after it."""
+        """Perform the handshake. Returns the timeout, whether a session exists, the password length
+        and the remaining bytes."""
         self.send(number(0) + long(zxid) + number(timeout) + long(session) + text(password) + read_only)
         frame = self.frame()
         _, timeout, self.id, length = struct.unpack_from(">iiqi", frame)
@@ -69,42 +70,43 @@ class Session(Client):
         return timeout, self.id != 0, length, frame[20 + length :]
 
     def ask(self, kind, body=b"", xid=1):
-        """The number of the answer if it is another one, its error, and what it says otherwise. Events are put aside."""
+        """Send a request. Returns any unexpected xid, the error code and the body. Watch events are
+        queued."""
         try:
             self.send(number(xid) + number(kind) + body)
             while True:
                 frame = self.frame()
-                answered, _, error = struct.unpack_from(">iqi", frame)
-                if answered != -1 or len(frame) == 16:
+                reply_xid, _, error = struct.unpack_from(">iqi", frame)
+                if reply_xid != -1 or len(frame) == 16:
                     break
-                self.events.append((struct.unpack_from(">i", frame, 16)[0], Answer(frame[24:]).string()))
+                self.events.append((struct.unpack_from(">i", frame, 16)[0], Response(frame[24:]).string()))
         except ConnectionError:
             return "closed"
-        said = Answer(frame[16:]).of(kind) if len(frame) > 16 else None
-        return answered if answered != xid else None, error, said
+        output = Response(frame[16:]).of(kind) if len(frame) > 16 else None
+        return reply_xid if reply_xid != xid else None, error, output
 
     def error(self, kind, body=b""):
-        answer = self.ask(kind, body)
-        return answer if answer == "closed" else answer[1]
+        response = self.ask(kind, body)
+        return response if response == "closed" else response[1]
 
     def create(self, path, data=b"", flags=0, kind=CREATE, acl=OPEN, ttl=None):
         return self.error(*create(path, data, flags, kind, acl, ttl))
 
-    def told(self):
-        """The events since the last time, in their order."""
+    def received(self):
+        """Return the events since the last call, in order."""
         self.ask(PING, b"", PING_XID)
         events, self.events = self.events, []
         return events
 
     def rest(self):
-        """All that still comes: events with their kinds, answers with their errors, and whether the connection ends."""
+        """Return all remaining events and responses, and whether the connection closes."""
         self.connection.settimeout(QUIET)
         found = []
         try:
             while True:
                 frame = self.frame()
                 xid, _, error = struct.unpack_from(">iqi", frame)
-                found.append((struct.unpack_from(">i", frame, 16)[0], Answer(frame[24:]).string()) if xid == -1 else (xid, error))
+                found.append((struct.unpack_from(">i", frame, 16)[0], Response(frame[24:]).string()) if xid == -1 else (xid, error))
         except ConnectionError:
             return [*found, "end"]
         except TimeoutError:
@@ -120,10 +122,10 @@ def paths(*names):
     return number(len(names)) + b"".join(text(name) for name in names)
 
 
-def greetings(server):
+def handshakes(server):
     timeouts = [-1, 0, 5999, 6001, 59_999, 60_001, 2**31 - 1]
-    yield [Session(server, timeout=timeout).answer[0] for timeout in timeouts]
-    for greeting in [
+    yield [Session(server, timeout=timeout).response[0] for timeout in timeouts]
+    for handshake in [
         {"password": None},
         {"password": b"short"},
         {"zxid": -1},
@@ -134,11 +136,11 @@ def greetings(server):
         {"session": -1, "read_only": b""},
     ]:
         try:
-            session = Session(server, **greeting)
-            # The password has 16 bytes here, whatever was sent.
-            yield greeting, session.answer[:2], session.answer[3], session.error(PING)
+            session = Session(server, **handshake)
+            # keepright always returns a 16-byte password.
+            yield handshake, session.response[:2], session.response[3], session.error(PING)
         except ConnectionError:
-            yield greeting, "closed"
+            yield handshake, "closed"
 
 
 def a_session_that_is_resumed(server):
@@ -148,15 +150,15 @@ def a_session_that_is_resumed(server):
     first.ask(AUTH, number(0) + text("digest") + text("ann:secret"))
     first.ask(GET_DATA, text("/resumed") + b"\1")
     second = Session(server, session=first.id, password=first.password, timeout=8000)
-    yield second.answer[:2], first.rest()
+    yield second.response[:2], first.rest()
     yield second.ask(EPHEMERALS, text("/")), second.error(CHECK_WATCHES, text("/resumed") + number(3))
     yield second.create("/resumed/x", acl=[(31, "auth", "")])
     yield second.error(CLOSE), second.rest()
     for known in [first, Session(server)]:
-        yield Session(server, session=known.id, password=first.password).answer[:2]
+        yield Session(server, session=known.id, password=first.password).response[:2]
 
 
-def a_session_that_closes_is_told_of_its_ephemerals_first(server):
+def a_closing_session_receives_events_for_its_ephemerals_first(server):
     session = Session(server)
     session.create("/closes")
     session.create("/closes/x", flags=1)
@@ -183,8 +185,8 @@ def ids_in_access_lists(server):
     ids += [("digest", name) for name in ["a", "a:", "a:b", ":b", ":", "a:b:c", "a::", "a:b:", "", None]]
     ids += [("world", name) for name in ["anyone", "Anyone", "", None]]
     ids += [(scheme, "x") for scheme in ["auth", "super", "x509", "sasl", "host", "", None]]
-    for place, (scheme, name) in enumerate(ids):
-        yield scheme, name, session.create(f"/acl/{place}", acl=[(31, scheme, name)])
+    for location, (scheme, name) in enumerate(ids):
+        yield scheme, name, session.create(f"/acl/{location}", acl=[(31, scheme, name)])
     for permissions in [0, 32, 65, -1]:
         path = f"/acl/permissions{permissions}"
         yield session.create(path, acl=[(permissions, "world", "anyone")]), session.ask(GET_ACL, text(path)), session.error(
@@ -240,14 +242,14 @@ def lists_of_watches(server):
     for seen in [0, -1, 2**63 - 1, -(2**63)]:
         for kind, more in [(SET_WATCHES, b""), (SET_WATCHES2, paths("/w", "/w") + paths("/w/a", "relative"))]:
             session = Session(server)
-            yield session.error(kind, long(seen) + lists + more), session.told()
+            yield session.error(kind, long(seen) + lists + more), session.received()
             yield [
                 session.error(CHECK_WATCHES, text(path) + number(of)) for path in ["/w", "/w/a", "/w/b", "/w/later"] for of in range(1, 6)
             ]
             writer.ask(SET_DATA, text("/w/a") + text(b"") + ANY)
             writer.create("/w/c")
             writer.ask(DELETE, text("/w/c") + ANY)
-            yield session.told()
+            yield session.received()
     for kind, body in [
         (SET_WATCHES, ANY * 3),
         (SET_WATCHES, number(0) * 2 + paths(None)),
@@ -269,14 +271,13 @@ def watches_that_are_taken_away(server):
         session.ask(SET_DATA, text("/t") + text(b"") + ANY)
         session.create("/t/x")
         session.ask(DELETE, text("/t/x") + ANY)
-        yield session.told()
+        yield session.received()
 
 
 def flags_of_creates(server):
     session = Session(server)
     session.create("/f")
     for kind, flags in itertools.product([CREATE, CREATE2, CREATE_CONTAINER, CREATE_TTL], [-1, 0, 1, 2, 3, 4, 5, 6, 7, 99]):
-        # With other flags ZooKeeper may log what it cannot read again.
         for ttl in [None] if kind != CREATE_TTL else [None, 0, -1, 1 << 39, 1 << 40] * (flags not in range(5)):
             yield kind, flags, ttl, session.create(f"/f/{kind}-{flags}-{ttl}", flags=flags, kind=kind, ttl=ttl)
 
@@ -313,7 +314,7 @@ def odd_multis(server):
     ]:
         yield session.error(MULTI_READ, body)
     session.ask(SET_DATA, text("/m") + text(b"") + ANY)
-    yield session.told()
+    yield session.received()
 
 
 def bodies_that_end_too_soon_or_too_late(server):
@@ -331,7 +332,7 @@ def bodies_that_end_too_soon_or_too_late(server):
     session = Session(server)
     for kind, body in bodies.items():
         yield kind, [session.error(kind, cut) for cut in [b"", body[:1], body[:-1], body, body + b"more"]]
-    # The last ones have as many bytes as a message may have, and one more.
+    # The last two messages have the maximum size and one byte more.
     head = number(1) + number(SET_DATA) + text("/none")
     for message in [
         number(0),
@@ -365,8 +366,8 @@ def quotas(server):
         b"",
         b"count=-1,bytes=-1=;countHardLimit=0",
     ]
-    for place, limit in enumerate(limits):
-        path = f"/q{place}"
+    for location, limit in enumerate(limits):
+        path = f"/q{location}"
         stats, limits_at = f"{everywhere}{path}/zookeeper_stats", f"{everywhere}{path}/zookeeper_limits"
         session.create(path, b"12")
         session.create(everywhere + path)
@@ -396,10 +397,10 @@ def words_sent_oddly(server):
                 yield parts[0][:5], ends, b""
 
 
-SCENES = [
-    greetings,
+SCENARIOS = [
+    handshakes,
     a_session_that_is_resumed,
-    a_session_that_closes_is_told_of_its_ephemerals_first,
+    a_closing_session_receives_events_for_its_ephemerals_first,
     numbers_of_requests,
     ids_in_access_lists,
     characters_in_paths,
@@ -419,16 +420,16 @@ def main():
     servers = [Server(command, LINES) for command in commands(sys.argv[1])]
     different = asked = 0
     try:
-        for scene in SCENES:
-            for theirs, ours in itertools.zip_longest(*(scene(server) for server in servers)):
+        for scenario in SCENARIOS:
+            for theirs, ours in itertools.zip_longest(*(scenario(server) for server in servers)):
                 asked += 1
                 different += theirs != ours
                 if theirs != ours:
-                    print(f"{scene.__name__}:\n  ZooKeeper: {theirs}\n  keepright: {ours}", flush=True)
+                    print(f"{scenario.__name__}:\n  ZooKeeper: {theirs}\n  keepright: {ours}", flush=True)
     finally:
         for server in servers:
             server.stop()
-    print(f"{len(SCENES)} scenes: {different} of {asked} things that were seen differ", flush=True)
+    print(f"{len(SCENARIOS)} scenarios: {different} of {asked} observations differ", flush=True)
     sys.exit(different > 0)
 
 

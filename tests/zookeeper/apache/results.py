@@ -1,5 +1,5 @@
-"""Says which of Apache's tests have passed, from the reports of JUnit in a folder. A failure that is not listed here is an error, and so is one
-that is listed and has gone."""
+"""Evaluates the JUnit reports of Apache's tests in a folder. It fails if a test fails that is not
+listed here, or if a listed test passes."""
 
 import os
 import sys
@@ -7,7 +7,7 @@ import xml.etree.ElementTree as xml
 from pathlib import Path
 
 INSIDE = "looks into the server's process"
-JAVA = "wants `envi` to tell the version of Java"
+JAVA = "expects the Java version in `envi`"
 EXPECTED = {
     "CheckTest.testCluster": INSIDE,
     "CheckTest.testClusterDatabaseReloadAfterCheck": INSIDE,
@@ -31,7 +31,7 @@ def main():
             name = f"{case.get('classname').rsplit('.')[-1]}.{case.get('name').partition('(')[0]}"
             has_failed = case.find("failure") is not None or case.find("error") is not None
             (failed if has_failed else passed).add(name)
-    wrong = sorted(failed - EXPECTED.keys()) + sorted(f"{name}, which is to fail" for name in passed & EXPECTED.keys())
+    wrong = sorted(failed - EXPECTED.keys()) + sorted(f"{name}, which should fail" for name in passed & EXPECTED.keys())
     print(f"{len(passed)} tests have passed, {len(failed)} have failed")
     for name in sorted(failed & EXPECTED.keys()):
         print(f"  {name}: {EXPECTED[name]}")

@@ -1,10 +1,12 @@
-"""Asks Apache ZooKeeper 3.9 and keepright the same, and compares what they say.
+"""Sends the same random requests to Apache ZooKeeper 3.9 and keepright, and compares the responses.
 
-The requests are drawn from a seed: every kind that clients can send, with paths, flags, versions and lists of which many make no sense. Three clients
-send them in turn, two of which have proved who they are. Of each answer everything is compared but zxids, times and session ids. What differs on
-purpose is not asked for: spec/deviations.toml says what.
+A seed determines the requests. They include every operation, often with invalid paths, flags,
+versions or ACLs. Three clients send them in turn, and two of the clients are authenticated. The
+comparison ignores zxids, times and session ids. The requests avoid the intended differences in
+spec/deviations.toml.
 
-With an even seed znodes are open to everybody, and events are compared, too. (Watches on znodes that somebody may not read differ: D98.)
+With an even seed, all znodes have an open ACL, and watch events are compared too. Watches on
+unreadable znodes differ by design (D98).
 """
 
 import os
@@ -30,7 +32,7 @@ USERS = [None, "ann", "bob"]
 GOOD = ["/a", "/a/b", "/a/b/c", "/a/x", "/d", "/d/e", "/f"]
 BAD = ["a", "/a/", "/a//b", "/a/.", "//", "/\x01", "/zookeeper/quota", "/zookeeper/config"]
 OPEN = [(31, "world", "anyone")]
-# How often the clients are asked for what they were told meanwhile.
+# The interval at which the script collects the clients' watch events.
 ROUND = 10
 STARTS_WITHIN = 60
 
@@ -53,7 +55,7 @@ def access(entries):
 
 
 class Requests:
-    """The requests that follow from a seed."""
+    """Generates the requests for a seed."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)
@@ -83,9 +85,9 @@ class Requests:
         if kind in CREATES:
             flags = self.random.choice([0, 0, 0, 1, 2, 3, 4, 5, 6, 7])
             if name.startswith("/zookeeper"):
-                flags = 0  # There is a znode more here (D41), which shows in numbered names.
+                flags = 0  # keepright has one more znode there (D41), which affects sequence numbers.
             if kind == CREATE_TTL and not in_multi:
-                flags = 5 if name.startswith("/zookeeper") else self.random.choice([5, 6])  # With others ZooKeeper may log what it cannot read again.
+                flags = 5 if name.startswith("/zookeeper") else self.random.choice([5, 6])
             ttl = long(100_000) if kind == CREATE_TTL else b""
             return kind, path + self.data() + self.access() + number(flags) + ttl
         if kind == SET_DATA:
@@ -123,8 +125,8 @@ def several(operations):
     return body + number(-1) + b"\1" + number(-1)
 
 
-class Answer:
-    """Reads an answer, without what two servers never have in common."""
+class Response:
+    """Decodes a response, omitting the values that always differ between servers."""
 
     def __init__(self, body):
         self.body, self.at = body, 0
@@ -158,7 +160,7 @@ class Answer:
             found.append((kind, self.take(">i") if kind == ERROR else self.of(kind, in_multi=True)))
 
     def of(self, kind, in_multi=False):
-        """What the successful answer to a request says."""
+        """Decode the body of a successful response."""
         if not self.body or kind in (DELETE, CHECK):
             return None
         if kind == CREATE:
@@ -179,7 +181,7 @@ class Answer:
 
 
 class Client:
-    """A session on the wire."""
+    """A session that uses the wire protocol directly."""
 
     def __init__(self, port, user):
         self.port, self.user, self.events = port, user, []
@@ -205,21 +207,21 @@ class Client:
         return self.exactly(struct.unpack(">i", self.exactly(4))[0])
 
     def ask(self, kind, body):
-        """The error of the answer, and what it says otherwise. Events are put aside."""
+        """Send a request, and return its error code and body. Watch events are queued."""
         self.send(number(1) + number(kind) + body)
         while True:
             frame = self.frame()
             xid, _, error = struct.unpack_from(">iqi", frame)
             if xid != -1:
-                return error, None if error else Answer(frame[16:]).of(kind)
+                return error, None if error else Response(frame[16:]).of(kind)
             self.events.append((struct.unpack_from(">i", frame, 16)[0], frame[28:]))
 
 
 class Server:
-    """A server of either kind, with three clients, and with more lines in its configuration."""
+    """A server of either kind with three clients. `more` has additional configuration lines."""
 
     def __init__(self, command, more=""):
-        self.dir = tempfile.mkdtemp(prefix="answers-")
+        self.dir = tempfile.mkdtemp(prefix="responses-")
         (self.port,) = free_ports(1)
         config = os.path.join(self.dir, "zoo.cfg")
         with open(config, "w") as file:
@@ -243,13 +245,13 @@ class Server:
             return "closed"
 
     def events(self):
-        """What each client was told since the last time."""
-        told = []
+        """Return the events that each client has received since the last call."""
+        received = []
         for client in self.clients:
             client.ask(PING, b"")
-            told.append(sorted(client.events))
+            received.append(sorted(client.events))
             client.events = []
-        return told
+        return received
 
     def stop(self):
         self.process.terminate()
@@ -258,27 +260,27 @@ class Server:
 
 
 def compare(commands, seed, steps):
-    """Returns how many answers differ."""
+    """Return the number of responses that differ."""
     servers = [Server(command) for command in commands]
     requests, different = Requests(seed), 0
     try:
         for step in range(steps):
             who, request = step % len(USERS), requests.next()
-            answers = [server.ask(who, request) for server in servers]
+            responses = [server.ask(who, request) for server in servers]
             if step % ROUND == 0 and requests.all_open:
-                answers = [(answer, server.events()) for answer, server in zip(answers, servers)]
-            if answers[0] != answers[1]:
+                responses = [(response, server.events()) for response, server in zip(responses, servers)]
+            if responses[0] != responses[1]:
                 different += 1
-                print(f"seed {seed}, step {step}: {USERS[who]} sends {request[0]} {request[1]}\n  ZooKeeper: {answers[0]}\n  keepright: {answers[1]}")
+                print(f"seed {seed}, step {step}: {USERS[who]} sends {request[0]} {request[1]}\n  ZooKeeper: {responses[0]}\n  keepright: {responses[1]}")
     finally:
         for server in servers:
             server.stop()
-    print(f"seed {seed}: {different} of {steps} answers differ", flush=True)
+    print(f"seed {seed}: {different} of {steps} responses differ", flush=True)
     return different
 
 
 def commands(binary):
-    """What starts ZooKeeper, and what starts keepright."""
+    """Return the commands that start ZooKeeper and keepright."""
     java = ["java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", os.environ["ZOOKEEPER_CLASSPATH"]]
     zookeeper = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
     return zookeeper, [os.path.abspath(binary), "server", "--config"]
