@@ -1,13 +1,12 @@
-//! The engine of `check` beside stateright's own engines, on the same models with the same invariants.
+//! Compares the search engine of `check` with stateright's engines on the same models.
 //!
-//! The engines take turns, each search in a process of its own, for some rounds; what is compared is always of
-//! one round. All use the model's tables. Stateright's engines ask it through `Model`, ours through `Expand`,
-//! where a thread may remember what it has found out (`models/search/engine.rs`). What it must never do: print a ratio
-//! of searches that did not count the same states.
+//! In each round, every engine runs once in its own process, and ratios compare runs of the same
+//! round. Stateright's engines use the `Model` trait, and ours uses `Expand`, which allows caching.
+//! The benchmark fails if the engines count different numbers of states.
 //!
 //!     cargo bench --bench engines [-- --rounds N] [-- --small]
 
-#![allow(clippy::disallowed_macros)] // A bench has a reader.
+#![allow(clippy::disallowed_macros)] // A benchmark may print directly.
 
 use clap::Parser;
 use comfy_table::{CellAlignment, Table, presets};
@@ -18,32 +17,32 @@ use std::process::{Command, ExitCode};
 /// Compare the engine of check with stateright's engines
 #[derive(Parser)]
 struct Options {
-    /// How often each engine explores each model
+    /// Number of times that each engine explores each model
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Only the smallest bounds, to see whether it works
+    /// Use only the smallest bounds, as a smoke test
     #[arg(long)]
     small: bool,
-    /// What cargo bench adds
+    /// The flag that cargo bench passes
     #[arg(long, hide = true)]
     bench: bool,
 }
 
-/// The bounds of the model `zab`, as options of `check`. The first ones are small.
+/// The bounds of the model `zab` as options of `check`, smallest first.
 const BOUNDS: [&str; 3] = [
     "--writes 1 --timeouts 1 --crashes 0",
     "--writes 2 --timeouts 1 --crashes 1",
     "--writes 2 --timeouts 2 --crashes 0",
 ];
 
-/// Somebody who searches.
+/// A search engine with a number of threads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Engine {
-    /// As `check bench` knows it.
+    /// The engine's name in `check bench`.
     name: &'static str,
     shown: &'static str,
     threads: usize,
-    /// Whether it takes the states by their depth, and so knows the depth of the model.
+    /// Whether the engine visits states in order of depth, and so reports the exact depth.
     by_depth: bool,
 }
 
@@ -65,13 +64,13 @@ impl Engine {
 const CHECK: Engine = Engine::new("check", "check", 1, true);
 const CHECK_2: Engine = Engine::new("check", "check", 2, true);
 const BFS: Engine = Engine::new("bfs", "stateright bfs", 1, true);
-/// Its threads race, so some paths are longer than they need to be.
+/// With two threads, the order is nondeterministic, so some paths are longer than necessary.
 const BFS_2: Engine = Engine::new("bfs", "stateright bfs", 2, false);
 const DFS: Engine = Engine::new("dfs", "stateright dfs", 1, false);
 
 const ENGINES: [Engine; 5] = [CHECK, CHECK_2, BFS, BFS_2, DFS];
 
-/// What is divided by what.
+/// The pairs of engines to compare, as numerator and denominator.
 const PAIRS: [(Engine, Engine); 5] = [
     (CHECK, BFS),
     (CHECK_2, BFS_2),
@@ -80,7 +79,7 @@ const PAIRS: [(Engine, Engine); 5] = [
     (BFS_2, BFS),
 ];
 
-/// What `check bench` prints.
+/// The output of `check bench`.
 #[derive(Clone, Debug, Deserialize)]
 struct Measured {
     distinct: u64,
@@ -104,19 +103,19 @@ impl Measured {
 struct Round(Vec<Measured>);
 
 impl Round {
-    /// The engines take turns; each round begins with another one.
+    /// Runs each engine once. Each round starts with a different engine.
     fn run(number: usize, bounds: &str) -> Result<Self, Box<dyn Error>> {
         let mut all: Vec<_> = ENGINES.iter().map(|_| None).collect();
         for turn in 0..ENGINES.len() {
-            let place = (number + turn) % ENGINES.len();
-            all[place] = Some(explore(ENGINES[place], bounds)?);
+            let index = (number + turn) % ENGINES.len();
+            all[index] = Some(explore(ENGINES[index], bounds)?);
         }
         Ok(Self(all.into_iter().flatten().collect()))
     }
 
     fn of(&self, engine: Engine) -> &Measured {
-        let place = ENGINES.iter().position(|known| *known == engine);
-        &self.0[place.expect("every engine is in ENGINES")]
+        let index = ENGINES.iter().position(|known| *known == engine);
+        &self.0[index.expect("every engine is in ENGINES")]
     }
 }
 
@@ -125,17 +124,16 @@ fn explore(engine: Engine, bounds: &str) -> Result<Measured, Box<dyn Error>> {
     command.args(["bench", "zab", "--engine", engine.name]);
     command.args(["--threads", &engine.threads.to_string()]);
     let output = command.args(bounds.split(' ')).output()?;
-    match output.status.success() {
-        true => Ok(serde_json::from_slice(&output.stdout)?),
-        false => {
-            let (title, said) = (engine.title(), String::from_utf8_lossy(&output.stderr));
-            Err(format!("{title}, zab {bounds}: {}: {said}", output.status).into())
-        }
+    if output.status.success() {
+        Ok(serde_json::from_slice(&output.stdout)?)
+    } else {
+        let (title, stderr) = (engine.title(), String::from_utf8_lossy(&output.stderr));
+        Err(format!("{title}, zab {bounds}: {}: {stderr}", output.status).into())
     }
 }
 
-/// An error if two searches have counted different states.
-fn hold_together(rounds: &[Round]) -> Result<&Measured, Box<dyn Error>> {
+/// Returns the first measurement, or an error if two searches counted different states.
+fn check_counts(rounds: &[Round]) -> Result<&Measured, Box<dyn Error>> {
     let first = rounds[0].of(CHECK);
     for (number, round) in (1..).zip(rounds) {
         for (engine, measured) in ENGINES.iter().zip(&round.0) {
@@ -155,14 +153,14 @@ fn hold_together(rounds: &[Round]) -> Result<&Measured, Box<dyn Error>> {
     Ok(first)
 }
 
-/// The median, the least and the greatest of some values.
-struct Spread {
+/// The median, minimum and maximum of some values.
+struct Summary {
     median: f64,
     min: f64,
     max: f64,
 }
 
-impl Spread {
+impl Summary {
     fn of(rounds: &[Round], value: impl Fn(&Round) -> f64) -> Self {
         let mut values: Vec<_> = rounds.iter().map(value).collect();
         values.sort_by(f64::total_cmp);
@@ -174,7 +172,7 @@ impl Spread {
         }
     }
 
-    /// As cells of a table, with so many digits after the point.
+    /// Formats the values as table cells with the given number of decimal places.
     fn cells(&self, digits: usize) -> [String; 3] {
         [self.median, self.min, self.max].map(|value| format!("{value:.digits$}"))
     }
@@ -204,9 +202,9 @@ fn searches(rounds: &[Round]) -> Table {
         "B/state",
     ];
     let rows = ENGINES.into_iter().map(|engine| {
-        let speed = Spread::of(rounds, |round| round.of(engine).states_per_second());
-        let peak = Spread::of(rounds, |round| round.of(engine).peak_bytes as f64 / 1e6);
-        let bytes = Spread::of(rounds, |round| round.of(engine).bytes_per_state());
+        let speed = Summary::of(rounds, |round| round.of(engine).states_per_second());
+        let peak = Summary::of(rounds, |round| round.of(engine).peak_bytes as f64 / 1e6);
+        let bytes = Summary::of(rounds, |round| round.of(engine).bytes_per_state());
         let mut row = vec![engine.title()];
         row.extend(speed.cells(0));
         row.extend(peak.cells(1));
@@ -227,10 +225,10 @@ fn ratios(rounds: &[Round]) -> Table {
         "max",
     ];
     let rows = PAIRS.into_iter().map(|(one, other)| {
-        let speed = Spread::of(rounds, |round| {
+        let speed = Summary::of(rounds, |round| {
             round.of(one).states_per_second() / round.of(other).states_per_second()
         });
-        let memory = Spread::of(rounds, |round| {
+        let memory = Summary::of(rounds, |round| {
             round.of(one).peak_bytes as f64 / round.of(other).peak_bytes as f64
         });
         let mut row = vec![format!("{} / {}", one.title(), other.title())];
@@ -251,7 +249,7 @@ fn compare(rounds: u16, bounds: &str) -> Result<(), Box<dyn Error>> {
         generated,
         depth,
         ..
-    } = hold_together(&done)?;
+    } = check_counts(&done)?;
     println!("zab {bounds}");
     println!(
         "{distinct} distinct states, {generated} generated, depth {depth}; rounds: {rounds}\n"
@@ -262,16 +260,14 @@ fn compare(rounds: u16, bounds: &str) -> Result<(), Box<dyn Error>> {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    // Without cargo bench it is a test of itself.
+    // Without `cargo bench`, run a quick smoke test.
     let (rounds, bounds) = match (options.bench, options.small) {
         (false, _) => (1, &BOUNDS[..1]),
         (true, true) => (options.rounds, &BOUNDS[..1]),
         (true, false) => (options.rounds, &BOUNDS[..]),
     };
-    println!("Each search is a process of its own; its peak is that of the whole process.");
-    println!(
-        "Ratios are of the same round, the engine before the stroke divided by the one behind it.\n"
-    );
+    println!("Each search runs in its own process, and the peak memory is that of the process.");
+    println!("Each ratio compares two runs of the same round.\n");
     match bounds.iter().try_for_each(|bounds| compare(rounds, bounds)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,8 +1,10 @@
-//! What the checker tells states apart by: no two values of a hashed type may hash alike only because a collection ends elsewhere.
+//! Tests that the hashes of states are prefix-free, so that adjacent collections cannot collide.
 //!
-//! Spec: `spec/0-assumptions.md`, "What a green run does not prove". A derived hash is that of the fields, one after the
-//! other. So it is enough that every collection which stands in a hashed type says where it ends: then what one value hashes is
-//! never the beginning of what another one hashes, and neither is it for the types that are made of them.
+//! A derived hash concatenates the hashes of the fields. If every collection in a hashed type
+//! includes its length, the hashed bytes of one value are never a prefix of another's. The same
+//! then holds for every type that is composed of them.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use jute::SetWatches;
 use proptest::collection::vec;
@@ -19,22 +21,22 @@ use types::Zxid;
 use types::persistent::{OrdMap, OrdSet, Vector};
 use znode::Data;
 
-/// The types with parameters that may stand in a hashed type, beside those that this project defines.
-const TRIED: [&str; 11] = [
+/// The external generic types that may appear in a hashed type.
+const TESTED_TYPES: [&str; 11] = [
     "Arc",
     "BTreeMap",
     "BTreeSet",
     "Box",
-    "Cow", // Hashes what it holds, as Box does.
+    "Cow", // It hashes its content, like `Box`.
     "Option",
     "Result",
     "SmallVec",
     "Vec",
     "VecDeque",
-    "Deserialize", // A bound.
+    "Deserialize", // This is a trait bound, not a field type.
 ];
 
-/// Everything that is hashed, byte by byte.
+/// A hasher that records all bytes that it receives.
 #[derive(Default)]
 struct Record(Vec<u8>);
 
@@ -54,8 +56,8 @@ fn hashed(value: &impl Hash) -> Vec<u8> {
     record.0
 }
 
-/// Whether no value hashes what another one begins with.
-fn say_where_they_end<T: Hash + PartialEq + Debug>(values: &[T]) -> Result<(), TestCaseError> {
+/// Checks that the hashed bytes of no value are a prefix of another value's.
+fn assert_prefix_free<T: Hash + PartialEq + Debug>(values: &[T]) -> Result<(), TestCaseError> {
     let records: Vec<Vec<u8>> = values.iter().map(hashed).collect();
     for (value, record) in values.iter().zip(&records) {
         for (other, longer) in values.iter().zip(&records) {
@@ -66,34 +68,34 @@ fn say_where_they_end<T: Hash + PartialEq + Debug>(values: &[T]) -> Result<(), T
     Ok(())
 }
 
-/// The beginnings of a sequence, each as a collection.
-fn beginnings<C: FromIterator<T>, T: Clone>(all: &[T]) -> Vec<C> {
+/// Returns each prefix of a sequence as a collection.
+fn prefixes<C: FromIterator<T>, T: Clone>(all: &[T]) -> Vec<C> {
     let part = |end: usize| all[..end].iter().cloned().collect();
     (0..=all.len()).map(part).collect()
 }
 
 proptest! {
     #[test]
-    fn every_collection_says_where_it_ends(elements in vec(0..2u8, 0..6)) {
+    fn every_collection_hash_is_prefix_free(elements in vec(0..2u8, 0..6)) {
         let ascending: Vec<u16> = (0..).zip(&elements).map(|(at, n)| 2 * at + u16::from(*n)).collect();
         let entries: Vec<(u16, u8)> = ascending.iter().copied().zip(elements.iter().copied()).collect();
-        say_where_they_end::<Vector<u8>>(&beginnings(&elements))?;
-        say_where_they_end::<OrdSet<u16>>(&beginnings(&ascending))?;
-        say_where_they_end::<OrdMap<u16, u8>>(&beginnings(&entries))?;
-        say_where_they_end::<Vec<u8>>(&beginnings(&elements))?;
-        say_where_they_end::<VecDeque<u8>>(&beginnings(&elements))?;
-        say_where_they_end::<Arc<[u8]>>(&beginnings(&elements))?;
-        say_where_they_end::<Box<[u8]>>(&beginnings(&elements))?;
-        say_where_they_end::<SmallVec<[u8; 2]>>(&beginnings(&elements))?;
-        say_where_they_end::<BTreeSet<u16>>(&beginnings(&ascending))?;
-        say_where_they_end::<BTreeMap<u16, u8>>(&beginnings(&entries))?;
+        assert_prefix_free::<Vector<u8>>(&prefixes(&elements))?;
+        assert_prefix_free::<OrdSet<u16>>(&prefixes(&ascending))?;
+        assert_prefix_free::<OrdMap<u16, u8>>(&prefixes(&entries))?;
+        assert_prefix_free::<Vec<u8>>(&prefixes(&elements))?;
+        assert_prefix_free::<VecDeque<u8>>(&prefixes(&elements))?;
+        assert_prefix_free::<Arc<[u8]>>(&prefixes(&elements))?;
+        assert_prefix_free::<Box<[u8]>>(&prefixes(&elements))?;
+        assert_prefix_free::<SmallVec<[u8; 2]>>(&prefixes(&elements))?;
+        assert_prefix_free::<BTreeSet<u16>>(&prefixes(&ascending))?;
+        assert_prefix_free::<BTreeMap<u16, u8>>(&prefixes(&entries))?;
         let text = |part: &Vec<u8>| part.iter().map(|n| char::from(b'a' + n)).collect::<String>();
-        let parts: Vec<Vec<u8>> = beginnings(&elements);
-        say_where_they_end(&parts.iter().map(text).collect::<Vec<_>>())?;
-        say_where_they_end(&parts.iter().map(|part| Some(part.clone())).chain([None]).collect::<Vec<_>>())?;
-        say_where_they_end(&parts.iter().cloned().map(Data::from).chain([Data::NULL]).collect::<Vec<_>>())?;
+        let parts: Vec<Vec<u8>> = prefixes(&elements);
+        assert_prefix_free(&parts.iter().map(text).collect::<Vec<_>>())?;
+        assert_prefix_free(&parts.iter().map(|part| Some(part.clone())).chain([None]).collect::<Vec<_>>())?;
+        assert_prefix_free(&parts.iter().cloned().map(Data::from).chain([Data::NULL]).collect::<Vec<_>>())?;
         let results = parts.iter().flat_map(|part| [Ok(part.clone()), Err(part.clone())]);
-        say_where_they_end(&results.collect::<Vec<_>>())?;
+        assert_prefix_free(&results.collect::<Vec<_>>())?;
     }
 
     #[test]
@@ -116,7 +118,7 @@ proptest! {
     }
 }
 
-/// The words before a `<`.
+/// Returns the identifiers that are followed by `<` in a line.
 fn with_parameters(line: &str) -> impl Iterator<Item = &str> {
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let before = line.match_indices('<').map(|(at, _)| &line[..at]);
@@ -135,7 +137,7 @@ fn sources(dir: &Path, found: &mut Vec<String>) {
 }
 
 #[test]
-fn every_collection_in_a_hashed_type_is_tried_here() {
+fn every_collection_in_a_hashed_type_is_tested() {
     let mut files = Vec::new();
     for dir in ["src", "models"] {
         sources(&root().join(dir), &mut files);
@@ -165,7 +167,7 @@ fn every_collection_in_a_hashed_type_is_tried_here() {
     );
     let untried: Vec<_> = named
         .difference(&own)
-        .filter(|name| !TRIED.contains(name))
+        .filter(|name| !TESTED_TYPES.contains(name))
         .collect();
     assert!(untried.is_empty(), "not tried: {untried:?}");
 }

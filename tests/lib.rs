@@ -1,18 +1,18 @@
-//! What the tests of whole programs share: ports for servers, and the programs themselves.
+//! Helpers for tests of whole programs: free ports, and the paths of the binaries.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below the ports that the system itself hands out (from 32768 on Linux, by default): what asks for
-/// any port, as each client does, does not get one that a server is about to use, or will use again.
+/// These ports are below the ephemeral range (from 32768 on Linux), so a client socket never takes
+/// a port that a server is about to use.
 const PORTS: std::ops::Range<u32> = 10_000..32_000;
 
-/// A port that nobody uses at this moment, for TCP and for UDP; each time another one.
+/// Returns a port that is currently free for TCP and UDP. Each call returns a different port.
 pub fn free_port() -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
-    // Test programs that run at the same time begin at different places.
+    // Concurrent test programs start at different offsets.
     let begin = std::process::id().wrapping_mul(61);
     let is_free = |port: &u16| {
         TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
@@ -26,19 +26,19 @@ pub fn free_port() -> u16 {
         .expect("a free port")
 }
 
-/// The top folder of the repository.
+/// Returns the root folder of the repository.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("the folder of the tests is in it")
 }
 
-/// A program of another crate of this workspace, built if it is not there as the sources are now. Cargo names to a test
-/// only the programs of its own crate; it builds them all when it tests all.
+/// Returns the path of a binary of another crate in this workspace, and builds it if it is out of
+/// date. Cargo gives a test only the paths of its own crate's binaries.
 ///
 /// # Panics
 ///
-/// If it cannot be built.
+/// Panics if the build fails.
 pub fn program(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test is a program");
     let profile = test
@@ -62,7 +62,7 @@ pub fn program(name: &str) -> PathBuf {
     program
 }
 
-/// Whether a program is newer than every source in the folders of the crates.
+/// Returns whether a binary is newer than every file in `src` and `models`.
 fn is_newer(program: &Path, root: &Path) -> bool {
     let modified = |path: &Path| path.metadata()?.modified();
     let Ok(built) = modified(program) else {

@@ -22,7 +22,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           runbook_url: docs/src/operators/alerts.md#keeprightservergone
       - alert: KeeprightServerNotServing
         expr: current_epoch unless on (job, instance) uptime

@@ -30,7 +30,7 @@ tests:
       - {expr: 'ALERTS', eval_time: 10m, exp_samples: []}
       - {expr: 'ALERTS', eval_time: 3m30s, exp_samples: []}
 
-  - name: two servers look for a leader in vain, and the third does not answer
+  - name: two servers cannot elect a leader, and the third does not respond
     interval: 15s
     input_series:
       - {series: 'up{job="keepright-x", instance="c"}', values: 1x3 0x20}
@@ -56,7 +56,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright-x, instance: c, severity: warning}
             exp_annotations:
-              summary: c does not answer
+              summary: c does not respond
               runbook_url: docs/src/operators/alerts.md#keeprightservergone
       - alertname: KeeprightServerNotServing
         eval_time: 2m45s
@@ -137,7 +137,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: others can read and forge what a and its peers say to each other
+              summary: the traffic between a and its peers is not encrypted or authenticated
               runbook_url: docs/src/operators/alerts.md#keeprightpeersinclear
       - alertname: KeeprightEpochEnds
         eval_time: 1m

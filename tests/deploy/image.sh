@@ -32,7 +32,7 @@ images() {
 images bud --quiet --tag keepright "$work/context"
 container="$(images from keepright)"
 config="$(images inspect --format '{{.OCIv1.Config.User}} {{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Cmd}}' "$container")"
-[ "$config" = "10001:10001 [/keepright] [server --config /config/zoo.cfg]" ] || { echo "the image says: $config"; exit 1; }
+[ "$config" = "10001:10001 [/keepright] [server --config /config/zoo.cfg]" ] || { echo "unexpected image configuration: $config"; exit 1; }
 port=21$((100 + $$ % 900))
 printf 'dataDir=/data\nclientPort=%s\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n' "$port" >"$work/config/zoo.cfg"
 chown 10001:10001 "$work/volume"

@@ -103,7 +103,7 @@ def a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(binary):
         servers.wait_serving()
         servers.write(2, "together", 9)
         servers.start(1)
-        wait_for("server 1 says why", lambda: "have diverged" in servers.log(1))
+        wait_for("server 1 logs the reason", lambda: "have diverged" in servers.log(1))
         received = lambda: any("have diverged" in servers.log(sid) for sid in (2, 3))
         wait_for("the other servers log the rejection too", received)
         assert "Diverged from server" in servers.word(1, "quor"), servers.word(1, "quor")

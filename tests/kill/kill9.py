@@ -143,7 +143,7 @@ def fsck(ensemble):
         command = [ensemble.binary, "fsck", ensemble.home(sid)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=300)
         if done.returncode != 0:
-            return f"server {sid}: fsck says {done.stdout}{done.stderr}"
+            return f"server {sid}: fsck reports {done.stdout}{done.stderr}"
     return None
 
 
