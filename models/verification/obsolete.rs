@@ -150,10 +150,11 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         // A later leader may truncate the history of a non-voter, which may then return to the
         // earlier leader.
         let grows = !faults.reconfigures;
-        let current = match self.mutant().keeps_histories() {
-            true => to.durable.current_epoch,
-            false => Epoch(0), // Disables the rules that depend on the current epoch.
-        };
+        let current = if self.mutant().keeps_histories() {
+ to.durable.current_epoch
+ } else {
+ Epoch(0) // Disables the rules that depend on the current epoch.
+};
         match message {
             Message::Notification(n) => match self.config.elections {
                 Elections::External => true,
@@ -249,9 +250,9 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                         !is_void && vote.order(&election.vote) == Ordering::Less
                     }
                     Some(_) | None => {
-                        let only_answers =
+                        let only_responds =
                             faults.followers_are_permanent() && to.leader().is_some();
-                        only_answers || n.round < least
+                        only_responds || n.round < least
                     }
                 };
                 is_earlier && is_lost
@@ -312,10 +313,10 @@ fn is_over<P: Payload>(
         return false;
     }
     let (least, _) = to.election(faults);
-    let answered = !(faults.followers_are_permanent() && from.follows);
+    let response_is_useful = !(faults.followers_are_permanent() && from.follows);
     match n.peer_state {
-        PeerState::Looking(_) => !answered && n.round < least,
-        PeerState::Asking => !answered && n.round <= least,
+        PeerState::Looking(_) => !response_is_useful && n.round < least,
+        PeerState::Asking => !response_is_useful && n.round <= least,
         PeerState::Leading { established: true } => false,
         PeerState::Following(_) | PeerState::Leading { established: false } => n.round < least,
     }

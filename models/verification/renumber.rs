@@ -44,8 +44,12 @@ impl<F: Fn(Epoch) -> Epoch, G: Fn(Epoch) -> Epoch> Renumbering<F, G> {
             Zxid(u64::MAX) => zxid, // A sentinel, not a transaction.
             _ if zxid <= self.cut => Zxid::ZERO,
             _ => {
-                let is_cut = zxid.epoch() == self.cut.epoch();
-                let before = if is_cut { self.cut.counter() } else { 0 };
+                let is_in_prefix_epoch = zxid.epoch() == self.cut.epoch();
+                let before = if is_in_prefix_epoch {
+                    self.cut.counter()
+                } else {
+                    0
+                };
                 Zxid::new(self.epoch(zxid.epoch()), zxid.counter() - before)
             }
         }

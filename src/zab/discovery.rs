@@ -447,7 +447,7 @@ impl<P: Payload> Step<'_, '_, P> {
         {
             return None;
         }
-        let disks = self.survey_disks(supporters.iter().copied());
+        let disks = self.group_by_disk_state(supporters.iter().copied());
         let recovering = self.zab.recovering_voters(history, lineage, disks)?;
         Some(EpochStart {
             adopted,

@@ -321,8 +321,8 @@ pub enum Difference<P: Payload> {
     Trunc {
         /// The zxid at which the receiver's history must end.
         from: Zxid,
-        /// The receiver removes everything after this zxid. If it does not have this zxid, its history
-        /// then ends earlier, and it needs another step.
+        /// The receiver removes everything after this zxid. If it does not have this zxid, its
+        /// history then ends earlier, and it needs another step.
         to: Zxid,
     },
     /// Replaces the whole history.

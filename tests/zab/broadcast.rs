@@ -1,4 +1,4 @@
-//! The statements of `spec/4-broadcast.md`.
+//! Tests of broadcast. Spec: `spec/4-broadcast.md`.
 
 use crate::cluster::{Cluster, config, s, z};
 use crate::sim::{Faults, Sim};
@@ -7,43 +7,43 @@ use types::{Epoch, Zxid};
 use zab::{Config, Ignored, Message, Msg, Role, StepOutcome, Timer};
 
 #[test]
-fn a_standalone_server_serves() {
+fn standalone_server_serves() {
     let mut sim = Sim::established(config(1, 0), 1);
     for number in 1..=3 {
         assert!(sim.write(number));
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.delivered(s(1)), [1, 2, 3]);
-    assert!(sim.sent.is_empty(), "it has nobody to talk to");
+    assert!(sim.sent.is_empty(), "it has no peers");
     sim.crash(s(1), 0);
     sim.start(s(1));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.delivered(s(1)), [1, 2, 3]);
 }
 
 #[test]
-fn the_zxid_counter_starts_anew_with_each_epoch() {
+fn zxid_counter_restarts_in_each_epoch() {
     let mut sim = Sim::established(config(3, 0), 1);
     for epoch in 1..=4 {
-        let leader = sim.leader().expect("everybody serves");
+        let leader = sim.leader().expect("all servers serve");
         assert_eq!(sim.cluster.state(leader).next_zxid(), Some(z(epoch, 1)));
         assert!(sim.write(epoch) && sim.write(epoch));
-        sim.until("all is delivered", Sim::converged);
+        sim.until("all servers have delivered everything", Sim::converged);
         assert_eq!(sim.cluster.state(leader).committed(), z(epoch, 2));
         sim.crash(leader, 0);
         sim.start(leader);
-        sim.until("all is delivered", Sim::converged);
+        sim.until("all servers have delivered everything", Sim::converged);
     }
 }
 
 #[test]
-fn when_the_counter_is_full_the_leader_goes_on_to_a_new_epoch_without_an_outage() {
+fn counter_rollover_starts_a_new_epoch_without_an_outage() {
     let config = Config {
         max_counter: 3,
         ..config(3, 1)
     };
     let mut sim = Sim::established(config, 1);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     let (mut written, mut waited_since, mut longest) = (0, None, 0);
     while written < 31 {
         if sim.write(written + 1) {
@@ -62,7 +62,7 @@ fn when_the_counter_is_full_the_leader_goes_on_to_a_new_epoch_without_an_outage(
         }
         assert_eq!(sim.leader(), Some(leader));
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for id in sim.cluster.ids() {
         assert_eq!(sim.cluster.delivered(id), (1..=31).collect::<Vec<_>>());
     }
@@ -71,14 +71,14 @@ fn when_the_counter_is_full_the_leader_goes_on_to_a_new_epoch_without_an_outage(
 }
 
 #[test]
-fn the_way_to_a_new_epoch_has_a_limit_of_time() {
+fn counter_rollover_has_a_timeout() {
     let mut cluster = Cluster::new(Config {
         max_counter: 1,
         ..config(1, 0)
     });
     cluster.start(s(1));
     let early = cluster.input(s(1), Msg::Propose(7));
-    assert_eq!(early.reaction, StepOutcome::Ignored(Ignored::CannotPropose));
+    assert_eq!(early.outcome, StepOutcome::Ignored(Ignored::CannotPropose));
     assert!(!early.changed);
     cluster.flush(s(1), 1);
     cluster.flush(s(1), 1);
@@ -88,7 +88,7 @@ fn the_way_to_a_new_epoch_has_a_limit_of_time() {
 }
 
 #[test]
-fn a_transaction_that_is_not_committed_when_the_counter_is_full_is_committed_in_the_new_epoch() {
+fn proposal_in_flight_at_rollover_is_committed_in_the_new_epoch() {
     let config = Config {
         max_counter: 3,
         ..config(3, 0)
@@ -96,7 +96,7 @@ fn a_transaction_that_is_not_committed_when_the_counter_is_full_is_committed_in_
     let mut sim = Sim::established(config, 1);
     assert!(sim.write(1) && sim.write(2) && sim.write(3));
     assert!(!sim.write(4), "the counter is full");
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for id in sim.cluster.ids() {
         assert_eq!(sim.cluster.delivered(id), [1, 2, 3]);
         assert_eq!(sim.cluster.state(id).epoch(), Some(Epoch(2)));
@@ -115,9 +115,13 @@ fn proposals_are_pipelined() {
         assert!(sim.write(number));
     }
     let proposals = |message: &&Message<_>| matches!(message, Message::Propose(_));
-    let count = sim.said(s(3), s(1)).into_iter().filter(proposals).count();
-    assert_eq!(count, 20, "all on their way before the first is answered");
-    let took = sim.until("all is delivered", Sim::converged);
+    let count = sim
+        .sent_between(s(3), s(1))
+        .into_iter()
+        .filter(proposals)
+        .count();
+    assert_eq!(count, 20, "all are sent before the first Ack");
+    let took = sim.until("all servers have delivered everything", Sim::converged);
     assert!(
         took < Duration::from_millis(150),
         "{took:?}, not 20 times 20 ms"
@@ -140,18 +144,21 @@ fn commits_are_in_zxid_order() {
             sim.step();
             for id in sim.cluster.ids() {
                 let now = sim.cluster.state(id).committed();
-                assert!(now >= committed[usize::from(id.0)], "never back");
+                assert!(
+                    now >= committed[usize::from(id.0)],
+                    "the commit point decreased"
+                );
                 committed[usize::from(id.0)] = now;
             }
         }
     }
     sim.recover();
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for id in 1..=3 {
         let mut last = Zxid::ZERO;
-        for message in sim.said(s(3), s(id)) {
+        for message in sim.sent_between(s(3), s(id)) {
             if let Message::Commit(zab::Commit { zxid, .. }) = message {
-                assert!(*zxid >= last, "said in order");
+                assert!(*zxid >= last, "commits are sent in order");
                 last = *zxid;
             }
         }
@@ -161,9 +168,9 @@ fn commits_are_in_zxid_order() {
 }
 
 #[test]
-fn a_transaction_is_committed_by_a_majority_of_the_voters() {
+fn commit_needs_a_majority_of_the_voters() {
     let mut sim = Sim::established(config(5, 2), 1);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     for id in 1..=2 {
         sim.crash(s(id), 0);
     }
@@ -174,7 +181,7 @@ fn a_transaction_is_committed_by_a_majority_of_the_voters() {
     assert!(sim.write(2));
     sim.run_ms(500);
     let state = sim.cluster.state(leader);
-    assert!(state.is_leading(), "it has not noticed yet");
+    assert!(state.is_leading(), "the leader has not timed out yet");
     assert_eq!(
         sim.cluster.delivered(leader),
         [1],
@@ -183,32 +190,32 @@ fn a_transaction_is_committed_by_a_majority_of_the_voters() {
 }
 
 #[test]
-fn observers_are_informed_and_never_asked() {
+fn observers_receive_inform_instead_of_proposals() {
     let mut sim = Sim::established(config(3, 2), 1);
     for number in 1..=10 {
         assert!(sim.write(number));
         sim.run_ms(5);
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for observer in 4..=5 {
-        let said = sim.said(s(3), s(observer));
-        let informs = said.iter().filter(|m| matches!(m, Message::Inform(_)));
+        let sent = sim.sent_between(s(3), s(observer));
+        let informs = sent.iter().filter(|m| matches!(m, Message::Inform(_)));
         assert!(informs.count() >= 10);
-        assert!(!said.iter().any(|m| matches!(m, Message::Propose(_))));
+        assert!(!sent.iter().any(|m| matches!(m, Message::Propose(_))));
         assert_eq!(
             sim.cluster.delivered(s(observer)),
             (1..=10).collect::<Vec<_>>()
         );
     }
     assert!(
-        !sim.said(s(3), s(1))
+        !sim.sent_between(s(3), s(1))
             .iter()
             .any(|m| matches!(m, Message::Inform(_)))
     );
 }
 
 #[test]
-fn observers_alone_keep_no_leader() {
+fn observers_do_not_count_toward_the_leaders_quorum() {
     let mut sim = Sim::established(config(3, 2), 1);
     sim.crash(s(1), 0);
     sim.crash(s(2), 0);
@@ -218,16 +225,16 @@ fn observers_alone_keep_no_leader() {
 }
 
 #[test]
-fn the_messages_of_a_stale_epoch_are_ignored() {
+fn messages_of_a_stale_epoch_are_ignored() {
     let mut sim = Sim::established(config(3, 1), 1);
     for number in 1..=5 {
         assert!(sim.write(number));
         sim.run_ms(10);
     }
     sim.crash(s(3), 0);
-    sim.until("another leader", Sim::all_serve);
+    sim.until("a new leader is established", Sim::all_serve);
     sim.start(s(3));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     let old: Vec<_> = sim
         .sent
         .iter()
@@ -245,7 +252,7 @@ fn the_messages_of_a_stale_epoch_are_ignored() {
 }
 
 #[test]
-fn a_proposal_after_a_gap_waits_for_what_is_missing() {
+fn proposal_after_a_gap_is_ignored_until_the_gap_is_filled() {
     let mut sim = Sim::established(config(3, 0), 1);
     sim.cut(s(1), s(3));
     assert!(sim.write(1));
@@ -257,6 +264,6 @@ fn a_proposal_after_a_gap_waits_for_what_is_missing() {
         sim.cluster.state(s(1)).storage().history.last_zxid(),
         Zxid::ZERO
     );
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.delivered(s(1)), [1, 2]);
 }

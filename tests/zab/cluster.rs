@@ -1,7 +1,9 @@
-//! Servers with their disks, one step at a time: what the simulation and the walk have in common.
+//! A set of servers and their disks that a test drives one step at a time.
 //!
-//! Spec: `spec/0-assumptions.md`. It has no network and no clock: the effects of a step are handed to
-//! the caller. What it must never do: hide an effect, or leave out the invariants after a step.
+//! The cluster has no network and no clock. It returns all effects of a step to the caller, and
+//! checks the invariants after every step. Both the timed simulation and the random walk use it.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
@@ -16,7 +18,7 @@ use zab::{
     Storage, Timer, Zab,
 };
 
-/// What the tests replicate: numbers.
+/// The payload of the tests, whose transactions are numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Numbers;
 
@@ -27,7 +29,7 @@ impl Payload for Numbers {
     fn describe(txn: &u32) -> String {
         match Self::change(txn) {
             None => txn.to_string(),
-            Some(Change::Activate) => "in-force".to_owned(),
+            Some(Change::Activate) => "activate".to_owned(),
             Some(Change::Propose(membership)) => {
                 let ids = membership.voters.iter().map(|id| id.to_string());
                 format!("voters({})", ids.collect::<Vec<_>>().join(","))
@@ -37,14 +39,14 @@ impl Payload for Numbers {
 
     fn change(txn: &u32) -> Option<Change> {
         let voters = (1..31).filter(|id| txn >> id & 1 == 1).map(ServerId);
-        (txn & IN_FORCE != 0).then(|| match *txn {
-            IN_FORCE => Change::Activate,
+        (txn & ACTIVATE != 0).then(|| match *txn {
+            ACTIVATE => Change::Activate,
             _ => Change::Propose(Membership::majority(voters.collect())),
         })
     }
 
     fn activation() -> Option<u32> {
-        Some(IN_FORCE)
+        Some(ACTIVATE)
     }
 
     fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
@@ -56,20 +58,21 @@ impl Payload for Numbers {
     }
 }
 
-/// The witnesses that only `reconfiguration.rs` and walks can come by: elsewhere no membership is replaced.
-pub const OF_RECONFIGURATION: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
-/// The witness that only `lineage.rs` can come by: elsewhere no server runs alone.
-pub const OF_SERVERS_ALONE: &str = "peer_rejected";
+/// The witnesses that require a reconfiguration. Only `reconfiguration.rs` and the walks reach
+/// them.
+pub const RECONFIG_WITNESSES: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
+/// The witness that requires a standalone server. Only `lineage.rs` reaches it.
+pub const STANDALONE_WITNESS: &str = "peer_rejected";
 
-/// The number that puts a membership in force.
-pub const IN_FORCE: u32 = 1 << 31;
+/// The transaction that activates the proposed membership.
+pub const ACTIVATE: u32 = 1 << 31;
 
-/// The number that proposes these servers as the voters.
+/// Returns the transaction that proposes these servers as the voters.
 pub fn voters(ids: &[u8]) -> u32 {
-    ids.iter().fold(IN_FORCE, |all, id| all | 1 << id)
+    ids.iter().fold(ACTIVATE, |all, id| all | 1 << id)
 }
 
-/// A datagram.
+/// A message with its sender and recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope {
     pub src: ServerId,
@@ -80,23 +83,23 @@ pub struct Envelope {
 /// One server and its disk.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// What is durable.
+    /// The durable storage.
     pub disk: Storage<Numbers>,
-    /// What was handed over to be saved and is not durable yet, oldest first.
+    /// The saves that are not durable yet, oldest first.
     pub unsaved: VecDeque<Storage<Numbers>>,
     /// `None` while the server is down.
     pub state: Option<State<Numbers>>,
 }
 
-/// What a step has brought about.
+/// The effects of one step.
 #[derive(Debug, Default)]
 pub struct Effects {
-    pub reaction: StepOutcome,
+    pub outcome: StepOutcome,
     pub changed: bool,
     pub sent: Vec<Envelope>,
-    /// Timers set to fire after a while, or cancelled.
+    /// The timers that were set, each with its duration, or cancelled (`None`).
     pub timers: Vec<(Timer, Option<Duration>)>,
-    /// What was handed over to be saved.
+    /// The saves that the server requested.
     pub saved: Vec<Storage<Numbers>>,
 }
 
@@ -105,23 +108,24 @@ pub struct Cluster {
     pub zab: Zab<Numbers>,
     pub nodes: BTreeMap<ServerId, Node>,
     pub record: Record<u32>,
-    /// The invariants that did not hold, if that is what a test is after; otherwise it ends the test.
-    pub fallen: Option<BTreeSet<&'static str>>,
+    /// If this is `Some`, it collects the violated invariants. Otherwise a violation fails the
+    /// test.
+    pub violated: Option<BTreeSet<&'static str>>,
     invariants: Vec<Invariant<Numbers>>,
 }
 
-/// The server with that id.
+/// Returns the server id with this number.
 pub fn s(id: u8) -> ServerId {
     ServerId(id)
 }
 
-/// The zxid of that epoch with that counter.
+/// Returns the zxid with this epoch and counter.
 pub fn z(epoch: u32, counter: u32) -> Zxid {
     Zxid::new(Epoch(epoch), counter)
 }
 
-/// The configuration of an ensemble of `voters` with ids from 1 and `observers` after them, with
-/// time limits that suit a simulation.
+/// Returns a configuration with timeouts that suit a simulation. The voters have the ids from 1,
+/// and the observers have the following ids.
 pub fn config(voters: u8, observers: u8) -> Config {
     let observers = (voters + 1..=voters + observers).map(ServerId).collect();
     let voters = (1..=voters).map(ServerId).collect();
@@ -135,7 +139,7 @@ pub fn config(voters: u8, observers: u8) -> Config {
 }
 
 impl Cluster {
-    /// An ensemble of which every server is down, with an empty disk.
+    /// Creates a cluster in which every server is down and has an empty disk.
     pub fn new(config: Config) -> Self {
         Self::of(Zab::new(config))
     }
@@ -153,13 +157,13 @@ impl Cluster {
             nodes: all.iter().map(|id| (id, down())).collect(),
             zab,
             record: Record::default(),
-            fallen: None,
+            violated: None,
             invariants: invariants::all(),
         }
     }
 
-    /// The same with more servers, which the configuration does not name.
-    pub fn with_newcomers(mut self, ids: &[u8]) -> Self {
+    /// Adds servers that are not in the configured membership.
+    pub fn with_non_members(mut self, ids: &[u8]) -> Self {
         let empty = Node {
             disk: Storage::default(),
             unsaved: VecDeque::new(),
@@ -178,12 +182,12 @@ impl Cluster {
         self.nodes[&id].state.is_some()
     }
 
-    /// The state of a server that is up.
+    /// Returns the state of a running server.
     pub fn state(&self, id: ServerId) -> &State<Numbers> {
         self.nodes[&id].state.as_ref().expect("the server is up")
     }
 
-    /// Starts a server that is down, with what its disk has.
+    /// Starts a server from its disk.
     pub fn start(&mut self, id: ServerId) -> Effects {
         assert!(!self.up(id), "{id:?} is up");
         let mut out = Out::new();
@@ -192,9 +196,9 @@ impl Cluster {
         self.conclude(id, None, state, true, out)
     }
 
-    /// Kills a server. Of its pending saves the oldest `kept` turn out to be durable.
+    /// Crashes a server. The oldest `kept` of its pending saves survive.
     pub fn crash(&mut self, id: ServerId, kept: usize) {
-        let node = self.nodes.get_mut(&id).expect("a server");
+        let node = self.nodes.get_mut(&id).expect("the server exists");
         node.state = None;
         if let Some(last) = node.unsaved.drain(..kept).next_back() {
             node.disk = last;
@@ -203,7 +207,7 @@ impl Cluster {
         self.check();
     }
 
-    /// A datagram arrives at a server that is up.
+    /// Delivers a message to a running server.
     pub fn deliver(&mut self, envelope: &Envelope) -> Effects {
         let Envelope { src, dst, message } = envelope.clone();
         self.step(dst, |zab, id, state, out| {
@@ -211,39 +215,39 @@ impl Cluster {
         })
     }
 
-    /// The runtime of a server that is up tells its actor something.
+    /// Passes an input from the runtime to a running server.
     pub fn input(&mut self, id: ServerId, msg: Msg<Numbers>) -> Effects {
         self.step(id, |zab, id, state, out| {
             zab.handle(id, state, id, msg, out)
         })
     }
 
-    /// The service of a server has found that it must not lead, or may again.
-    pub fn decline_leadership(&mut self, id: ServerId, stands_aside: bool) -> Effects {
+    /// Sets whether the service of a server forbids it to lead.
+    pub fn decline_leadership(&mut self, id: ServerId, declines: bool) -> Effects {
         self.step(id, |zab, _, state, out| {
-            zab.decline_leadership(id, state, stands_aside, out)
+            zab.decline_leadership(id, state, declines, out)
         })
     }
 
-    /// A timer of a server that is up fires.
+    /// Fires a timer of a running server.
     pub fn fire(&mut self, id: ServerId, timer: Timer) -> Effects {
         self.step(id, |zab, id, state, out| {
             zab.handle_timeout(id, state, &timer, out)
         })
     }
 
-    /// The oldest `count` pending saves of a server become durable.
+    /// Makes the oldest `count` pending saves of a server durable.
     pub fn flush(&mut self, id: ServerId, count: usize) -> Effects {
-        let node = self.nodes.get_mut(&id).expect("a server");
+        let node = self.nodes.get_mut(&id).expect("the server exists");
         node.disk = node
             .unsaved
             .drain(..count)
             .next_back()
-            .expect("something to save");
+            .expect("a save is pending");
         self.input(id, Msg::Saved(count))
     }
 
-    /// The service of a server takes a snapshot of everything that it has delivered.
+    /// Takes a snapshot of everything that a server has delivered.
     pub fn snapshot(&mut self, id: ServerId) -> Effects {
         let state = self.state(id);
         let snapshot = Snapshot {
@@ -253,13 +257,13 @@ impl Cluster {
         self.input(id, Msg::Snapshot(snapshot))
     }
 
-    /// The numbers that a server has delivered, in order.
+    /// Returns the transactions that a server has delivered, in order.
     pub fn delivered(&self, id: ServerId) -> Vec<u32> {
         let delivered = invariants::delivered(self.state(id));
         delivered.iter().map(|entry| entry.txn).collect()
     }
 
-    /// What is durable at a server, in short.
+    /// Returns a summary of a server's disk.
     pub fn mark(&self, id: ServerId) -> DurableMark {
         DurableMark::from(&self.nodes[&id].disk)
     }
@@ -281,14 +285,11 @@ impl Cluster {
             .expect("the server is up");
         let mut state = Cow::Borrowed(&before);
         let mut out = Out::new();
-        let reaction = handler(&self.zab, id.into(), &mut state, &mut out);
+        let outcome = handler(&self.zab, id.into(), &mut state, &mut out);
         let changed = matches!(state, Cow::Owned(_));
         let after = state.into_owned();
         let effects = self.conclude(id, Some(before), after, changed, out);
-        Effects {
-            reaction,
-            ..effects
-        }
+        Effects { outcome, ..effects }
     }
 
     fn conclude(
@@ -303,7 +304,7 @@ impl Cluster {
             changed,
             ..Effects::default()
         };
-        let node = self.nodes.get_mut(&id).expect("a server");
+        let node = self.nodes.get_mut(&id).expect("the server exists");
         for command in out {
             match command {
                 Command::Send(dst, Msg::Peer(message)) => {
@@ -323,11 +324,14 @@ impl Cluster {
                 }
                 Command::SetTimer(timer, range) => effects.timers.push((timer, Some(range.start))),
                 Command::CancelTimer(timer) => effects.timers.push((timer, None)),
-                Command::ChooseRandom(..) => panic!("Zab draws no lots"),
+                Command::ChooseRandom(..) => panic!("Zab uses no randomness"),
             }
         }
         node.state = Some(after);
-        let after = self.nodes[&id].state.as_ref().expect("just put there");
+        let after = self.nodes[&id]
+            .state
+            .as_ref()
+            .expect("the state was just stored");
         let others = |id| self.nodes[&id].state.as_ref();
         if changed {
             self.record.observe(id, before.as_ref(), after, others);
@@ -338,15 +342,15 @@ impl Cluster {
         effects
     }
 
-    /// The ids of the invariants that do not hold now.
-    pub fn broken(&self) -> Vec<&'static str> {
+    /// Returns the ids of the invariants that are violated in the current state.
+    pub fn violations(&self) -> Vec<&'static str> {
         self.observe(|ensemble| {
-            let broken = self.invariants.iter().filter(|i| !(i.holds)(ensemble));
-            broken.map(|i| i.id).collect()
+            let violations = self.invariants.iter().filter(|i| !(i.holds)(ensemble));
+            violations.map(|i| i.id).collect()
         })
     }
 
-    /// The ids of the witnesses that are found in the present state.
+    /// Returns the ids of the witnesses that hold in the current state.
     pub fn witnessed(&self) -> Vec<&'static str> {
         self.observe(|ensemble| {
             let found = self.invariants.iter().filter(|i| (i.witness)(ensemble));
@@ -372,14 +376,18 @@ impl Cluster {
     }
 
     fn check(&mut self) {
-        let broken = self.broken();
-        if let Some(fallen) = &mut self.fallen {
-            return fallen.extend(broken);
+        let violations = self.violations();
+        if let Some(violated) = &mut self.violated {
+            return violated.extend(violations);
         }
-        assert!(broken.is_empty(), "broken: {broken:?}\n{}", self.describe());
+        assert!(
+            violations.is_empty(),
+            "broken: {violations:?}\n{}",
+            self.describe()
+        );
     }
 
-    /// A line for each server.
+    /// Describes each server on one line.
     pub fn describe(&self) -> String {
         let line = |(id, node): (&ServerId, &Node)| {
             format!(

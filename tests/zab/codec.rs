@@ -1,6 +1,7 @@
-//! What comes from the network: bytes, and messages that no server of ours would send.
+//! Tests that no network input makes a server panic, whether it is arbitrary bytes or a well-formed
+//! message that no correct server would send.
 //!
-//! Spec: `spec/0-assumptions.md`, "The network". What it must never do: end a server, whatever comes.
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::cluster::Numbers;
 use crate::sim::{Random, with_seeds};
@@ -16,12 +17,12 @@ use zab::{
 };
 use zab::{DiskState, Divergence, EpochRecord, Lineage};
 
-/// Makes up messages of which every field is well-formed and nothing need make sense.
+/// Generates messages whose fields are well-formed but need not be consistent.
 struct Forger<'a> {
     random: &'a mut Random,
-    /// Zxids that mean something to the recipient.
+    /// Zxids that occur in the recipient's state.
     zxids: Vec<Zxid>,
-    /// The epoch that the recipient takes part in, if it does.
+    /// The epoch that the recipient takes part in, if any.
     now: Option<Epoch>,
 }
 
@@ -127,7 +128,7 @@ impl Forger<'_> {
         }
     }
 
-    /// Terms that nobody has put in order.
+    /// Returns a lineage whose records are in arbitrary order.
     fn lineage(&mut self) -> Lineage {
         let terms = (0..self.random.below(4)).map(|_| EpochRecord {
             epoch: self.epoch(),
@@ -218,7 +219,7 @@ impl Forger<'_> {
     }
 }
 
-/// The zxids that mean something to a server.
+/// Returns the zxids that occur in a server's state.
 fn zxids(state: &State<Numbers>) -> Vec<Zxid> {
     let storage = state.storage();
     let history = &storage.history;
@@ -234,8 +235,8 @@ fn zxids(state: &State<Numbers>) -> Vec<Zxid> {
     zxids
 }
 
-/// Lets a server in a reachable state be told anything by its peers, and go about its business.
-fn torment(walk: &Walk, random: &mut Random, steps: usize) {
+/// Feeds a copy of one server a mix of forged messages, runtime inputs and timeouts.
+fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
     let zab = &walk.cluster.zab;
     let ids = walk.cluster.ids();
     let Some(me) = random.pick(&ids).filter(|id| walk.cluster.up(*id)) else {
@@ -244,9 +245,9 @@ fn torment(walk: &Walk, random: &mut Random, steps: usize) {
     let mut state = walk.cluster.state(me).clone();
     for _ in 0..steps {
         let mut out: Out<Numbers> = Out::new();
-        let peer = random.pick(&ids).expect("a server");
+        let peer = random.pick(&ids).expect("the server exists");
         let mut cow = Cow::Borrowed(&state);
-        let mut told = None;
+        let mut input = None;
         match random.below(20) {
             0 | 1 => zab.on_msg(
                 me.into(),
@@ -270,7 +271,7 @@ fn torment(walk: &Walk, random: &mut Random, steps: usize) {
                 );
             }
             4 => {
-                let leader = random.pick(&ids).expect("a server");
+                let leader = random.pick(&ids).expect("the server exists");
                 zab.on_msg(
                     me.into(),
                     &mut cow,
@@ -292,7 +293,7 @@ fn torment(walk: &Walk, random: &mut Random, steps: usize) {
                 let zxids = zxids(&state);
                 let now = state.epoch();
                 let message = Forger { random, zxids, now }.message();
-                told = Some(message.clone());
+                input = Some(message.clone());
                 zab.on_msg(
                     me.into(),
                     &mut cow,
@@ -304,14 +305,17 @@ fn torment(walk: &Walk, random: &mut Random, steps: usize) {
         }
         let after = cow.into_owned();
         let (old, new) = (state.committed(), after.committed());
-        assert!(new >= old, "committed goes back by {told:?} to {state:?}");
+        assert!(
+            new >= old,
+            "{input:?} lowered the commit point of {state:?}"
+        );
         assert!(
             new <= after.storage().history.last_zxid(),
-            "committed what it does not have by {told:?} to {state:?}"
+            "{input:?} moved the commit point beyond the history of {state:?}"
         );
         for command in out {
             if let Command::Save(storage) = command {
-                let bytes = postcard::to_stdvec(&storage).expect("in memory");
+                let bytes = postcard::to_stdvec(&storage).expect("encoding succeeds");
                 assert_eq!(postcard::from_bytes(&bytes), Ok(storage));
             }
         }
@@ -320,7 +324,7 @@ fn torment(walk: &Walk, random: &mut Random, steps: usize) {
 }
 
 #[test]
-fn no_well_formed_message_ends_a_server_in_any_reachable_state() {
+fn no_well_formed_message_panics_in_any_reachable_state() {
     for elections in [Elections::External, Elections::Held] {
         with_seeds("no_well_formed", 60, |seed| {
             let mut walk = Walk::new(seed, elections);
@@ -331,7 +335,7 @@ fn no_well_formed_message_ends_a_server_in_any_reachable_state() {
                     walk.take(&step);
                 }
                 for _ in 0..10 {
-                    torment(&walk, &mut random, 150);
+                    feed_forged_inputs(&walk, &mut random, 150);
                 }
             }
         });
@@ -339,27 +343,27 @@ fn no_well_formed_message_ends_a_server_in_any_reachable_state() {
 }
 
 #[test]
-fn a_message_is_the_same_after_encoding_and_decoding() {
-    with_seeds("a_message_is", 2000, |seed| {
+fn message_survives_encoding_and_decoding() {
+    with_seeds("message_survives", 2000, |seed| {
         let mut random = Random(seed);
         let zxids = vec![Zxid::new(Epoch(3), 4), Zxid(u64::MAX)];
         let random = &mut random;
         let now = None;
         let message = Forger { random, zxids, now }.message();
-        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        let bytes = postcard::to_stdvec(&message).expect("encoding succeeds");
         assert_eq!(postcard::from_bytes(&bytes), Ok(message));
     });
 }
 
 #[test]
-fn a_message_cut_short_is_an_error() {
-    with_seeds("a_message_cut", 300, |seed| {
+fn truncated_message_is_an_error() {
+    with_seeds("truncated_message", 300, |seed| {
         let mut random = Random(seed);
         let zxids = vec![Zxid::new(Epoch(3), 4)];
         let random = &mut random;
         let now = None;
         let message = Forger { random, zxids, now }.message();
-        let bytes = postcard::to_stdvec(&message).expect("in memory");
+        let bytes = postcard::to_stdvec(&message).expect("encoding succeeds");
         for end in 0..bytes.len() {
             assert!(postcard::from_bytes::<Message<Numbers>>(&bytes[..end]).is_err());
         }
@@ -372,7 +376,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_a_message_or_an_error(mut bytes in prop::collection::vec(any::<u8>(), 0..80), kind in 0..10u8) {
         let _ = postcard::from_bytes::<Message<Numbers>>(&bytes);
-        // Most first bytes are the number of no message.
+        // Most random first bytes are not a valid message tag.
         bytes.insert(0, kind);
         let _ = postcard::from_bytes::<Message<Numbers>>(&bytes);
     }

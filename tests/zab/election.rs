@@ -1,4 +1,4 @@
-//! The statements of `spec/1-election.md`.
+//! Tests of the election. Spec: `spec/1-election.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
 use crate::sim::Sim;
@@ -10,9 +10,13 @@ use zab::{
     Timer, Vote, Zab,
 };
 
-/// Gives a server that is down a history of its own, as an earlier leader of each epoch made it.
-fn give(cluster: &mut Cluster, id: u8, current_epoch: u32, zxids: &[Zxid]) {
-    let disk = &mut cluster.nodes.get_mut(&s(id)).expect("a server").disk;
+/// Writes a history to the disk of a stopped server, as if earlier leaders had proposed it.
+fn write_disk(cluster: &mut Cluster, id: u8, current_epoch: u32, zxids: &[Zxid]) {
+    let disk = &mut cluster
+        .nodes
+        .get_mut(&s(id))
+        .expect("the server exists")
+        .disk;
     disk.accepted_epoch = Epoch(current_epoch);
     disk.current_epoch = Epoch(current_epoch);
     for zxid in zxids {
@@ -23,38 +27,42 @@ fn give(cluster: &mut Cluster, id: u8, current_epoch: u32, zxids: &[Zxid]) {
         disk.history.append(entry.zxid, entry.txn);
         let proposed = &mut cluster.record.proposed;
         if !proposed.contains(&entry) {
-            let place = proposed.partition_point(|known| known.zxid < entry.zxid);
-            proposed.insert(place, entry);
+            let index = proposed.partition_point(|known| known.zxid < entry.zxid);
+            proposed.insert(index, entry);
         }
     }
 }
 
-fn who_leads(prepare: impl FnOnce(&mut Cluster)) -> ServerId {
+fn elected_leader(prepare: impl FnOnce(&mut Cluster)) -> ServerId {
     let mut sim = Sim::new(config(3, 0), 1);
     prepare(&mut sim.cluster);
     for id in sim.cluster.ids() {
         sim.start(id);
     }
-    sim.until("everybody serves", Sim::all_serve);
-    sim.leader().expect("everybody serves it")
+    sim.until("all servers serve", Sim::all_serve);
+    sim.leader().expect("there is a leader")
 }
 
 #[test]
-fn of_five_servers_started_one_after_another_the_third_leads_and_the_others_follow_it() {
+fn third_of_five_servers_to_start_becomes_the_leader() {
     let mut sim = Sim::new(config(5, 0), 1);
     for id in 1..=2 {
         sim.start(s(id));
         sim.run_ms(3000);
-        assert_eq!(sim.leader(), None, "{id} of 5 servers are no majority");
+        assert_eq!(sim.leader(), None, "{id} of 5 servers are not a majority");
     }
     for id in 3..=5 {
         sim.start(s(id));
-        sim.until("everybody serves", Sim::all_serve);
+        sim.until("all servers serve", Sim::all_serve);
         assert_eq!(sim.leader(), Some(s(3)));
         sim.run_ms(3000);
-        assert!(sim.all_serve(), "it stays so");
+        assert!(sim.all_serve(), "the leader is stable");
     }
-    assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)), "one term");
+    assert_eq!(
+        sim.cluster.state(s(3)).epoch(),
+        Some(Epoch(1)),
+        "only one epoch"
+    );
 }
 
 #[test]
@@ -78,76 +86,76 @@ fn votes_are_ordered_by_current_epoch_then_zxid_then_server_id() {
 }
 
 #[test]
-fn the_highest_server_id_leads_if_all_histories_are_equal() {
-    assert_eq!(who_leads(|_| {}), s(3));
+fn highest_server_id_wins_if_all_histories_are_equal() {
+    assert_eq!(elected_leader(|_| {}), s(3));
 }
 
 #[test]
-fn the_highest_zxid_leads_if_the_current_epochs_are_equal() {
-    let leader = who_leads(|cluster| {
-        give(cluster, 1, 1, &[z(1, 1), z(1, 2)]);
-        give(cluster, 2, 1, &[z(1, 1)]);
-        give(cluster, 3, 1, &[z(1, 1)]);
+fn highest_zxid_wins_if_the_current_epochs_are_equal() {
+    let leader = elected_leader(|cluster| {
+        write_disk(cluster, 1, 1, &[z(1, 1), z(1, 2)]);
+        write_disk(cluster, 2, 1, &[z(1, 1)]);
+        write_disk(cluster, 3, 1, &[z(1, 1)]);
     });
     assert_eq!(leader, s(1));
 }
 
 #[test]
-fn the_highest_current_epoch_leads_even_with_a_lower_zxid() {
-    let leader = who_leads(|cluster| {
-        give(cluster, 1, 2, &[z(1, 1)]);
-        give(cluster, 2, 1, &[z(1, 1), z(1, 2)]);
-        give(cluster, 3, 1, &[z(1, 1), z(1, 2), z(1, 3)]);
+fn highest_current_epoch_wins_even_with_a_lower_zxid() {
+    let leader = elected_leader(|cluster| {
+        write_disk(cluster, 1, 2, &[z(1, 1)]);
+        write_disk(cluster, 2, 1, &[z(1, 1), z(1, 2)]);
+        write_disk(cluster, 3, 1, &[z(1, 1), z(1, 2), z(1, 3)]);
     });
     assert_eq!(leader, s(1));
 }
 
 #[test]
-fn who_follows_a_leader_supports_it_as_who_votes_for_it_does() {
+fn followers_count_as_supporters_of_their_leader() {
     let sim = Sim::established(config(3, 0), 1);
     let witnessed = sim.cluster.witnessed();
     assert!(witnessed.contains(&"leader_supported"), "{witnessed:?}");
 }
 
 #[test]
-fn a_server_that_was_down_finds_the_established_leader_and_follows_it() {
+fn restarted_server_joins_the_established_leader() {
     let mut sim = Sim::established(config(3, 0), 1);
     for id in 1..=2 {
         sim.crash(s(id), 0);
         sim.run_ms(3000);
         sim.start(s(id));
-        sim.until("everybody serves", Sim::all_serve);
+        sim.until("all servers serve", Sim::all_serve);
         assert_eq!(sim.leader(), Some(s(3)));
         assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)));
     }
 }
 
 #[test]
-fn a_server_with_a_higher_vote_does_not_unseat_an_established_leader() {
+fn higher_vote_does_not_depose_an_established_leader() {
     let mut sim = Sim::new(config(3, 0), 1);
     sim.start(s(1));
     sim.start(s(2));
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     sim.start(s(3));
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     sim.run_ms(3000);
     assert_eq!(sim.leader(), Some(s(2)));
     assert_eq!(sim.cluster.state(s(2)).epoch(), Some(Epoch(1)));
 }
 
 #[test]
-fn an_old_leader_that_comes_back_follows_the_new_one() {
+fn restarted_old_leader_follows_the_new_one() {
     let mut sim = Sim::established(config(3, 0), 1);
     sim.crash(s(3), 0);
-    sim.until("another leader", Sim::all_serve);
+    sim.until("a new leader is established", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(2)));
     sim.start(s(3));
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(2)));
 }
 
 #[test]
-fn a_leader_that_has_lost_its_quorum_goes_looking_and_so_does_a_follower_without_a_leader() {
+fn leader_and_followers_start_an_election_after_a_partition() {
     let mut sim = Sim::established(config(3, 0), 1);
     sim.isolate(s(3));
     let looks = |id| move |sim: &Sim| matches!(sim.cluster.state(s(id)).role(), Role::Looking(_));
@@ -158,10 +166,10 @@ fn a_leader_that_has_lost_its_quorum_goes_looking_and_so_does_a_follower_without
 }
 
 #[test]
-fn a_leader_that_stands_aside_is_followed_by_another_one_and_nothing_is_lost() {
+fn declining_leadership_elects_another_leader_without_data_loss() {
     let mut sim = Sim::established(config(3, 0), 1);
     sim.cut(s(3), s(1));
-    // Only the leader and server 2 have it.
+    // Only the leader and server 2 receive this write.
     assert!(sim.write(7));
     sim.run_ms(50);
     sim.crash(s(2), 0);
@@ -169,25 +177,25 @@ fn a_leader_that_stands_aside_is_followed_by_another_one_and_nothing_is_lost() {
     sim.decline_leadership(s(3), true);
     assert!(sim.leader().is_none());
     sim.heal();
-    // The history is there for others.
-    sim.until("another leader", Sim::all_serve);
+    // The next leader adopts the history of server 3.
+    sim.until("a new leader is established", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(1)));
     assert_eq!(sim.cluster.delivered(s(1)), [7]);
     sim.start(s(2));
     sim.crash(s(1), 0);
-    sim.until("the third one leads", Sim::all_serve);
+    sim.until("server 2 leads", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(2)));
     sim.crash(s(2), 0);
     sim.start(s(1));
     sim.decline_leadership(s(3), false);
-    sim.until("it leads again", |sim| sim.leader() == Some(s(3)));
+    sim.until("server 3 leads again", |sim| sim.leader() == Some(s(3)));
 }
 
 #[test]
 fn observers_never_vote() {
     let mut sim = Sim::established(config(3, 2), 1);
     sim.crash(s(3), 0);
-    sim.until("another leader", Sim::all_serve);
+    sim.until("a new leader is established", Sim::all_serve);
     for (_, envelope) in &sim.sent {
         if let Message::Notification(n) = &envelope.message {
             let observer = envelope.src > s(3);
@@ -201,12 +209,12 @@ fn observers_never_vote() {
 }
 
 #[test]
-fn a_vote_for_a_server_outside_that_tells_of_no_more_recent_history_is_ignored() {
+fn vote_for_a_non_member_without_a_newer_history_is_ignored() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(1));
-    for stranger in [0, 4, 77] {
+    for outsider in [0, 4, 77] {
         let vote = Vote {
-            leader: s(stranger),
+            leader: s(outsider),
             current_epoch: Epoch(0),
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
@@ -220,29 +228,29 @@ fn a_vote_for_a_server_outside_that_tells_of_no_more_recent_history_is_ignored()
                 peer_state: PeerState::Looking(vote),
             }),
         });
-        assert!(!effects.changed && effects.sent.is_empty(), "{stranger}");
+        assert!(!effects.changed && effects.sent.is_empty(), "{outsider}");
     }
 }
 
 #[test]
-fn messages_from_what_is_no_server_are_ignored() {
+fn messages_from_an_invalid_server_id_are_ignored() {
     let sim = Sim::established(config(3, 0), 1);
     let zab: &Zab<Numbers> = &sim.cluster.zab;
     for (_, envelope) in &sim.sent {
-        for stranger in [256, 259] {
+        for outsider in [256, 259] {
             let mut state = Cow::Borrowed(sim.cluster.state(envelope.dst));
             let mut out = Out::new();
             let msg = Msg::Peer(envelope.message.clone());
-            let stranger = Id::from(stranger);
-            zab.on_msg(envelope.dst.into(), &mut state, stranger, msg, &mut out);
+            let outsider = Id::from(outsider);
+            zab.on_msg(envelope.dst.into(), &mut state, outsider, msg, &mut out);
             assert!(matches!(state, Cow::Borrowed(_)) && out.is_empty());
         }
     }
 }
 
-/// The checker runs the actor, and the server the same handlers with their reactions.
+/// The checker calls the `Actor` methods, and the server calls `handle` and `handle_timeout`.
 #[test]
-fn as_an_actor_a_server_does_what_its_handlers_do() {
+fn actor_methods_run_the_handlers() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
     let (zab, me) = (&cluster.zab, s(1).into());
@@ -251,7 +259,7 @@ fn as_an_actor_a_server_does_what_its_handlers_do() {
     assert_eq!(
         out.len(),
         3,
-        "the next tick, and a vote for each of the others"
+        "the next heartbeat timer and a vote for each peer"
     );
     zab.on_msg(
         me,
@@ -264,7 +272,7 @@ fn as_an_actor_a_server_does_what_its_handlers_do() {
 }
 
 #[test]
-fn a_server_ignores_its_own_messages() {
+fn server_ignores_its_own_messages() {
     let mut sim = Sim::established(config(3, 0), 1);
     let sent = sim.sent.clone();
     for (_, mut envelope) in sent {
@@ -274,7 +282,7 @@ fn a_server_ignores_its_own_messages() {
     }
 }
 
-/// A round of servers that have accepted no epoch.
+/// Returns a round of servers that have not accepted any epoch.
 fn round(count: u32) -> Round {
     Round {
         epoch: Epoch(0),
@@ -282,7 +290,7 @@ fn round(count: u32) -> Round {
     }
 }
 
-/// What server `src` says of itself reaches server `dst`.
+/// Delivers a notification from `src` to `dst` in round `count`.
 fn notify(cluster: &mut Cluster, src: u8, dst: u8, count: u32, peer_state: PeerState) -> Effects {
     let round = round(count);
     cluster.deliver(&Envelope {
@@ -303,14 +311,14 @@ fn vote_for(leader: u8) -> PeerState {
 }
 
 #[test]
-fn an_outcome_from_outside_counts_only_if_elections_are_held_outside() {
+fn external_result_is_ignored_if_servers_hold_elections() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
     assert!(!cluster.input(s(1), Msg::Elected(s(2))).changed);
 }
 
 #[test]
-fn where_elections_are_held_outside_even_a_standalone_server_waits_for_the_outcome() {
+fn standalone_server_waits_for_an_external_election() {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(1, 0)
@@ -318,14 +326,14 @@ fn where_elections_are_held_outside_even_a_standalone_server_waits_for_the_outco
     cluster.start(s(1));
     assert!(!cluster.fire(s(1), Timer::Finalize).changed);
     let vote = notify(&mut cluster, 2, 1, 1, vote_for(2));
-    assert_eq!(vote.reaction, StepOutcome::Ignored(Ignored::NoElection));
+    assert_eq!(vote.outcome, StepOutcome::Ignored(Ignored::NoElection));
     assert!(!cluster.state(s(1)).is_leading());
     cluster.input(s(1), Msg::Elected(s(1)));
     assert!(cluster.state(s(1)).is_leading());
 }
 
 #[test]
-fn where_elections_are_held_outside_nobody_sends_a_vote() {
+fn no_votes_are_sent_if_elections_are_external() {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(3, 0)
@@ -335,7 +343,7 @@ fn where_elections_are_held_outside_nobody_sends_a_vote() {
 }
 
 #[test]
-fn without_a_quorum_for_its_vote_a_server_waits_longer() {
+fn finalize_timeout_needs_a_quorum() {
     let mut cluster = Cluster::new(config(5, 0));
     cluster.start(s(1));
     notify(&mut cluster, 5, 1, 1, vote_for(5));
@@ -346,7 +354,7 @@ fn without_a_quorum_for_its_vote_a_server_waits_longer() {
 }
 
 #[test]
-fn with_a_vote_for_a_history_of_other_members_a_server_waits_although_all_that_it_knows_agree() {
+fn server_waits_if_the_candidate_has_a_different_membership() {
     let follows_at_once = |change| {
         let mut cluster = Cluster::new(config(3, 0));
         cluster.start(s(1));
@@ -365,7 +373,7 @@ fn with_a_vote_for_a_history_of_other_members_a_server_waits_although_all_that_i
 }
 
 #[test]
-fn a_timer_of_what_is_over_changes_nothing() {
+fn obsolete_timers_change_nothing() {
     let mut cluster = Sim::established(config(3, 0), 1).cluster;
     for (id, timer) in [
         (1, Timer::Establish),
@@ -374,22 +382,22 @@ fn a_timer_of_what_is_over_changes_nothing() {
         (3, Timer::Peer(s(9))),
     ] {
         let effects = cluster.fire(s(id), timer);
-        assert_eq!(effects.reaction, StepOutcome::Ignored(Ignored::Obsolete));
+        assert_eq!(effects.outcome, StepOutcome::Ignored(Ignored::Obsolete));
         assert!(!effects.changed, "{id} {timer:?}");
     }
 }
 
 #[test]
-fn a_leader_that_loses_an_observer_still_has_its_quorum() {
+fn leader_keeps_its_quorum_after_losing_an_observer() {
     let mut cluster = Sim::established(config(3, 1), 1).cluster;
     for lost in [2, 4] {
         let effects = cluster.fire(s(3), Timer::Peer(s(lost)));
-        assert_eq!(effects.reaction, StepOutcome::Handled, "{lost}");
+        assert_eq!(effects.outcome, StepOutcome::Handled, "{lost}");
     }
 }
 
 #[test]
-fn an_observer_does_not_lead_whoever_says_to_follow_it() {
+fn observer_does_not_lead_even_if_voters_follow_it() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(4));
     for voter in 1..=3 {
@@ -399,7 +407,7 @@ fn an_observer_does_not_lead_whoever_says_to_follow_it() {
 }
 
 #[test]
-fn an_outcome_from_outside_reaches_a_server_that_is_looking_and_makes_only_voters_lead() {
+fn external_result_applies_only_while_looking_and_only_voters_lead() {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(3, 1)
@@ -417,13 +425,16 @@ fn an_outcome_from_outside_reaches_a_server_that_is_looking_and_makes_only_voter
 }
 
 #[test]
-fn an_observer_supports_whoever_takes_it_for_a_voter() {
+fn observer_supports_a_candidate_that_considers_it_a_voter() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(4));
     let effects = notify(&mut cluster, 3, 4, 0, vote_for(3));
-    let answer = |round, peer_state| Message::Notification(Notification { round, peer_state });
+    let response = |round, peer_state| Message::Notification(Notification { round, peer_state });
     assert!(!effects.changed);
-    assert_eq!(effects.sent[0].message, answer(round(1), PeerState::Asking));
+    assert_eq!(
+        effects.sent[0].message,
+        response(round(1), PeerState::Asking)
+    );
     let vote = PeerState::Looking(Vote {
         leader: s(3),
         current_epoch: Epoch(1),
@@ -434,15 +445,18 @@ fn an_observer_supports_whoever_takes_it_for_a_voter() {
     let effects = notify(&mut cluster, 3, 4, 2, vote);
     assert!(effects.changed);
     let to_3 = effects.sent.iter().find(|envelope| envelope.dst == s(3));
-    assert_eq!(to_3.expect("said").message, answer(round(2), vote));
+    assert_eq!(
+        to_3.expect("a notification is sent").message,
+        response(round(2), vote)
+    );
 }
 
 #[test]
-fn a_voter_enters_the_later_round_of_one_that_it_has_asked_for_support() {
+fn voter_joins_the_later_round_of_a_voter_that_is_not_a_candidate() {
     let mut cluster = Cluster::new(config(3, 1));
     cluster.start(s(1));
     let observer = notify(&mut cluster, 4, 1, 5, PeerState::Asking);
-    assert!(!observer.changed, "nobody has asked it");
+    assert!(!observer.changed, "an observer starts no round");
     let effects = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
     let message = Message::Notification(Notification {
         round: round(5),
@@ -458,29 +472,32 @@ fn a_voter_enters_the_later_round_of_one_that_it_has_asked_for_support() {
     assert!(notify(&mut cluster, 3, 1, 5, vote_for(3)).changed);
     let again = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
     let chosen = !again.changed && again.sent.is_empty();
-    assert!(chosen, "it is in that round, and votes for 3 there");
+    assert!(chosen, "server 1 is already in that round and votes for 3");
 }
 
 #[test]
-fn votes_for_a_server_are_void_when_it_begins_to_stand_aside() {
+fn declining_leadership_invalidates_earlier_votes() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
     cluster.start(s(3));
     notify(&mut cluster, 3, 1, 1, vote_for(3));
     let effects = cluster.decline_leadership(s(3), true);
-    let says = |peer_state| {
+    let notification_of = |peer_state| {
         let round = round(2);
         Message::Notification(Notification { round, peer_state })
     };
     let to_1 = effects.sent.iter().find(|envelope| envelope.dst == s(1));
-    assert_eq!(to_1.expect("said").message, says(PeerState::Asking));
+    assert_eq!(
+        to_1.expect("a notification is sent").message,
+        notification_of(PeerState::Asking)
+    );
     let effects = notify(&mut cluster, 3, 1, 2, PeerState::Asking);
     let mut votes = effects.sent.iter().map(|envelope| &envelope.message);
-    assert!(!effects.sent.is_empty() && votes.all(|vote| *vote == says(vote_for(1))));
+    assert!(!effects.sent.is_empty() && votes.all(|vote| *vote == notification_of(vote_for(1))));
 }
 
 #[test]
-fn a_leader_that_a_voter_tells_of_and_that_is_not_known_is_asked() {
+fn server_asks_an_unknown_leader_that_a_voter_follows() {
     let asked = |src, dst, leader| -> Vec<u8> {
         let mut cluster = Cluster::new(config(3, 1));
         cluster.start(s(dst));
@@ -489,13 +506,13 @@ fn a_leader_that_a_voter_tells_of_and_that_is_not_known_is_asked() {
         effects.sent.iter().map(|envelope| envelope.dst.0).collect()
     };
     assert_eq!(asked(2, 1, 9), [9]);
-    assert_eq!(asked(2, 1, 3), [0; 0], "a voter: it will speak for itself");
-    assert_eq!(asked(4, 1, 9), [0; 0], "an observer's word");
-    assert_eq!(asked(2, 4, 4), [0; 0], "itself");
+    assert_eq!(asked(2, 1, 3), [0; 0], "server 3 is a known voter");
+    assert_eq!(asked(4, 1, 9), [0; 0], "the sender is an observer");
+    assert_eq!(asked(2, 4, 4), [0; 0], "the leader is the recipient");
 }
 
 #[test]
-fn who_follows_the_server_that_one_votes_for_since_the_same_round_supports_it() {
+fn follower_of_the_candidate_in_the_same_round_is_a_supporter() {
     let mut cluster = Cluster::new(config(5, 0));
     cluster.start(s(1));
     assert!(notify(&mut cluster, 5, 1, 1, vote_for(5)).changed);
@@ -512,7 +529,7 @@ fn who_follows_the_server_that_one_votes_for_since_the_same_round_supports_it() 
 }
 
 #[test]
-fn a_leader_is_followed_if_it_is_established_or_its_round_is_not_over() {
+fn leader_is_joined_if_it_is_established_or_not_in_an_earlier_round() {
     for (round, established, follows) in [
         (4, false, false),
         (5, false, true),
@@ -537,9 +554,9 @@ fn a_leader_is_followed_if_it_is_established_or_its_round_is_not_over() {
 }
 
 #[test]
-fn a_supporter_that_has_started_again_since_did_not_choose() {
+fn restarted_supporter_does_not_violate_highest_vote_wins() {
     let mut cluster = Cluster::new(config(3, 0));
-    give(&mut cluster, 2, 1, &[z(1, 1)]);
+    write_disk(&mut cluster, 2, 1, &[z(1, 1)]);
     cluster.start(s(2));
     cluster.start(s(3));
     let vote = PeerState::Looking(Vote {
@@ -563,7 +580,7 @@ fn a_supporter_that_has_started_again_since_did_not_choose() {
         assert!(effects.changed);
     }
     cluster.crash(s(3), 0);
-    give(&mut cluster, 3, 1, &[z(1, 1), z(1, 2)]);
+    write_disk(&mut cluster, 3, 1, &[z(1, 1), z(1, 2)]);
     cluster.start(s(3));
     cluster.fire(s(2), Timer::Finalize);
     assert!(cluster.state(s(2)).is_leading());

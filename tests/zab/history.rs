@@ -1,6 +1,6 @@
-//! Histories against a naive model (`spec/0-assumptions.md`, "Durable state").
+//! Tests of `History`, mostly against a naive model. Spec: `spec/0-assumptions.md`.
 
-use crate::cluster::{IN_FORCE, Numbers, voters, z};
+use crate::cluster::{ACTIVATE, Numbers, voters, z};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -11,7 +11,7 @@ use verification::prelude::*;
 use zab::{Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage};
 
 #[test]
-fn a_zxid_within_an_epoch_is_found_only_if_it_is_there() {
+fn lookup_finds_only_existing_counters() {
     let mut history = History::<Numbers>::default();
     for counter in [1, 4, 5] {
         history.append(z(1, counter), counter);
@@ -22,9 +22,9 @@ fn a_zxid_within_an_epoch_is_found_only_if_it_is_there() {
     assert_eq!([0, 1, 2, 3, 4, 5, 6].map(after), [3, 2, 2, 2, 1, 0, 0]);
 }
 
-/// The search tells states apart by their hashes, and people by what is shown of them.
+/// The search distinguishes states by their hashes, and reports show their debug output.
 #[test]
-fn histories_that_differ_in_a_transaction_alone_have_other_hashes_and_look_different() {
+fn different_transactions_change_the_hash_and_the_debug_output() {
     let [one, other] = [7, 8].map(|txn| {
         let mut history = History::<Numbers>::default();
         history.append(z(1, 1), txn);
@@ -35,7 +35,7 @@ fn histories_that_differ_in_a_transaction_alone_have_other_hashes_and_look_diffe
 }
 
 #[test]
-fn a_step_that_leaves_out_what_is_committed_does_not_apply() {
+fn step_that_omits_a_committed_transaction_does_not_apply() {
     let mut history = History::<Numbers>::default();
     (1..=3).for_each(|counter| history.append(z(1, counter), counter));
     let ahead_of_the_second = |snapshot| {
@@ -54,11 +54,14 @@ fn a_step_that_leaves_out_what_is_committed_does_not_apply() {
         history.apply(&step, z(1, 2)).is_some()
     };
     assert!(ahead_of_the_second(z(1, 2)) && ahead_of_the_second(z(1, 3)));
-    assert!(!ahead_of_the_second(z(1, 1)), "it skips the second");
+    assert!(
+        !ahead_of_the_second(z(1, 1)),
+        "the step omits the committed transaction"
+    );
 }
 
 #[test]
-fn a_step_that_does_not_begin_at_the_end_or_is_out_of_order_does_not_apply() {
+fn misaligned_or_unordered_step_does_not_apply() {
     let mut history = History::<Numbers>::default();
     (1..=3).for_each(|counter| history.append(z(1, counter), counter));
     let add = |after, next: &[u32]| {
@@ -83,7 +86,7 @@ fn a_step_that_does_not_begin_at_the_end_or_is_out_of_order_does_not_apply() {
     }
 }
 
-/// Transactions that weigh what they say, in MB.
+/// A payload in which each transaction is its own size in MiB.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Weights;
 
@@ -97,7 +100,7 @@ impl Payload for Weights {
 }
 
 #[test]
-fn before_a_snapshot_as_many_transactions_are_kept_as_fit_into_32_mb() {
+fn retained_transactions_are_limited_to_32_mib() {
     let kept = |weights: &[usize], most| {
         let entries = weights.iter().map(|mb| Entry {
             zxid: Zxid::ZERO,
@@ -111,13 +114,13 @@ fn before_a_snapshot_as_many_transactions_are_kept_as_fit_into_32_mb() {
     assert_eq!(kept(&[33, 0], 9), 0);
 }
 
-/// All transactions, and where snapshots and the log begin: what a history says in its own way.
+/// A naive model of a history: all transactions, and the positions of the snapshot and the log.
 #[derive(Clone, Debug, Default)]
 struct Naive {
     all: Vec<Entry<u32>>,
-    /// How many of them the snapshot includes.
+    /// The number of transactions that the snapshot covers.
     snapshot: usize,
-    /// How many of them are not kept as entries.
+    /// The number of transactions that are no longer kept as entries.
     dropped: usize,
 }
 
@@ -133,7 +136,7 @@ impl Naive {
         self.zxid(self.all.len())
     }
 
-    /// Who decides after so many transactions, and who is to decide instead, from when on.
+    /// Returns the active and the proposed membership after `count` transactions.
     fn voter_config(&self, count: usize) -> (Membership, Option<(Zxid, Membership)>) {
         let (mut now, mut next) = (configured(), None);
         for entry in &self.all[..count] {
@@ -156,7 +159,7 @@ impl Naive {
     }
 }
 
-/// Who decides before the first reconfiguration.
+/// Returns the membership before the first reconfiguration.
 fn configured() -> Membership {
     Membership::majority(ServerSet::of(ServerId(30)))
 }
@@ -183,7 +186,7 @@ fn change() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// Does the same to both.
+/// Applies the same change to the model and to the history.
 fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
     match *change {
         Edit::Append { epoch_up } => {
@@ -193,10 +196,10 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
             } else {
                 z(last.epoch().0, last.counter() + 1)
             };
-            // What is in a transaction follows from its zxid: equal zxids, equal transactions.
+            // The content is derived from the zxid, so equal zxids have equal transactions.
             let txn = match zxid.0 % 5 {
                 2 => voters(&[1 + (zxid.0 % 29) as u8]),
-                4 => IN_FORCE,
+                4 => ACTIVATE,
                 _ => (zxid.0 % 1009) as u32,
             };
             history.append(zxid, txn);
@@ -210,7 +213,7 @@ fn apply(naive: &mut Naive, history: &mut History<Numbers>, change: &Edit) {
         Edit::Compact { at, retain, keep } => {
             let mut at = naive.snapshot + at % (naive.all.len() - naive.snapshot + 1);
             while naive.voter_config(at).1.is_some() {
-                at -= 1; // A snapshot tells of one membership.
+                at -= 1; // A snapshot cannot be taken during a reconfiguration.
             }
             let keep = keep % (naive.all.len() + 1);
             history.compact(naive.snapshot_at(at), retain, naive.zxid(keep));
@@ -231,14 +234,14 @@ fn build(changes: &[Edit]) -> (Naive, History<Numbers>) {
     (naive, history)
 }
 
-/// Every transaction of a history.
+/// Returns all transactions of a history, including those in its snapshot.
 fn whole(history: &History<Numbers>) -> Vec<Entry<u32>> {
     let snapshot = history.snapshot();
     let new = history.after(snapshot.zxid);
     snapshot.state.iter().chain(new).cloned().collect()
 }
 
-/// A zxid of the history, or one between or beyond them.
+/// Returns a zxid that is in the history, between two of its zxids, or beyond its end.
 fn some_zxid(naive: &Naive, pick: u64) -> Zxid {
     let count = pick as usize % (naive.all.len() + 1);
     match pick % 3 {
@@ -251,7 +254,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_history_is_what_a_plain_list_of_transactions_is(
+    fn history_matches_the_naive_model(
         changes in vec(change(), 0..40),
         pick in any::<u64>(),
     ) {
@@ -273,7 +276,7 @@ proptest! {
     }
 
     #[test]
-    fn who_decides_follows_from_the_transactions_that_are_there(changes in vec(change(), 0..60)) {
+    fn voter_config_matches_the_naive_model(changes in vec(change(), 0..60)) {
         let (naive, history) = build(&changes);
         let configured = configured();
         for count in naive.snapshot..=naive.all.len() {
@@ -287,7 +290,7 @@ proptest! {
     }
 
     #[test]
-    fn a_history_is_rebuilt_from_its_parts_and_from_nothing_else(changes in vec(change(), 0..40)) {
+    fn history_is_rebuilt_only_from_consistent_parts(changes in vec(change(), 0..40)) {
         let (_, history) = build(&changes);
         let (start, entries) = (history.start(), history.entries().clone());
         let rebuilt = History::from_parts(start, entries.clone(), history.snapshot().clone());
@@ -301,7 +304,7 @@ proptest! {
     }
 
     #[test]
-    fn a_step_that_does_not_apply_leaves_the_committed_prefix_alone(
+    fn arbitrary_step_preserves_the_committed_prefix(
         changes in vec(change(), 0..30),
         other in vec(change(), 0..30),
         pick in any::<u64>(),
@@ -309,19 +312,19 @@ proptest! {
         committed in any::<usize>(),
     ) {
         let (naive, history) = build(&changes);
-        let (stranger, strange) = build(&other);
+        let (outsider, outsider_history) = build(&other);
         let committed = naive.snapshot + committed % (naive.all.len() - naive.snapshot + 1);
-        let step = strange.difference(some_zxid(&stranger, pick), some_zxid(&stranger, end));
+        let step = outsider_history.difference(some_zxid(&outsider, pick), some_zxid(&outsider, end));
         if let Some(after) = step.and_then(|step| history.apply(&step, naive.zxid(committed))) {
             prop_assert!(after.last_zxid() >= naive.zxid(committed));
             prop_assert!(after.contains(after.snapshot().zxid));
         }
     }
 
-    /// `b` is a leader's history, `a` a learner's. Both have committed the first `common`
-    /// transactions; what comes after, an earlier leader has proposed to `a` alone.
+    /// `b` is the leader's history and `a` is the learner's. They share the prefix `common`. The
+    /// learner also has proposals of an earlier leader that no other server received.
     #[test]
-    fn steps_bring_a_learner_to_the_leaders_history_without_losing_what_is_committed(
+    fn steps_bring_a_learner_to_the_leaders_history(
         common in vec(change(), 0..20),
         only_a in 0..4u32,
         only_b in vec(change(), 0..20),
@@ -330,7 +333,7 @@ proptest! {
         end in any::<usize>(),
     ) {
         let (shared, history) = build(&common);
-        // The learner has some of what is common, and transactions of an epoch that is over.
+        // The learner has a part of the common prefix, followed by transactions of an old epoch.
         let (mut a_naive, mut a) = (shared.clone(), history.clone());
         let count = a_naive.snapshot + behind % (a_naive.all.len() - a_naive.snapshot + 1);
         a.truncate(a_naive.zxid(count));
@@ -339,7 +342,7 @@ proptest! {
             apply(&mut a_naive, &mut a, &Edit::Compact { at, retain, keep: usize::MAX });
         }
         let committed = a_naive.last();
-        // Two kinds of epoch that only the learner has seen: after, and between, those of the leader.
+        // The learner's extra transactions lie after or between the leader's zxids.
         let dead = z(shared.last().epoch().0 + 1, 100);
         for i in 0..only_a {
             a.append(Zxid(dead.0 + u64::from(i)), 7);
@@ -348,19 +351,19 @@ proptest! {
         apply(&mut b_naive, &mut b, &Edit::Append { epoch_up: true });
         apply(&mut b_naive, &mut b, &Edit::Append { epoch_up: true });
         for change in &only_b {
-            // What is common stays.
+            // The common prefix is never truncated.
             match change {
                 Edit::Truncate(_) => {}
                 Edit::Append { .. } | Edit::Compact { .. } => apply(&mut b_naive, &mut b, change),
             }
         }
-        // The initial history ends somewhere after what is common.
+        // The initial history ends at or after the end of the common prefix.
         let end = shared.all.len() + end % (b_naive.all.len() - shared.all.len() + 1);
         let mut goal = b_naive.zxid(end);
         let mut rounds = 0;
         while a.last_zxid() != goal {
             let last = a.last_zxid();
-            // As the leader does.
+            // This mirrors the leader's `synchronize`.
             let Some(mut step) = b.difference(last, goal) else {
                 prop_assert!(last > goal && b.contains(last));
                 break;
@@ -372,10 +375,10 @@ proptest! {
             }
             let after = a.apply(&step, committed);
             prop_assert!(after.is_some(), "{step:?} does not apply to {a:?}");
-            a = after.expect("just seen");
-            prop_assert!(a.last_zxid() >= committed, "what is committed stays");
+            a = after.expect("checked above");
+            prop_assert!(a.last_zxid() >= committed, "a committed transaction was lost");
             rounds += 1;
-            prop_assert!(rounds <= 4, "steps without end");
+            prop_assert!(rounds <= 4, "synchronization does not terminate");
         }
         let count = b_naive.all.iter().filter(|entry| entry.zxid <= a.last_zxid()).count();
         prop_assert_eq!(whole(&a), b_naive.all[..count].to_vec());
@@ -383,7 +386,7 @@ proptest! {
 }
 
 #[test]
-fn two_transactions_with_one_zxid_are_no_history() {
+fn duplicate_zxid_is_rejected() {
     let entry = |counter, txn| Entry {
         zxid: z(1, counter),
         txn,
@@ -397,12 +400,13 @@ fn two_transactions_with_one_zxid_are_no_history() {
 
 #[test]
 #[should_panic(expected = "appended after")]
-fn a_transaction_cannot_be_appended_out_of_order() {
+fn appending_out_of_order_panics() {
     let (_, mut history) = build(&[Edit::Append { epoch_up: true }]);
     history.append(history.last_zxid(), 1);
 }
 
-/// A history of epoch 1 that ends there, where its server is in epoch 2, which goes on from 1.2.
+/// Returns a storage with `counters` transactions of epoch 1. Its current epoch is 2, whose initial
+/// history ends at 1.2.
 fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Numbers> {
     let mut storage = Storage {
         current_epoch: Epoch(2),
@@ -411,18 +415,18 @@ fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Numbers> {
     for counter in 1..=counters {
         storage.history.append(z(1, counter), counter);
     }
-    let term = |epoch, after| EpochRecord {
+    let epoch_record = |epoch, after| EpochRecord {
         epoch: Epoch(epoch),
         id: name,
         after,
         voters: ServerSet::EMPTY,
     };
-    storage.lineage = Lineage::of(vec![term(1, Zxid::ZERO), term(2, z(1, 2))]);
+    storage.lineage = Lineage::of(vec![epoch_record(1, Zxid::ZERO), epoch_record(2, z(1, 2))]);
     storage
 }
 
 #[test]
-fn a_history_has_a_part_of_the_epoch_of_its_last_transaction_alone() {
+fn has_entries_of_matches_only_the_epoch_of_the_last_transaction() {
     let leader = ServerId(3);
     let [name, other] = [7, 8].map(|incarnation| EpochId {
         leader,
@@ -434,24 +438,24 @@ fn a_history_has_a_part_of_the_epoch_of_its_last_transaction_alone() {
     let unnamed = in_epoch_2(2, EpochId::NONE);
     assert!(
         !unnamed.has_entries_of(Epoch(1), EpochId::NONE),
-        "it may be any"
+        "an epoch without an id is ambiguous"
     );
 }
 
 #[test]
-fn a_history_that_ends_before_the_beginning_of_its_epoch_misses_transactions() {
+fn history_shorter_than_the_initial_history_is_incomplete() {
     let misses = |counters, current| {
         let mut storage = in_epoch_2(counters, EpochId::NONE);
         storage.current_epoch = Epoch(current);
         storage.incomplete_epoch().is_some()
     };
     assert!(misses(1, 2) && !misses(2, 2) && !misses(3, 2));
-    assert!(!misses(1, 1), "it has not taken over the epoch yet");
+    assert!(!misses(1, 1), "epoch 2 is not adopted yet");
 }
 
-/// As an observer of real servers sees them (`spec/6-server.md`, "Journal").
+/// The journal replay uses this to evaluate the invariants on real servers.
 #[test]
-fn another_history_in_its_place_leaves_the_epochs_as_they_are() {
+fn replacing_the_history_keeps_the_epochs() {
     let mut history = History::<Numbers>::default();
     history.append(z(1, 1), 7);
     let storage = Storage::<Numbers> {

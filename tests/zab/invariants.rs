@@ -1,7 +1,7 @@
-//! Predicates of the invariants, held against disks that no protocol here writes.
+//! Tests of invariants against hand-made disks.
 //!
-//! Most predicates are seen to fail in a broken protocol (`check mutants`). Here is what such a protocol shows only
-//! together with something else.
+//! `check mutants` shows that each invariant can fail. These tests cover conditions that a mutant
+//! violates only together with other conditions.
 
 use crate::cluster::{Numbers, config, z};
 use crate::sim::Sim;
@@ -9,8 +9,11 @@ use types::{Epoch, ServerId};
 use verification::invariants::{self, Ensemble, Record};
 use zab::{History, Storage, Zab};
 
-/// Whether a predicate is true of servers that are down and have these disks.
-fn of_disks(predicate: fn(&Ensemble<'_, Numbers>) -> bool, disks: &[Storage<Numbers>]) -> bool {
+/// Evaluates a predicate for stopped servers with these disks.
+fn holds_for_disks(
+    predicate: fn(&Ensemble<'_, Numbers>) -> bool,
+    disks: &[Storage<Numbers>],
+) -> bool {
     let zab = Zab::new(config(3, 0));
     let servers = (1..).map(ServerId).zip(disks);
     let servers: Vec<_> = servers
@@ -27,8 +30,9 @@ fn of_disks(predicate: fn(&Ensemble<'_, Numbers>) -> bool, disks: &[Storage<Numb
     })
 }
 
-/// A server that has taken over an epoch, with transactions of these epochs and counters.
-fn taken_over(epoch: u32, transactions: &[(u32, u32, u32)]) -> Storage<Numbers> {
+/// Returns the disk of a server that has adopted `epoch`. Each transaction is given as epoch,
+/// counter and content.
+fn adopted(epoch: u32, transactions: &[(u32, u32, u32)]) -> Storage<Numbers> {
     let mut disk = Storage::<Numbers> {
         accepted_epoch: Epoch(epoch),
         current_epoch: Epoch(epoch),
@@ -41,12 +45,12 @@ fn taken_over(epoch: u32, transactions: &[(u32, u32, u32)]) -> Storage<Numbers> 
 }
 
 #[test]
-fn an_acknowledged_transaction_must_be_on_the_disk_unless_a_later_epoch_was_promised() {
+fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
     let mut sim = Sim::established(config(3, 0), 1);
     assert!(sim.write(1));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     sim.run_ms(500);
-    let leader = sim.leader().expect("it leads");
+    let leader = sim.leader().expect("there is a leader");
     let held = |change: fn(&mut Storage<Numbers>)| {
         let nodes = &sim.cluster.nodes;
         let disks = nodes.iter().map(|(id, node)| {
@@ -78,15 +82,15 @@ fn an_acknowledged_transaction_must_be_on_the_disk_unless_a_later_epoch_was_prom
 }
 
 #[test]
-fn histories_of_one_epoch_that_fork_are_inconsistent_even_when_nobody_leads() {
-    let consistent = |one, other| of_disks(invariants::history_consistency, &[one, other]);
-    let short = || taken_over(2, &[(1, 1, 7)]);
-    let long = || taken_over(2, &[(1, 1, 7), (2, 1, 8)]);
+fn forked_histories_of_one_epoch_are_inconsistent_without_a_leader() {
+    let consistent = |one, other| holds_for_disks(invariants::history_consistency, &[one, other]);
+    let short = || adopted(2, &[(1, 1, 7)]);
+    let long = || adopted(2, &[(1, 1, 7), (2, 1, 8)]);
     assert!(consistent(short(), long()));
     assert!(consistent(long(), short()));
     assert!(consistent(long(), long()));
-    assert!(!consistent(long(), taken_over(2, &[(1, 1, 7), (2, 1, 9)])));
-    assert!(!consistent(short(), taken_over(2, &[(1, 1, 6)])));
-    let of_next = taken_over(3, &[(1, 1, 6)]);
-    assert!(consistent(short(), of_next), "of different epochs");
+    assert!(!consistent(long(), adopted(2, &[(1, 1, 7), (2, 1, 9)])));
+    assert!(!consistent(short(), adopted(2, &[(1, 1, 6)])));
+    let of_next = adopted(3, &[(1, 1, 6)]);
+    assert!(consistent(short(), of_next), "the epochs differ");
 }

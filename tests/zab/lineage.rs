@@ -1,6 +1,6 @@
-//! Histories that are not one: servers that ran alone, disks that were replaced, servers from elsewhere.
+//! Tests of diverged histories and lost disks.
 //!
-//! Spec: `spec/10-lineage.md`. Each test is named as the statement that it tries.
+//! Spec: `spec/10-lineage.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters, z};
 use crate::sim::Sim;
@@ -11,7 +11,7 @@ use zab::{
     Config, Difference, DiskState, Elections, Entry, EpochRecord, Lineage, Message, Msg, Storage,
 };
 
-/// The disk of server `id` when it starts for the first time, with a number that it has drawn.
+/// Returns the storage with which server `id` starts for the first time.
 fn new_disk(id: u8) -> Storage<Numbers> {
     Storage {
         disk_state: DiskState::New,
@@ -20,14 +20,14 @@ fn new_disk(id: u8) -> Storage<Numbers> {
     }
 }
 
-/// An ensemble whose epochs have names and whose disks know that they are new.
+/// Creates an ensemble that uses epoch ids and whose disks are new.
 fn ensemble(config: Config) -> Sim {
     let mut sim = Sim::new(config, 1);
     for (id, node) in &mut sim.cluster.nodes {
         node.disk = new_disk(id.0);
     }
-    // What happened before the test is in no record.
-    sim.cluster.fallen = Some(BTreeSet::new());
+    // The tests prepare disks that the record knows nothing about, so invariants may fail.
+    sim.cluster.violated = Some(BTreeSet::new());
     sim
 }
 
@@ -35,10 +35,15 @@ fn set(ids: &[u8]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
-/// Puts an epoch that `leader` has begun, with these numbers as its transactions, behind the history of a disk.
+/// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`.
 fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: &[u32]) {
-    let disk = &mut sim.cluster.nodes.get_mut(&s(id)).expect("it is there").disk;
-    let term = EpochRecord {
+    let disk = &mut sim
+        .cluster
+        .nodes
+        .get_mut(&s(id))
+        .expect("the server exists")
+        .disk;
+    let epoch_record = EpochRecord {
         epoch: Epoch(epoch),
         id: EpochId {
             leader: s(leader),
@@ -47,7 +52,7 @@ fn begin(sim: &mut Sim, id: u8, epoch: u32, leader: u8, voters: &[u8], numbers: 
         after: disk.history.last_zxid(),
         voters: set(voters),
     };
-    disk.lineage = disk.lineage.begin(term);
+    disk.lineage = disk.lineage.begin(epoch_record);
     disk.accepted_epoch = Epoch(epoch);
     disk.current_epoch = Epoch(epoch);
     disk.disk_state = DiskState::Intact;
@@ -77,80 +82,90 @@ fn leads(sim: &Sim, among: &[u8]) -> bool {
 }
 
 #[test]
-fn who_was_used_alone_is_kept_out_and_the_others_go_on() {
+fn server_with_conflicting_standalone_writes_is_rejected() {
     let mut sim = ensemble(config(3, 0));
     for id in [1, 2, 3] {
         begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11, 12]);
     }
     begin(&mut sim, 1, 2, 1, &[1], &[91, 92]);
     for id in [2, 3] {
-        let disk = &mut sim.cluster.nodes.get_mut(&s(id)).expect("it is there").disk;
+        let disk = &mut sim
+            .cluster
+            .nodes
+            .get_mut(&s(id))
+            .expect("the server exists")
+            .disk;
         disk.history.append(z(1, 3), 13);
     }
     start(&mut sim, &[1, 2, 3]);
-    sim.until("the two have a leader", |sim| leads(sim, &[2, 3]));
-    sim.until("both sides know", |sim| {
+    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
+    sim.until("both sides detect the divergence", |sim| {
         let knows = |id| !sim.cluster.state(s(id)).diverged().is_empty();
         knows(1) && (knows(2) || knows(3))
     });
-    sim.until("the others are at one", |sim| {
+    sim.until("servers 2 and 3 agree", |sim| {
         has(sim, 2) == [11, 12, 13] && has(sim, 3) == [11, 12, 13]
     });
-    assert_eq!(has(&sim, 1), [11, 12, 91, 92], "nothing is cut");
+    assert_eq!(has(&sim, 1), [11, 12, 91, 92], "nothing is truncated");
     assert!(!sim.cluster.state(s(1)).serving());
 }
 
 #[test]
-fn what_was_decided_alone_is_taken_over_where_nothing_stands_against_it() {
+fn standalone_writes_are_adopted_if_nothing_conflicts() {
     let mut sim = ensemble(config(3, 0));
     begin(&mut sim, 1, 1, 1, &[1], &[91, 92]);
     start(&mut sim, &[1, 2, 3]);
-    sim.until("all have it", |sim| {
+    sim.until("all servers have the writes", |sim| {
         [1, 2, 3].iter().all(|id| has(sim, *id) == [91, 92])
     });
-    sim.until("it leads", |sim| leads(sim, &[1, 2, 3]));
+    sim.until("there is a leader", |sim| leads(sim, &[1, 2, 3]));
 }
 
 #[test]
-fn one_epoch_number_that_was_given_out_twice_makes_two_histories() {
+fn reused_epoch_number_is_a_divergence() {
     let mut sim = ensemble(config(3, 0));
     begin(&mut sim, 1, 1, 1, &[1, 2, 3], &[21]);
     for id in [2, 3] {
         begin(&mut sim, id, 1, 3, &[1, 2, 3], &[31]);
     }
     start(&mut sim, &[1, 2, 3]);
-    sim.until("the two have a leader", |sim| leads(sim, &[2, 3]));
-    sim.until("the first knows", |sim| {
+    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
+    sim.until("server 1 detects the divergence", |sim| {
         !sim.cluster.state(s(1)).diverged().is_empty()
     });
     assert_eq!((has(&sim, 1), has(&sim, 2)), (vec![21], vec![31]));
 }
 
 #[test]
-fn an_empty_disk_and_one_that_is_behind_are_no_quorum() {
+fn empty_disk_and_lagging_server_are_not_a_quorum() {
     let mut sim = ensemble(config(3, 0));
     for id in [1, 3] {
         begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11]);
     }
-    let disk = &mut sim.cluster.nodes.get_mut(&s(1)).expect("it is there").disk;
+    let disk = &mut sim
+        .cluster
+        .nodes
+        .get_mut(&s(1))
+        .expect("the server exists")
+        .disk;
     disk.history.append(z(1, 2), 12);
     start(&mut sim, &[2, 3]);
     sim.run_ms(20_000);
-    assert_eq!(sim.leader(), None, "who has data is alone");
+    assert_eq!(sim.leader(), None, "only one intact server is up");
     start(&mut sim, &[1]);
-    sim.until("all have all", |sim| {
+    sim.until("all servers have the writes", |sim| {
         [1, 2, 3].iter().all(|id| has(sim, *id) == [11, 12])
     });
 }
 
 #[test]
-fn a_newcomer_counts_once_something_later_is_committed_without_it() {
+fn recovering_voter_counts_after_a_later_commit_without_it() {
     let mut sim = ensemble(config(3, 0));
     for id in [1, 3] {
         begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11]);
     }
     start(&mut sim, &[1, 2, 3]);
-    sim.until("all have it", |sim| {
+    sim.until("all servers have the writes", |sim| {
         [1, 2, 3].iter().all(|id| has(sim, *id) == [11])
     });
     let disk_state = |sim: &Sim| sim.cluster.state(s(2)).storage().disk_state;
@@ -158,49 +173,61 @@ fn a_newcomer_counts_once_something_later_is_committed_without_it() {
     assert_eq!(
         disk_state(&sim),
         DiskState::Wiped,
-        "nothing was proposed since it came"
+        "nothing was proposed since server 2 joined"
     );
     assert!(sim.write(12));
-    sim.until("it counts", |sim| disk_state(sim) == DiskState::Intact);
+    sim.until("server 2 counts toward quorums", |sim| {
+        disk_state(sim) == DiskState::Intact
+    });
 }
 
 #[test]
-fn a_server_without_a_vote_follows_in_an_epoch_below_the_one_that_it_has_accepted() {
+fn non_voter_follows_in_an_epoch_below_its_accepted_epoch() {
     let mut sim = ensemble(config(3, 1));
     start(&mut sim, &[1, 2, 3]);
-    sim.until("they have a leader", |sim| sim.leader().is_some());
+    sim.until("a leader is established", |sim| sim.leader().is_some());
     let leader = sim.leader();
-    let disk = &mut sim.cluster.nodes.get_mut(&s(4)).expect("it is there").disk;
+    let disk = &mut sim
+        .cluster
+        .nodes
+        .get_mut(&s(4))
+        .expect("the server exists")
+        .disk;
     disk.accepted_epoch = Epoch(9);
     start(&mut sim, &[4]);
     assert!(sim.write(1));
-    sim.until("all have it", |sim| {
+    sim.until("all servers have the writes", |sim| {
         [1, 2, 3, 4].iter().all(|id| has(sim, *id) == [1])
     });
     sim.run_ms(20_000);
-    assert_eq!(sim.leader(), leader, "it costs nobody the leader");
+    assert_eq!(sim.leader(), leader, "the leader is unchanged");
     let observer = sim.cluster.state(s(4));
     assert!(observer.serving());
     assert_eq!(
         observer.storage().accepted_epoch,
         Epoch(9),
-        "its promise stands"
+        "the observer keeps its promise"
     );
 }
 
 #[test]
-fn who_is_given_a_vote_keeps_the_promise_that_it_gave_without_one() {
+fn promoted_observer_keeps_its_earlier_promise() {
     let mut sim = ensemble(config(3, 1));
     start(&mut sim, &[1, 2, 3]);
-    sim.until("they have a leader", |sim| sim.leader().is_some());
-    let disk = &mut sim.cluster.nodes.get_mut(&s(4)).expect("it is there").disk;
+    sim.until("a leader is established", |sim| sim.leader().is_some());
+    let disk = &mut sim
+        .cluster
+        .nodes
+        .get_mut(&s(4))
+        .expect("the server exists")
+        .disk;
     disk.accepted_epoch = Epoch(9);
     start(&mut sim, &[4]);
     for number in [1, 2] {
         assert!(sim.write(number));
         sim.until("the observer has it", |sim| has(sim, 4).contains(&number));
     }
-    // As the service asks before it proposes members.
+    // The service waits for the same condition before it proposes a membership.
     sim.until("a quorum of the new members counts", |sim| {
         let counted = sim.cluster.nodes.values();
         let counted = counted.filter(|node| node.disk.disk_state == DiskState::Intact);
@@ -217,21 +244,29 @@ fn who_is_given_a_vote_keeps_the_promise_that_it_gave_without_one() {
             if epoch < Epoch(9) && zxid >= z(1, 3));
         has_vote && envelope.src == s(4) && of_old
     });
-    assert_eq!(early.count(), 0, "nothing is acknowledged that would count");
+    assert_eq!(
+        early.count(),
+        0,
+        "server 4 acknowledged in the old epoch as a voter"
+    );
 }
 
-/// A server that is told to lead, and has heard of these others.
+/// Returns a cluster in which server `id` is elected and has received FollowerInfo from `of`.
 fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(voters, 0)
     });
-    cluster.nodes.get_mut(&s(id)).expect("it is there").disk = disk;
+    cluster
+        .nodes
+        .get_mut(&s(id))
+        .expect("the server exists")
+        .disk = disk;
     cluster.start(s(id));
     cluster.input(s(id), Msg::Elected(s(id)));
     for (from, accepted_epoch) in of {
         let accepted_epoch = *accepted_epoch;
-        say(
+        deliver_from(
             &mut cluster,
             *from,
             id,
@@ -242,14 +277,15 @@ fn leader(id: u8, voters: u8, disk: Storage<Numbers>, of: &[(u8, Epoch)]) -> Clu
     cluster
 }
 
-fn say(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
+fn deliver_from(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Effects {
     let (src, dst) = (s(from), s(to));
     cluster.deliver(&Envelope { src, dst, message })
 }
 
-/// The promise of epoch 2 by a server that has this number in epoch 1, which `begun_by` has begun with these voters.
+/// Returns a promise of epoch 2 from a server that has the transaction `number` in epoch 1. The
+/// server `begun_by` started epoch 1 with these voters.
 fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
-    let term = EpochRecord {
+    let epoch_record = EpochRecord {
         epoch: Epoch(1),
         id: EpochId {
             leader: s(begun_by),
@@ -267,7 +303,7 @@ fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         promise: true,
-        lineage: Lineage::of(vec![term]),
+        lineage: Lineage::of(vec![epoch_record]),
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: Some(Box::new(Difference::Diff {
@@ -277,8 +313,8 @@ fn promise(begun_by: u8, voters: &[u8], number: u32) -> Message<Numbers> {
     })
 }
 
-/// The promise of an epoch by a server that has nothing.
-fn promise_of_nothing(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Numbers> {
+/// Returns a promise from a server with an empty history.
+fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Numbers> {
     Message::AckEpoch(zab::AckEpoch {
         epoch,
         current_epoch: Epoch(0),
@@ -292,24 +328,28 @@ fn promise_of_nothing(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> 
 }
 
 #[test]
-fn of_two_reports_that_are_not_one_history_that_of_a_quorum_is_taken() {
+fn leader_adopts_the_diverged_history_that_a_quorum_can_follow() {
     let all = [1, 2, 3, 4];
     let others = [(1, Epoch(1)), (4, Epoch(1))];
     let mut cluster = leader(3, 4, Storage::default(), &others);
-    say(&mut cluster, 1, 3, promise(1, &[1], 91));
-    say(&mut cluster, 4, 3, promise(2, &all, 11));
+    deliver_from(&mut cluster, 1, 3, promise(1, &[1], 91));
+    deliver_from(&mut cluster, 4, 3, promise(2, &all, 11));
     let begun = |cluster: &Cluster| cluster.state(s(3)).summary().current_epoch;
-    assert_eq!(begun(&cluster), Epoch(0), "no three can go on with one");
-    let effects = say(
+    assert_eq!(
+        begun(&cluster),
+        Epoch(0),
+        "no history is compatible with a quorum"
+    );
+    let effects = deliver_from(
         &mut cluster,
         2,
         3,
-        promise_of_nothing(Epoch(2), DiskState::Intact, 0),
+        empty_promise(Epoch(2), DiskState::Intact, 0),
     );
     assert_eq!(begun(&cluster), Epoch(2));
     let history = &cluster.state(s(3)).storage().history;
     let numbers: Vec<_> = history.entries().iter().map(|entry| entry.txn).collect();
-    assert_eq!(numbers, [11], "three can go on with that");
+    assert_eq!(numbers, [11], "this history is compatible with a quorum");
     let refused = effects
         .sent
         .iter()
@@ -318,35 +358,38 @@ fn of_two_reports_that_are_not_one_history_that_of_a_quorum_is_taken() {
 }
 
 #[test]
-fn who_was_kept_out_is_let_in_as_soon_as_it_reports_another_history() {
+fn rejected_server_is_readmitted_when_its_history_changes() {
     let others = [(1, Epoch(1)), (2, Epoch(1))];
     let mut cluster = leader(3, 3, Storage::default(), &others);
-    say(&mut cluster, 2, 3, promise(2, &[1, 2, 3], 11));
-    let is_kept_out = |cluster: &Cluster| cluster.state(s(3)).diverged().contains_key(&s(1));
+    deliver_from(&mut cluster, 2, 3, promise(2, &[1, 2, 3], 11));
+    let is_rejected = |cluster: &Cluster| cluster.state(s(3)).diverged().contains_key(&s(1));
     let mut come = |report| {
         let accepted_epoch = Epoch(0);
-        let asks = say(
+        let asks = deliver_from(
             &mut cluster,
             1,
             3,
             Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
         );
-        let is_answer = |sent: &Envelope| matches!(sent.message, Message::NewEpoch(_));
-        assert!(asks.sent.iter().any(is_answer), "it may compare");
-        say(&mut cluster, 1, 3, report);
-        is_kept_out(&cluster)
+        let is_response = |sent: &Envelope| matches!(sent.message, Message::NewEpoch(_));
+        assert!(
+            asks.sent.iter().any(is_response),
+            "the leader sends NewEpoch to compare histories"
+        );
+        deliver_from(&mut cluster, 1, 3, report);
+        is_rejected(&cluster)
     };
     assert!(come(promise(1, &[1], 91)));
-    assert!(come(promise(1, &[1], 91)), "it has the same still");
-    assert!(!come(promise_of_nothing(Epoch(2), DiskState::Wiped, 5)));
+    assert!(come(promise(1, &[1], 91)), "its history is unchanged");
+    assert!(!come(empty_promise(Epoch(2), DiskState::Wiped, 5)));
 }
 
 #[test]
-fn a_founder_whose_promise_is_repeated_still_counts_and_one_with_another_disk_does_not() {
+fn duplicate_promise_still_counts_but_a_new_incarnation_does_not() {
     let mut cluster = leader(3, 3, new_disk(3), &[(1, Epoch(0))]);
     let mut counts = |incarnation| {
-        let promise = promise_of_nothing(Epoch(1), DiskState::New, incarnation);
-        let effects = say(&mut cluster, 1, 3, promise);
+        let promise = empty_promise(Epoch(1), DiskState::New, incarnation);
+        let effects = deliver_from(&mut cluster, 1, 3, promise);
         effects
             .sent
             .iter()
@@ -356,39 +399,45 @@ fn a_founder_whose_promise_is_repeated_still_counts_and_one_with_another_disk_do
             })
     };
     assert_eq!(counts(5), Some(true));
-    assert_eq!(counts(5), Some(true), "it says what it has said before");
-    assert_eq!(counts(6), Some(false), "its disk is another one");
+    assert_eq!(counts(5), Some(true), "the report is a duplicate");
+    assert_eq!(counts(6), Some(false), "the incarnation id has changed");
     assert_eq!(counts(6), Some(false));
 }
 
 #[test]
-fn an_epoch_of_a_lineage_goes_on_from_the_end_of_the_history_before() {
+fn lineage_records_the_zxid_that_each_epoch_extends() {
     let mut sim = ensemble(config(3, 0));
     start(&mut sim, &[1, 2, 3]);
-    sim.until("they have a leader", |sim| sim.leader().is_some());
-    let leader = sim.leader().expect("it leads");
+    sim.until("a leader is established", |sim| sim.leader().is_some());
+    let leader = sim.leader().expect("there is a leader");
     assert!(sim.write(1));
-    sim.until("all have it", |sim| {
+    sim.until("all servers have the writes", |sim| {
         [1, 2, 3].iter().all(|id| has(sim, *id) == [1])
     });
-    // Who came after the first one was proposed counts with the second.
+    // A server that joined after the first proposal counts once the second is committed.
     assert!(sim.write(2));
-    sim.until("all count", |sim| {
+    sim.until("all disks are intact", |sim| {
         let disk_state = |id| sim.cluster.state(s(id)).storage().disk_state;
         [1, 2, 3]
             .iter()
             .all(|id| disk_state(*id) == DiskState::Intact)
     });
     sim.crash(leader, 0);
-    sim.until("they have another one", |sim| {
+    sim.until("a new leader is established", |sim| {
         sim.leader().is_some_and(|other| other != leader)
     });
-    let next = sim.leader().expect("it leads");
+    let next = sim.leader().expect("there is a leader");
     let lineage: &Lineage = &sim.cluster.state(next).storage().lineage;
     let known: Vec<_> = lineage
         .records()
         .iter()
-        .map(|term| (term.epoch, term.id.leader, term.after))
+        .map(|epoch_record| {
+            (
+                epoch_record.epoch,
+                epoch_record.id.leader,
+                epoch_record.after,
+            )
+        })
         .collect();
     let last = z(1, 2);
     assert_eq!(known[0], (Epoch(1), leader, Zxid::ZERO));

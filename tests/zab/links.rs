@@ -1,4 +1,4 @@
-//! What a server concludes from its links: `spec/1-election.md`, "Links".
+//! Tests of link awareness. Spec: `spec/1-election.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, config, s};
 use crate::sim::Sim;
@@ -7,14 +7,14 @@ use zab::{
     ElectionReason, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome, Timer, Vote,
 };
 
-/// Server `id` is told that it can speak with these.
+/// Reports to server `id` that it has links to exactly these servers.
 fn links(cluster: &mut Cluster, id: u8, with: &[u8]) -> Effects {
     let with = with.iter().map(|id| ServerId(*id)).collect();
     cluster.input(s(id), Msg::Links(with))
 }
 
-/// The stances that a server has taken in what it sent.
-fn stances(effects: &Effects) -> Vec<PeerState> {
+/// Returns the peer states in the notifications that a step sent.
+fn peer_states(effects: &Effects) -> Vec<PeerState> {
     let peer_state = |message: &Message<_>| match message {
         Message::Notification(Notification { peer_state, .. }) => Some(*peer_state),
         _ => None,
@@ -25,7 +25,7 @@ fn stances(effects: &Effects) -> Vec<PeerState> {
 }
 
 fn vote_for(effects: &Effects) -> Option<ServerId> {
-    stances(effects)
+    peer_states(effects)
         .into_iter()
         .find_map(|peer_state| match peer_state {
             PeerState::Looking(Vote { leader, .. }) => Some(leader),
@@ -34,18 +34,18 @@ fn vote_for(effects: &Effects) -> Option<ServerId> {
 }
 
 #[test]
-fn a_follower_that_loses_its_leader_looks_for_another_one_at_once() {
+fn follower_starts_an_election_when_the_link_to_its_leader_fails() {
     let mut cluster = Sim::established(config(3, 0), 1).cluster;
     assert_eq!(
-        links(&mut cluster, 1, &[2, 3]).reaction,
+        links(&mut cluster, 1, &[2, 3]).outcome,
         StepOutcome::Handled
     );
     let known = links(&mut cluster, 1, &[2, 3]);
-    assert_eq!(known.reaction, StepOutcome::Ignored(Ignored::Duplicate));
+    assert_eq!(known.outcome, StepOutcome::Ignored(Ignored::Duplicate));
     let with = cluster.state(s(1)).links();
     assert_eq!(with, Some([2, 3].map(ServerId).into_iter().collect()));
-    assert_eq!(links(&mut cluster, 1, &[3]).reaction, StepOutcome::Handled);
-    let lost = links(&mut cluster, 1, &[2]).reaction;
+    assert_eq!(links(&mut cluster, 1, &[3]).outcome, StepOutcome::Handled);
+    let lost = links(&mut cluster, 1, &[2]).outcome;
     assert_eq!(
         lost,
         StepOutcome::StartedElection(ElectionReason::LeaderTimeout(s(3)))
@@ -53,32 +53,32 @@ fn a_follower_that_loses_its_leader_looks_for_another_one_at_once() {
 }
 
 #[test]
-fn a_leader_stays_as_long_as_a_quorum_and_it_hear_each_other() {
+fn leader_stays_while_it_has_links_to_a_quorum() {
     let mut cluster = Sim::established(config(5, 0), 1).cluster;
     assert_eq!(
-        links(&mut cluster, 5, &[1, 2, 3, 4]).reaction,
+        links(&mut cluster, 5, &[1, 2, 3, 4]).outcome,
         StepOutcome::Handled
     );
     assert_eq!(
-        links(&mut cluster, 5, &[1, 2]).reaction,
+        links(&mut cluster, 5, &[1, 2]).outcome,
         StepOutcome::Handled
     );
     assert!(cluster.state(s(5)).serving());
-    let lost = links(&mut cluster, 5, &[1]).reaction;
+    let lost = links(&mut cluster, 5, &[1]).outcome;
     assert_eq!(
         lost,
         StepOutcome::StartedElection(ElectionReason::QuorumLost(s(2)))
     );
 }
 
-/// It is in discovery, where silence alone would not end its role.
+/// The leader is in discovery, where peer timeouts alone would not end its role.
 #[test]
-fn a_leader_that_is_not_established_gives_up_without_a_quorum() {
+fn prospective_leader_steps_down_without_links_to_a_quorum() {
     let mut cluster = Cluster::new(config(3, 0));
-    let said = cluster.start(s(1));
-    let round = said.sent.iter().find(|envelope| envelope.dst == s(3));
+    let sent = cluster.start(s(1));
+    let round = sent.sent.iter().find(|envelope| envelope.dst == s(3));
     cluster.start(s(3));
-    cluster.deliver(round.expect("it tells everybody of its vote"));
+    cluster.deliver(round.expect("the vote is sent to all voters"));
     let follows = Message::Notification(Notification {
         round: Round::first(Epoch(0)),
         peer_state: PeerState::Following(s(3)),
@@ -93,66 +93,66 @@ fn a_leader_that_is_not_established_gives_up_without_a_quorum() {
     assert!(cluster.state(s(3)).is_leading());
     let alone = links(&mut cluster, 3, &[]);
     assert_eq!(
-        alone.reaction,
+        alone.outcome,
         StepOutcome::StartedElection(ElectionReason::Isolated)
     );
     assert!(
-        stances(&alone)
+        peer_states(&alone)
             .iter()
-            .all(|said| *said == PeerState::Asking)
+            .all(|sent| *sent == PeerState::Asking)
     );
 }
 
 #[test]
-fn out_of_touch_a_server_does_not_stand_for_election_and_back_in_touch_it_does() {
+fn isolated_server_is_not_a_candidate_until_links_return() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
     let alone = links(&mut cluster, 1, &[]);
     assert!(!alone.sent.is_empty());
     assert!(
-        stances(&alone)
+        peer_states(&alone)
             .iter()
-            .all(|said| *said == PeerState::Asking)
+            .all(|sent| *sent == PeerState::Asking)
     );
     assert_eq!(vote_for(&links(&mut cluster, 1, &[2])), Some(s(1)));
 }
 
 #[test]
-fn nobody_votes_for_a_server_that_it_cannot_speak_with() {
+fn server_does_not_vote_for_an_unreachable_candidate() {
     let mut cluster = Cluster::new(config(3, 0));
-    let said = cluster.start(s(3));
-    let for_3 = said.sent.iter().find(|envelope| envelope.dst == s(1));
-    let for_3 = for_3.expect("it tells everybody of its vote");
+    let sent = cluster.start(s(3));
+    let for_3 = sent.sent.iter().find(|envelope| envelope.dst == s(1));
+    let for_3 = for_3.expect("the vote is sent to all voters");
     cluster.start(s(1));
     links(&mut cluster, 1, &[2]);
     let ignored = cluster.deliver(for_3);
-    assert_eq!(ignored.reaction, StepOutcome::Ignored(Ignored::Unreachable));
+    assert_eq!(ignored.outcome, StepOutcome::Ignored(Ignored::Unreachable));
     links(&mut cluster, 1, &[2, 3]);
     assert_eq!(vote_for(&cluster.deliver(for_3)), Some(s(3)));
 }
 
 #[test]
-fn who_cannot_speak_with_the_server_that_it_votes_for_begins_another_round() {
+fn server_starts_a_new_round_when_its_candidate_becomes_unreachable() {
     let mut cluster = Cluster::new(config(5, 0));
-    let said = cluster.start(s(5));
-    let for_5 = said.sent.iter().find(|envelope| envelope.dst == s(1));
+    let sent = cluster.start(s(5));
+    let for_5 = sent.sent.iter().find(|envelope| envelope.dst == s(1));
     cluster.start(s(1));
     links(&mut cluster, 1, &[2, 3, 4, 5]);
-    cluster.deliver(for_5.expect("it tells everybody of its vote"));
+    cluster.deliver(for_5.expect("the vote is sent to all voters"));
     let still = links(&mut cluster, 1, &[2, 3, 5]);
     assert!(still.sent.is_empty());
     assert_eq!(vote_for(&links(&mut cluster, 1, &[2, 3])), Some(s(1)));
     let known = cluster.decline_leadership(s(1), false);
-    assert!(!known.changed, "it does not stand aside");
+    assert!(!known.changed, "it did not decline leadership before");
 }
 
 #[test]
-fn an_election_does_not_wait_for_whom_nobody_can_speak_with() {
+fn election_does_not_wait_for_unreachable_voters() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(1));
-    let said = cluster.start(s(2));
-    let for_2 = said.sent.iter().find(|envelope| envelope.dst == s(1));
-    let waits = cluster.deliver(for_2.expect("it tells everybody of its vote"));
+    let sent = cluster.start(s(2));
+    let for_2 = sent.sent.iter().find(|envelope| envelope.dst == s(1));
+    let waits = cluster.deliver(for_2.expect("the vote is sent to all voters"));
     assert!(
         waits
             .timers
@@ -164,9 +164,9 @@ fn an_election_does_not_wait_for_whom_nobody_can_speak_with() {
     assert!(matches!(cluster.state(s(2)).role(), Role::Looking(_)));
 }
 
-/// Where nobody has any history the highest id would win.
+/// All histories are empty, so server 5 would win if it were not isolated.
 #[test]
-fn out_of_touch_a_server_supports_whoever_asks_it() {
+fn isolated_server_supports_another_candidate() {
     let mut cluster = Cluster::new(config(5, 0));
     cluster.start(s(5));
     links(&mut cluster, 5, &[1]);
@@ -179,12 +179,12 @@ fn out_of_touch_a_server_supports_whoever_asks_it() {
         round,
         peer_state: PeerState::Asking,
     });
-    let said = cluster.deliver(&Envelope {
+    let sent = cluster.deliver(&Envelope {
         src: s(5),
         dst: s(1),
         message: asks,
     });
-    let for_1 = said.sent.iter().find(|envelope| envelope.dst == s(5));
+    let for_1 = sent.sent.iter().find(|envelope| envelope.dst == s(5));
     let for_1 = for_1.expect("it votes in that round");
     assert_eq!(vote_for(&cluster.deliver(for_1)), Some(s(1)));
 }

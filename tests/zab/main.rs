@@ -1,21 +1,24 @@
-//! The Zab actor, held to the statements of `spec/1-election.md` to `spec/4-broadcast.md`, of
-//! `spec/9-reconfiguration.md` and of `spec/10-lineage.md`.
+//! Tests of the Zab actor against its specification.
 //!
-//! The actors run in memory and in virtual time. What it must never do: depend on a real clock, or
-//! fail without saying how to repeat the failure.
+//! The actors run in memory and in virtual time. A randomized test that fails prints the command
+//! that repeats it.
+//!
+//! Spec: `spec/1-election.md` to `spec/4-broadcast.md`, `spec/9-reconfiguration.md`,
+//! `spec/10-lineage.md`.
 
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)] // Sets are asked whether they contain something; seeds come from outside.
+// The tests use hash sets only for lookups, and read seeds from the environment.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod broadcast;
 mod cluster;
 mod codec;
 mod election;
-mod ends;
 mod history;
 mod invariants;
 mod lineage;
 mod links;
 mod obsolete;
+mod peer_timers;
 mod random;
 mod reactions;
 mod reconfiguration;

@@ -1,6 +1,8 @@
-//! Obsolete messages stay so and have no effect (`spec/0-assumptions.md`, "Obsolete messages").
+//! Tests that an obsolete message stays obsolete and has no effect.
 //!
-//! The checker drops them from its network, which is sound only if this holds.
+//! The checker removes such messages from its network, which is sound only if this holds.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::cluster::{Cluster, Envelope, Numbers, config, z};
 use crate::sim::{Sim, one_seed, with_seeds};
@@ -25,7 +27,7 @@ fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Numbers> {
     }
 }
 
-/// Whether a server follows another one.
+/// Returns whether a server is FOLLOWING.
 fn follows(cluster: &Cluster, id: ServerId) -> bool {
     let state = cluster.nodes[&id].state.as_ref();
     state.is_some_and(|state| state.following().is_some())
@@ -43,8 +45,8 @@ fn is_obsolete(walk: &Walk, envelope: &Envelope) -> bool {
         .is_obsolete(sender, &peer(walk, *dst), message, walk.faults)
 }
 
-/// Whether two states differ in nothing but whom a leader has heard of lately. That decides when it
-/// gives up, and how much of its log it keeps, and has no part in safety.
+/// Returns whether two states differ at most in the leader's set of active learners. That set
+/// decides when the leader steps down and how much of its log it keeps, and does not affect safety.
 fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
     let roles = match (a.role(), b.role()) {
         (Role::Leading(a), Role::Leading(b)) => {
@@ -61,7 +63,8 @@ fn alike(a: &State<Numbers>, b: &State<Numbers>) -> bool {
             == (b.committed(), b.durable(), b.pending_saves())
 }
 
-/// Delivers a message to a copy of its recipient: what changes, or what it says that is news.
+/// Delivers a message to a copy of its recipient. Describes the effect if the state changes or a
+/// new, non-obsolete message is sent.
 fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
     let Envelope { src, dst, message } = envelope;
     let before = walk.cluster.nodes[dst].state.as_ref()?;
@@ -77,16 +80,16 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
     for command in out {
         match command {
             Command::Send(to, Msg::Peer(message)) => {
-                let answer = Envelope {
+                let response = Envelope {
                     src: *dst,
-                    dst: ServerId::from_actor(to).expect("a server"),
+                    dst: ServerId::from_actor(to).expect("the server exists"),
                     message,
                 };
-                if !walk.ever_sent.contains(&answer) && !is_obsolete(walk, &answer) {
-                    return Some(format!("it answers {answer:?}"));
+                if !walk.ever_sent.contains(&response) && !is_obsolete(walk, &response) {
+                    return Some(format!("it responds with {response:?}"));
                 }
             }
-            // Time runs on; the timers have no part in safety.
+            // Timers do not affect safety.
             Command::SetTimer(..) | Command::CancelTimer(_) => {}
             Command::Save(_) => return Some("it saves".to_owned()),
             Command::Send(..) | Command::ChooseRandom(..) => return Some(format!("{command:?}")),
@@ -95,7 +98,7 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
     None
 }
 
-/// Whether one message has no other effect on their recipient than another one.
+/// Returns whether `envelope` has no effect on its recipient, or the same effect as `other`.
 fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
     let outcome = |envelope: &Envelope| {
         let before = walk.cluster.nodes[&envelope.dst].state.as_ref()?;
@@ -109,7 +112,7 @@ fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
     effect(walk, envelope).is_none() || outcome(envelope) == outcome(other)
 }
 
-/// Which notifications to a server are superseded by which others.
+/// Returns each superseded notification to a server, paired with one that supersedes it.
 fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
     let to_it = |envelope: &&Envelope| {
         envelope.dst == server && matches!(envelope.message, Message::Notification(_))
@@ -126,7 +129,7 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
     all
 }
 
-fn hold(elections: Elections, seeds: u64) -> (usize, usize) {
+fn check_all(elections: Elections, seeds: u64) -> (usize, usize) {
     let (mut obsolete_seen, mut sent) = (0, 0);
     with_seeds("obsolete", seeds, |seed| {
         let mut walk = Walk::new(seed, elections);
@@ -138,7 +141,7 @@ fn hold(elections: Elections, seeds: u64) -> (usize, usize) {
             walk.faults.steps_down &= number < last_timeout;
             let step = walk.choose();
             walk.take(&step);
-            // Only what concerns a message's ends can change what it is.
+            // Only a step of its sender or recipient can change whether a message is obsolete.
             let server = step.server();
             for envelope in walk.sent.clone() {
                 if envelope.src != server && envelope.dst != server {
@@ -156,7 +159,7 @@ fn hold(elections: Elections, seeds: u64) -> (usize, usize) {
                 } else {
                     assert!(
                         !obsolete.contains(&envelope),
-                        "{envelope:?} is obsolete no more after {step:?}\n{}",
+                        "{envelope:?} is no longer obsolete after {step:?}\n{}",
                         walk.cluster.describe()
                     );
                 }
@@ -169,7 +172,7 @@ fn hold(elections: Elections, seeds: u64) -> (usize, usize) {
 }
 
 #[test]
-fn a_superseded_message_stays_so_and_has_no_other_effect_than_the_one_that_supersedes_it() {
+fn superseded_message_stays_superseded_and_adds_no_effect() {
     let mut seen = 0;
     with_seeds("superseded", 150, |seed| {
         let mut walk = Walk::new(seed, Elections::Held);
@@ -186,14 +189,14 @@ fn a_superseded_message_stays_so_and_has_no_other_effect_than_the_one_that_super
             for (one, other) in &now {
                 assert!(
                     adds_nothing(&walk, one, other),
-                    "{one:?} is superseded by {other:?} after {step:?}, but adds something\n{}",
+                    "{one:?} is superseded by {other:?} after {step:?}, but has a different effect\n{}",
                     walk.cluster.describe()
                 );
             }
             let mut of_server = known.iter().filter(|(one, _)| one.dst == server);
             assert!(
                 of_server.all(|pair| now.contains(pair)),
-                "something is superseded no more after {step:?}\n{}",
+                "a message is no longer superseded after {step:?}\n{}",
                 walk.cluster.describe()
             );
             known.extend(now);
@@ -202,30 +205,27 @@ fn a_superseded_message_stays_so_and_has_no_other_effect_than_the_one_that_super
         seen += superseded.len();
     });
     println!("{seen} messages were superseded");
-    assert!(one_seed() || seen > 1_000, "the rule is worth something");
+    assert!(one_seed() || seen > 1_000, "the rule rarely applies");
 }
 
 #[test]
-fn an_obsolete_message_stays_obsolete_and_has_no_effect_whatever_is_elected() {
-    let (obsolete, sent) = hold(Elections::External, 150);
+fn obsolete_message_has_no_effect_with_external_elections() {
+    let (obsolete, sent) = check_all(Elections::External, 150);
     println!("{obsolete} of {sent} messages became obsolete");
-    assert!(
-        one_seed() || 4 * obsolete > sent,
-        "the rule is worth something"
-    );
+    assert!(one_seed() || 4 * obsolete > sent, "the rule rarely applies");
 }
 
 #[test]
-fn an_obsolete_message_stays_obsolete_and_has_no_effect_in_an_ensemble_with_elections() {
-    let (obsolete, sent) = hold(Elections::Held, 150);
+fn obsolete_message_has_no_effect_with_real_elections() {
+    let (obsolete, sent) = check_all(Elections::Held, 150);
     println!("{obsolete} of {sent} messages became obsolete");
 }
 
 #[test]
-fn what_every_follower_has_made_durable_is_obsolete() {
+fn messages_that_all_followers_have_made_durable_are_obsolete() {
     let mut sim = Sim::established(config(3, 0), 1);
     assert!(sim.write(1) && sim.write(2));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     sim.run_ms(500);
     let cluster = &sim.cluster;
     let peer = |id: ServerId| Peer {
@@ -252,9 +252,9 @@ fn what_every_follower_has_made_durable_is_obsolete() {
     assert!(proposals >= 8);
 }
 
-/// Otherwise the checker looks through all messages again after every step that changes nothing here.
+/// Otherwise the checker would examine all messages again after every irrelevant step.
 #[test]
-fn a_server_is_alike_to_itself_and_not_to_itself_without_a_role() {
+fn server_is_alike_to_itself_but_not_to_itself_stopped() {
     let sim = Sim::established(config(3, 0), 1);
     let cluster = &sim.cluster;
     for (id, node) in &cluster.nodes {
@@ -270,20 +270,20 @@ fn a_server_is_alike_to_itself_and_not_to_itself_without_a_role() {
 }
 
 #[test]
-fn what_a_leader_says_later_supersedes_what_it_has_said_where_it_leads_to_the_same_round() {
+fn later_leading_notification_supersedes_one_with_the_same_result() {
     let first = Round::first(Epoch(0));
     let round = |later: u32| Round {
         count: first.count + later,
         ..first
     };
-    let says = |round, established| {
+    let notification_of = |round, established| {
         Message::<Numbers>::Notification(Notification {
             round,
             peer_state: PeerState::Leading { established },
         })
     };
-    let superseded = |variant: Mutant, message, other| {
-        let zab = variant.actor::<Numbers>(config(3, 0));
+    let superseded = |mutant: Mutant, message, other| {
+        let zab = mutant.actor::<Numbers>(config(3, 0));
         let down = Peer {
             id: ServerId(1),
             durable: DurableMark::from(&Storage::<Numbers>::default()),
@@ -291,28 +291,25 @@ fn what_a_leader_says_later_supersedes_what_it_has_said_where_it_leads_to_the_sa
         };
         zab.is_superseded(&down, &message, &other, FaultModel::default())
     };
-    let established = |later| says(round(later), true);
+    let established = |later| notification_of(round(later), true);
     for (message, other, expected) in [
-        (says(round(2), false), established(2), true),
-        (established(2), says(round(2), false), false),
-        // Who follows it by the earlier word is in the earlier round.
+        (notification_of(round(2), false), established(2), true),
+        (established(2), notification_of(round(2), false), false),
+        // A server that joins by the earlier message continues in the earlier round.
         (established(1), established(2), false),
-        // Nobody is in either of these any more.
+        // A message does not supersede itself.
         (established(0), established(0), false),
-        (says(round(0), false), established(0), true),
+        (notification_of(round(0), false), established(0), true),
     ] {
         let found = superseded(Mutant::Unmodified, message.clone(), other.clone());
         assert_eq!(found, expected, "{message:?} {other:?}");
         let found = superseded(Mutant::JoinInsistsOnRound, message, other);
-        assert!(
-            !found,
-            "nothing is certain where rounds mean something else"
-        );
+        assert!(!found, "no rule applies to this mutant");
     }
 }
 
 #[test]
-fn an_old_acknowledgement_is_not_obsolete_while_it_is_answered_with_a_snapshot_that_helps() {
+fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
     let mut sim = Sim::established(
         Config {
             retain: 0,
@@ -321,17 +318,18 @@ fn an_old_acknowledgement_is_not_obsolete_while_it_is_answered_with_a_snapshot_t
         1,
     );
     assert!(sim.write(1) && sim.write(2) && sim.write(3));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     sim.run_ms(500);
-    let leader = sim.leader().expect("it leads");
+    let leader = sim.leader().expect("there is a leader");
     sim.snapshot(leader);
     let history = &sim.cluster.state(leader).storage().history;
-    assert_eq!(history.start(), z(1, 3), "nothing before it is kept");
+    assert_eq!(history.start(), z(1, 3), "the log is compacted");
     for (acknowledged, durable, obsolete) in [
         (z(1, 1), z(1, 1), false),
         (z(1, 1), z(1, 3), true),
         (z(1, 3), z(1, 3), true),
-        // A disk that was lost: what it acknowledged is where the kept entries begin, and these it gets.
+        // The learner lost its disk. It acknowledged the start of the retained log, so the leader
+        // responds with entries and not with a snapshot.
         (z(1, 3), z(1, 1), true),
     ] {
         let peer = |id: ServerId| Peer {

@@ -1,9 +1,9 @@
-//! Random schedules with every fault: safe after each step, and live once the faults end.
+//! Random schedules with all faults. The invariants must hold after each step, and the ensemble
+//! must serve again once the faults end.
 //!
-//! Spec: `spec/0-assumptions.md`. What it must never do: end a run without showing that the ensemble
-//! serves again.
+//! Spec: `spec/0-assumptions.md`.
 
-use crate::cluster::{Numbers, OF_RECONFIGURATION, OF_SERVERS_ALONE, config};
+use crate::cluster::{Numbers, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
 use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,9 +11,9 @@ use types::ServerId;
 use verification::invariants;
 use zab::{Config, Msg};
 
-/// How long after the end of all faults everybody must serve the same leader and have delivered the
-/// same. The election may first run into a leader that is not one (peer_timeout, 1 s), and discovery
-/// into one that cannot win (establish_timeout, 2 s), a few times.
+/// The time after the last fault within which all servers must follow one leader and have delivered
+/// the same transactions. It allows for a few failed attempts, each of which costs a `peer_timeout`
+/// (1 s) or an `establish_timeout` (2 s).
 const RECOVERY: Duration = Duration::from_secs(15);
 
 fn random_config(random: &mut Random) -> Config {
@@ -41,14 +41,14 @@ fn random_faults(random: &mut Random) -> Faults {
     }
 }
 
-/// One run: what it has seen, so that we know that it was worth it.
+/// One run, with statistics that show whether it exercised the protocol.
 struct Run {
     sim: Sim,
     written: u32,
     paused: BTreeSet<ServerId>,
-    /// How often each kind of thing has happened.
+    /// The number of events of each kind.
     seen: BTreeMap<&'static str, u64>,
-    /// The witnesses of invariants that it has come by.
+    /// The witnesses that the run has reached.
     witnessed: BTreeSet<&'static str>,
 }
 
@@ -77,11 +77,17 @@ impl Run {
         *self.seen.entry(what).or_default() += 1;
     }
 
-    /// Something out of the ordinary happens.
+    /// Injects a random fault, repairs one, or submits a write.
     fn disturb(&mut self) {
         let sim = &mut self.sim;
-        let id = sim.random.pick(&sim.cluster.ids()).expect("a server");
-        let other = sim.random.pick(&sim.cluster.ids()).expect("a server");
+        let id = sim
+            .random
+            .pick(&sim.cluster.ids())
+            .expect("the server exists");
+        let other = sim
+            .random
+            .pick(&sim.cluster.ids())
+            .expect("the server exists");
         let running = sim.cluster.up(id) && !self.paused.contains(&id);
         match sim.random.below(100) {
             0..10 if sim.cluster.up(id) => {
@@ -127,7 +133,7 @@ impl Run {
         }
     }
 
-    /// Whoever may propose does: also a leader whose time is over.
+    /// Submits a write to any server that can propose, which may be a deposed leader.
     fn write(&mut self) {
         let can = |id: &ServerId| {
             let state = self.sim.cluster.nodes[id].state.as_ref();
@@ -144,19 +150,19 @@ impl Run {
         }
     }
 
-    /// All faults end: the ensemble has to serve again, and to commit something new.
+    /// Ends all faults and checks that the ensemble serves and commits a new transaction.
     fn recover(&mut self) -> Duration {
         self.sim.recover();
         self.paused.clear();
         let start = self.sim.now;
-        let took = self.sim.until("everybody serves the same", Sim::converged);
+        let took = self.sim.until("the servers converge", Sim::converged);
         let fresh = self.written + 1;
         self.sim.until("the leader can propose", |sim| {
             sim.leader()
                 .is_some_and(|leader| sim.cluster.state(leader).next_zxid().is_some())
         });
         assert!(self.sim.write(fresh));
-        self.sim.until("the same is delivered everywhere", |sim| {
+        self.sim.until("all servers deliver the new write", |sim| {
             sim.converged()
                 && sim
                     .cluster
@@ -172,7 +178,7 @@ impl Run {
 
 fn run(seed: u64, steps: usize) -> (Run, Duration) {
     let mut run = Run::new(seed);
-    // How often something is disturbed.
+    // The probability of a disturbance per step, in percent.
     let rate = [2, 5, 10][run.sim.random.below(3)];
     for _ in 0..steps {
         if run.sim.random.chance(rate) {
@@ -202,12 +208,12 @@ fn random_schedules_are_safe_and_every_run_recovers() {
     });
     let all = invariants::all::<Numbers>();
     let mut others = all.iter().filter(|i| {
-        !OF_RECONFIGURATION.contains(&i.witness_id) && i.witness_id != OF_SERVERS_ALONE
+        !RECONFIG_WITNESSES.contains(&i.witness_id) && i.witness_id != STANDALONE_WITNESS
     });
     let missing = others.find(|i| !witnessed.contains(i.witness_id));
     if let Some(missing) = missing.filter(|_| !one_seed()) {
         panic!(
-            "no run came by {}, so {} says nothing",
+            "no run reached {}, so {} holds vacuously",
             missing.witness_id, missing.id
         );
     }
@@ -215,13 +221,13 @@ fn random_schedules_are_safe_and_every_run_recovers() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run() {
-    let story = |seed| {
+fn same_seed_gives_the_same_run() {
+    let summarize = |seed| {
         let (run, _) = run(seed, 500);
         (run.sim.now, run.sim.sent, run.sim.cluster.describe())
     };
     for seed in 0..5 {
-        assert!(story(seed) == story(seed));
+        assert!(summarize(seed) == summarize(seed));
     }
-    assert!(story(1) != story(2));
+    assert!(summarize(1) != summarize(2));
 }

@@ -1,8 +1,10 @@
-//! How a server reacts to each message, and to one with something wrong about it.
+//! Table tests of how a server reacts to valid, stale and malformed messages.
 //!
-//! Spec: the columns "what the receiver does" and "ignored when" of the message tables in `spec/1-election.md` to `spec/4-broadcast.md`
-//! and `spec/10-lineage.md`. Each message is tried on a server in the same situation; the files of the folder have the answers, and
-//! `TRANSCRIPTS=write cargo test -p keepright-zab --test zab reactions` writes them anew. What it must never do: leave out an effect.
+//! Each message is delivered to a fresh copy of a server in a given situation. The text files in
+//! `reactions/` record all effects. To regenerate them, run
+//! `TRANSCRIPTS=write cargo test -p keepright-zab --test zab reactions`.
+//!
+//! Spec: the messages in `spec/1-election.md` to `spec/4-broadcast.md` and `spec/10-lineage.md`.
 
 mod leader;
 mod learner;
@@ -19,10 +21,10 @@ use zab::{
     display,
 };
 
-/// A message from that server, with what is special about it, if its name does not say so.
+/// A sender, a message, and a remark on any detail that the message's text form omits.
 type Row = (u8, Message<Numbers>, &'static str);
 
-/// What a server has been through, and the messages that are tried on it then.
+/// The state of a server, and the messages that are delivered to it in that state.
 struct Situation {
     title: &'static str,
     server: u8,
@@ -30,8 +32,8 @@ struct Situation {
     rows: Vec<Row>,
 }
 
-/// Holds the reactions in these situations against a file of this folder, or writes it: see `transcripts.rs`.
-fn hold(file: &str, situations: &[Situation]) {
+/// Compares the reactions in these situations with a file in `reactions/`, or regenerates it.
+fn check_all(file: &str, situations: &[Situation]) {
     let mut found = String::new();
     for Situation {
         title,
@@ -58,14 +60,15 @@ fn hold(file: &str, situations: &[Situation]) {
     crate::transcripts::compare(&folder.join(file), &found);
 }
 
-/// What a message does to its receiver: in one line the reaction, timers, what has changed and whether that is saved; and what is sent.
+/// Describes the effects of a message. The first line has the outcome, the timers, the changes and
+/// the saves. Each further line has a message that was sent.
 fn outcome(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -> Vec<String> {
     let (src, dst) = (s(from), s(to));
     let before = facts(cluster.state(dst));
     let effects = cluster.deliver(&Envelope { src, dst, message });
-    let mut words = vec![effects.reaction.to_string()];
+    let mut words = vec![effects.outcome.to_string()];
     words.extend(effects.timers.iter().map(|(timer, after)| match timer {
-        Timer::Peer(peer) if after.is_some() => format!("hears {peer}"),
+        Timer::Peer(peer) if after.is_some() => format!("restarts timer of {peer}"),
         timer if after.is_some() => format!("sets {timer:?}"),
         timer => format!("cancels {timer:?}"),
     }));
@@ -75,28 +78,28 @@ fn outcome(cluster: &mut Cluster, from: u8, to: u8, message: Message<Numbers>) -
     if let Some(last) = effects.saved.last() {
         assert!(
             last == cluster.state(dst).storage(),
-            "what it has and what it saves last"
+            "the last save must equal the storage"
         );
     }
     let mut lines = vec![words.join("; ")];
     for Envelope { dst, message, .. } in effects.sent {
-        let said = format!("{message}{} to ", more(&message));
-        match lines.last_mut().filter(|last| last.starts_with(&said)) {
+        let sent = format!("{message}{} to ", more(&message));
+        match lines.last_mut().filter(|last| last.starts_with(&sent)) {
             Some(last) => last.push_str(&format!(" {dst}")),
-            None => lines.push(format!("{said}{dst}")),
+            None => lines.push(format!("{sent}{dst}")),
         }
     }
     lines
 }
 
-/// What the name of a message leaves out: the epochs of its lineage, and the round of a question.
+/// Returns the details that a message's text form omits: its lineage, or the round of `Asking`.
 fn more(message: &Message<Numbers>) -> String {
     match message {
         Message::NewEpoch(zab::NewEpoch {
             lineage, id: name, ..
         }) => {
             format!(
-                " [begun by {}, {} terms before]",
+                " [started by {}, {} earlier epochs]",
                 name.leader,
                 lineage.records().len()
             )
@@ -108,14 +111,17 @@ fn more(message: &Message<Numbers>) -> String {
         Message::AckEpoch(zab::AckEpoch { lineage, .. })
         | Message::Sync(zab::SyncStep { lineage, .. })
         | Message::NewLeader(zab::NewLeader { lineage, .. }) => {
-            let epochs = lineage.records().iter().map(|term| term.epoch.to_string());
+            let epochs = lineage
+                .records()
+                .iter()
+                .map(|epoch_record| epoch_record.epoch.to_string());
             format!(" [epochs {}]", epochs.collect::<Vec<_>>().join(" "))
         }
         _ => String::new(),
     }
 }
 
-/// What there is to know of a server, in words.
+/// Describes the state of a server as a list of facts.
 fn facts(state: &State<Numbers>) -> Vec<String> {
     let storage = state.storage();
     let diverged = state.diverged().iter();
@@ -156,12 +162,12 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
         ),
         format!("snapshot {}", storage.history.snapshot().zxid),
         format!("commits {}", state.committed()),
-        format!("{} terms", storage.lineage.records().len()),
-        format!("memory {:?}", storage.disk_state),
+        format!("{} epoch records", storage.lineage.records().len()),
+        format!("disk {:?}", storage.disk_state),
         if state.diverged().is_empty() {
-            "keeps out nobody".to_owned()
+            "rejects no peer".to_owned()
         } else {
-            format!("keeps out {}", diverged.collect::<Vec<_>>().join(", "))
+            format!("rejects {}", diverged.collect::<Vec<_>>().join(", "))
         },
     ]
 }
@@ -169,14 +175,14 @@ fn facts(state: &State<Numbers>) -> Vec<String> {
 fn names(of: &ServerSet) -> String {
     let names: Vec<_> = of.iter().map(|id| id.to_string()).collect();
     if names.is_empty() {
-        "nobody".to_owned()
+        "no server".to_owned()
     } else {
         names.join(" ")
     }
 }
 
-/// An epoch that server 3 has begun when it had drawn this number.
-fn term(epoch: u32, incarnation: u64, after: Zxid) -> EpochRecord {
+/// Returns the record of an epoch that server 3 started with this incarnation id.
+fn epoch_record(epoch: u32, incarnation: u64, after: Zxid) -> EpochRecord {
     EpochRecord {
         epoch: Epoch(epoch),
         id: name(incarnation),
@@ -192,14 +198,14 @@ fn name(incarnation: u64) -> EpochId {
     }
 }
 
-/// The lineage of a history that begins with epoch 1.
+/// Returns the lineage of a history that starts with epoch 1.
 fn ours() -> Lineage {
-    Lineage::of(vec![term(1, 7, Zxid::ZERO)])
+    Lineage::of(vec![epoch_record(1, 7, Zxid::ZERO)])
 }
 
-/// That of a history whose epoch 1 is another one.
+/// Returns the lineage of a history that starts with a different epoch 1.
 fn foreign() -> Lineage {
-    Lineage::of(vec![term(1, 8, Zxid::ZERO)])
+    Lineage::of(vec![epoch_record(1, 8, Zxid::ZERO)])
 }
 
 fn entry(epoch: u32, counter: u32) -> Entry<u32> {
@@ -209,9 +215,13 @@ fn entry(epoch: u32, counter: u32) -> Entry<u32> {
     }
 }
 
-/// Gives a server that is down these transactions of epoch 1, and has it accept and take over epochs.
-fn give(cluster: &mut Cluster, id: u8, counters: u32, current: u32, accepted: u32) {
-    let disk = &mut cluster.nodes.get_mut(&s(id)).expect("a server").disk;
+/// Writes `counters` transactions of epoch 1 and the two epochs to the disk of a stopped server.
+fn write_disk(cluster: &mut Cluster, id: u8, counters: u32, current: u32, accepted: u32) {
+    let disk = &mut cluster
+        .nodes
+        .get_mut(&s(id))
+        .expect("the server exists")
+        .disk;
     for counter in 1..=counters {
         let Entry { zxid, txn } = entry(1, counter);
         disk.history.append(zxid, txn);

@@ -1,9 +1,9 @@
-//! The statements of `spec/9-reconfiguration.md`: who decides while memberships replace each other, and that
-//! somebody can.
+//! Tests of reconfiguration: which quorums decide during a change, and that the ensemble keeps
+//! making progress.
 //!
-//! What it must never do: end a run without showing that the ensemble serves again.
+//! Spec: `spec/9-reconfiguration.md`.
 
-use crate::cluster::{Cluster, Envelope, IN_FORCE, config, s, voters, z};
+use crate::cluster::{ACTIVATE, Cluster, Envelope, config, s, voters, z};
 use crate::sim::{Faults, Random, Sim, with_seeds};
 use std::time::Duration;
 use types::quorum::ServerSet;
@@ -11,56 +11,54 @@ use types::{Epoch, ServerId, Zxid};
 use verification::invariants;
 use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg};
 
-/// An ensemble of `count` voters with ids from 1 that serves, with newcomers up to `all`.
+/// Returns a serving ensemble with the voters 1 to `count`, and non-members up to the id `all`.
 fn serving(count: u8, all: u8) -> Sim {
     let mut sim = Sim::new(config(count, 0), 1);
-    let recovering: Vec<u8> = (count + 1..=all).collect();
-    sim.cluster = sim.cluster.with_newcomers(&recovering);
+    let non_members: Vec<u8> = (count + 1..=all).collect();
+    sim.cluster = sim.cluster.with_non_members(&non_members);
     for id in sim.cluster.ids() {
         sim.start(id);
     }
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     sim
 }
 
-/// Whether a server counts by these voters alone.
-fn counts_by(sim: &Sim, id: u8, ids: &[u8]) -> bool {
+/// Returns whether a server uses exactly these voters, with no reconfiguration in flight.
+fn uses_voters(sim: &Sim, id: u8, ids: &[u8]) -> bool {
     let voter_config = sim.cluster.zab.voter_config(sim.cluster.state(s(id)));
     let expected = ids.iter().map(|id| s(*id)).collect();
     voter_config.next.is_none() && voter_config.now.voters == expected
 }
 
-/// Replaces the voters, and waits until everybody knows.
+/// Replaces the voters and waits until all running servers use the new membership.
 fn reconfigure(sim: &mut Sim, ids: &[u8]) {
     assert!(sim.write(voters(ids)));
-    sim.until("everybody counts by the new membership", |sim| {
+    sim.until("all servers use the new membership", |sim| {
         let up = |id: &ServerId| sim.cluster.up(*id);
         let all = sim.cluster.ids();
         sim.converged()
             && all
                 .iter()
                 .filter(|id| up(id))
-                .all(|id| counts_by(sim, id.0, ids))
+                .all(|id| uses_voters(sim, id.0, ids))
     });
 }
 
 #[test]
-fn a_newcomer_follows_without_a_vote_until_it_is_given_one() {
+fn non_member_follows_without_a_vote_until_it_is_added() {
     let mut sim = serving(3, 4);
     assert!(sim.write(7));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.delivered(s(4)), [7]);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     let others = (1..=4).map(s).filter(|id| *id != leader).collect();
     assert_eq!(sim.cluster.state(leader).learners(), others);
     assert_eq!(sim.cluster.state(s(4)).learners(), ServerSet::EMPTY);
     sim.isolate(s(1));
     sim.isolate(s(2));
-    sim.until("two of four, and one without a vote", |sim| {
-        sim.leader().is_none()
-    });
+    sim.until("the leader loses its quorum", |sim| sim.leader().is_none());
     sim.heal();
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     reconfigure(&mut sim, &[1, 2, 3, 4]);
     sim.crash(s(3), 0);
     sim.until("three of four serve", Sim::all_serve);
@@ -68,7 +66,7 @@ fn a_newcomer_follows_without_a_vote_until_it_is_given_one() {
 }
 
 #[test]
-fn the_old_servers_are_not_needed_once_the_new_membership_is_in_force() {
+fn old_voters_are_not_needed_after_activation() {
     let mut sim = serving(3, 6);
     assert!(sim.write(7));
     reconfigure(&mut sim, &[4, 5, 6]);
@@ -78,15 +76,15 @@ fn the_old_servers_are_not_needed_once_the_new_membership_is_in_force() {
     for id in 4..=6 {
         sim.start(s(id));
     }
-    sim.until("the new ones serve", Sim::all_serve);
+    sim.until("the new voters serve", Sim::all_serve);
     assert!(sim.write(8));
-    sim.until("all is delivered", Sim::converged);
-    let expected = [7, voters(&[4, 5, 6]), IN_FORCE, 8];
+    sim.until("all servers have delivered everything", Sim::converged);
+    let expected = [7, voters(&[4, 5, 6]), ACTIVATE, 8];
     assert_eq!(sim.cluster.delivered(s(4)), expected);
 }
 
 #[test]
-fn a_leader_without_a_vote_gives_up_and_follows() {
+fn removed_leader_steps_down_and_follows() {
     let mut sim = serving(3, 3);
     assert_eq!(sim.leader(), Some(s(3)));
     reconfigure(&mut sim, &[1, 2]);
@@ -94,29 +92,32 @@ fn a_leader_without_a_vote_gives_up_and_follows() {
     assert_eq!(sim.cluster.state(s(3)).following(), Some(s(2)));
     sim.crash(s(3), 0);
     sim.crash(s(1), 0);
-    sim.until("one of two", |sim| sim.leader().is_none());
+    sim.until("the leader loses its quorum", |sim| sim.leader().is_none());
 }
 
 #[test]
-fn a_leader_leaves_nobody_behind_but_who_loses_its_vote() {
+fn leaves_behind_exempts_only_a_removed_voter() {
     let mut sim = serving(3, 3);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     assert!(sim.write(voters(&[2, 3])));
     let has_vote = |sim: &Sim| {
         let state = sim.cluster.state(leader);
         sim.cluster.zab.voter_config(state).votes(s(1))
     };
-    // The step of the leader that takes the vote from 1.
-    let (before, told) = loop {
-        let (before, told) = (sim.cluster.state(leader).clone(), sim.sent.len());
+    // Find the leader's step that removes server 1 from the voters.
+    let (before, first_sent) = loop {
+        let (before, first_sent) = (sim.cluster.state(leader).clone(), sim.sent.len());
         sim.step();
-        assert!(sim.now < 30_000_000, "it is not in force within 30 s");
+        assert!(
+            sim.now < 30_000_000,
+            "the membership is not active within 30 s"
+        );
         if !has_vote(&sim) {
-            break (before, told);
+            break (before, first_sent);
         }
     };
     let is_left = |forgotten: Option<ServerId>| {
-        let sent = sim.sent[told..].iter().map(|(_, envelope)| envelope);
+        let sent = sim.sent[first_sent..].iter().map(|(_, envelope)| envelope);
         let sent = sent.filter(|envelope| Some(envelope.dst) != forgotten);
         let sent: Vec<_> = sent.map(|e| (e.dst, &e.message)).collect();
         let after = sim.cluster.state(leader);
@@ -124,11 +125,11 @@ fn a_leader_leaves_nobody_behind_but_who_loses_its_vote() {
     };
     assert!(!is_left(None));
     assert!(is_left(Some(s(2))), "2 has a vote and lacks a transaction");
-    assert!(!is_left(Some(s(1))), "1 has no vote any more");
+    assert!(!is_left(Some(s(1))), "1 is no longer a voter");
 }
 
 #[test]
-fn while_a_membership_is_replaced_there_must_be_a_quorum_of_both() {
+fn reconfiguration_needs_a_quorum_of_both_memberships() {
     let mut sim = serving(3, 6);
     for id in 5..=6 {
         sim.crash(s(id), 0);
@@ -136,42 +137,45 @@ fn while_a_membership_is_replaced_there_must_be_a_quorum_of_both() {
     assert!(sim.write(voters(&[4, 5, 6])));
     assert!(sim.write(7));
     sim.run_ms(500);
-    let leader = sim.leader().expect("it still leads");
+    let leader = sim.leader().expect("there is still a leader");
     assert_eq!(
         sim.cluster.delivered(leader),
         Vec::<u32>::new(),
-        "one of three is no quorum"
+        "one of three is not a quorum"
     );
     sim.start(s(5));
-    sim.until("the two write", |sim| {
+    sim.until("the new membership is active", |sim| {
         let up = |id: &u8| sim.cluster.up(s(*id));
-        (1..=6).filter(up).all(|id| counts_by(sim, id, &[4, 5, 6])) && sim.converged()
+        (1..=6)
+            .filter(up)
+            .all(|id| uses_voters(sim, id, &[4, 5, 6]))
+            && sim.converged()
     });
 }
 
 #[test]
-fn one_membership_is_replaced_at_a_time() {
+fn only_one_reconfiguration_is_in_flight() {
     let mut sim = serving(3, 3);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     sim.input(leader, Msg::Propose(voters(&[1, 2])));
     sim.input(leader, Msg::Propose(voters(&[1])));
-    sim.input(leader, Msg::Propose(IN_FORCE));
-    sim.until("it is in force", |sim| {
-        sim.converged() && counts_by(sim, 1, &[1, 2])
+    sim.input(leader, Msg::Propose(ACTIVATE));
+    sim.until("the new membership is active", |sim| {
+        sim.converged() && uses_voters(sim, 1, &[1, 2])
     });
-    assert_eq!(sim.cluster.delivered(s(1)), [voters(&[1, 2]), IN_FORCE]);
+    assert_eq!(sim.cluster.delivered(s(1)), [voters(&[1, 2]), ACTIVATE]);
 }
 
 #[test]
-fn no_snapshot_is_taken_while_a_membership_is_replaced() {
+fn no_snapshot_is_taken_during_a_reconfiguration() {
     let mut sim = serving(3, 4);
-    let leader = sim.leader().expect("everybody serves");
+    let leader = sim.leader().expect("all servers serve");
     assert!(sim.write(7));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     sim.snapshot(s(1));
     let taken = sim.cluster.state(s(1)).storage().history.snapshot().zxid;
     assert!(sim.write(voters(&[1, 2, 4])));
-    sim.until("it is committed, and no more", |sim| {
+    sim.until("only the proposal is committed", |sim| {
         let history = &sim.cluster.state(leader).storage().history;
         let changes = history.changes();
         matches!(changes, [(_, Change::Propose(_)), (_, Change::Activate)])
@@ -180,21 +184,24 @@ fn no_snapshot_is_taken_while_a_membership_is_replaced() {
     sim.snapshot(leader);
     let history = |id| &sim.cluster.state(id).storage().history;
     assert!(history(leader).snapshot().zxid <= taken);
-    sim.until("all is delivered", |sim| sim.converged());
+    sim.until("all servers have delivered everything", |sim| {
+        sim.converged()
+    });
     sim.snapshot(s(1));
     let history = &sim.cluster.state(s(1)).storage().history;
     assert_eq!(history.snapshot().zxid, history.last_zxid());
-    assert!(history.changes().is_empty() && counts_by(&sim, 1, &[1, 2, 4]));
+    assert!(history.changes().is_empty() && uses_voters(&sim, 1, &[1, 2, 4]));
 }
 
-/// Server 1 knows nothing of the membership that it belongs to, and the others that it knows are gone.
+/// Server 1 does not know the membership that it belongs to, and all servers that it knows are
+/// down.
 #[test]
-fn a_server_that_has_missed_the_reconfiguration_is_found_by_the_new_ones() {
+fn new_voters_find_a_server_that_missed_the_reconfiguration() {
     let mut sim = serving(3, 5);
     sim.isolate(s(1));
     assert!(sim.write(voters(&[1, 4, 5])));
-    sim.until("the others know", |sim| {
-        (2..=5).all(|id| counts_by(sim, id, &[1, 4, 5]))
+    sim.until("the others use the new membership", |sim| {
+        (2..=5).all(|id| uses_voters(sim, id, &[1, 4, 5]))
             && sim.leader().is_some_and(|leader| leader > s(3))
     });
     for id in [2, 3, 5] {
@@ -206,44 +213,43 @@ fn a_server_that_has_missed_the_reconfiguration_is_found_by_the_new_ones() {
 }
 
 #[test]
-fn an_observer_that_is_given_a_vote_gets_what_it_was_not_told_of() {
+fn promoted_observer_receives_the_proposals_that_it_missed() {
     let mut sim = Sim::established(config(3, 1), 1);
     sim.crash(s(1), 0);
     assert!(sim.write(7));
     assert!(sim.write(voters(&[2, 3, 4])));
-    sim.until("it is in force", |sim| {
-        (2..=4).all(|id| counts_by(sim, id, &[2, 3, 4])) && sim.converged()
+    sim.until("the new membership is active", |sim| {
+        (2..=4).all(|id| uses_voters(sim, id, &[2, 3, 4])) && sim.converged()
     });
-    let expected = [7, voters(&[2, 3, 4]), IN_FORCE];
+    let expected = [7, voters(&[2, 3, 4]), ACTIVATE];
     assert_eq!(sim.cluster.delivered(s(4)), expected);
     sim.crash(s(3), 0);
     sim.until("two of three serve", Sim::all_serve);
     assert_eq!(sim.leader(), Some(s(4)));
 }
 
-/// Five servers of which some vote, with crashes, cuts and losses: safe after each step, live at the end.
 #[test]
-fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
+fn history_of_a_non_member_is_adopted_only_with_its_promise() {
     let joins = |promise| {
         let external = Config {
             elections: Elections::External,
             ..config(2, 0)
         };
-        let mut cluster = Cluster::new(external).with_newcomers(&[3]);
+        let mut cluster = Cluster::new(external).with_non_members(&[3]);
         let later = Entry {
             zxid: z(1, 1),
             txn: voters(&[2, 3]),
         };
-        let newcomer = cluster.nodes.get_mut(&s(3)).expect("it is there");
-        newcomer.disk.history.append(later.zxid, later.txn);
+        let non_member = cluster.nodes.get_mut(&s(3)).expect("the server exists");
+        non_member.disk.history.append(later.zxid, later.txn);
         cluster.start(s(2));
         cluster.input(s(2), Msg::Elected(s(2)));
-        let say = |cluster: &mut Cluster, from: u8, message| {
+        let deliver_from = |cluster: &mut Cluster, from: u8, message| {
             let (src, dst) = (s(from), s(2));
             cluster.deliver(&Envelope { src, dst, message });
         };
         let accepted_epoch = Epoch(1);
-        say(
+        deliver_from(
             &mut cluster,
             1,
             Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
@@ -253,7 +259,7 @@ fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
             after: Zxid::ZERO,
             entries: [later].into_iter().collect(),
         };
-        let of_newcomer = Message::AckEpoch(zab::AckEpoch {
+        let non_member_report = Message::AckEpoch(zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
             disk_state: DiskState::Intact,
@@ -263,7 +269,7 @@ fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
             promise,
             newer: Some(Box::new(newer)),
         });
-        say(&mut cluster, 3, of_newcomer);
+        deliver_from(&mut cluster, 3, non_member_report);
         let of_voter = Message::AckEpoch(zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
@@ -274,7 +280,7 @@ fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
             promise: true,
             newer: None,
         });
-        say(&mut cluster, 1, of_voter);
+        deliver_from(&mut cluster, 1, of_voter);
         let leads = cluster.state(s(2)).summary();
         assert_eq!(leads.current_epoch, Epoch(2));
         leads.last_zxid
@@ -283,13 +289,14 @@ fn who_may_have_a_vote_by_a_later_history_counts_only_with_a_promise() {
     assert_eq!(
         joins(false),
         Zxid::ZERO,
-        "nobody has promised for that history"
+        "the history came without a promise"
     );
 }
 
+/// Runs five servers with changing voters, crashes, partitions and message loss.
 #[test]
-fn whatever_happens_while_memberships_replace_each_other_somebody_serves_in_the_end() {
-    with_seeds("whatever_happens", 60, |seed| {
+fn ensemble_recovers_after_random_reconfigurations_and_faults() {
+    with_seeds("ensemble_recovers_after_random", 60, |seed| {
         let mut random = Random(seed);
         let count = 1 + random.below(4) as u8;
         let config = Config {
@@ -298,8 +305,8 @@ fn whatever_happens_while_memberships_replace_each_other_somebody_serves_in_the_
             ..config(count, 0)
         };
         let mut sim = Sim::new(config, random.next());
-        let recovering: Vec<u8> = (count + 1..=5).collect();
-        sim.cluster = sim.cluster.with_newcomers(&recovering);
+        let non_members: Vec<u8> = (count + 1..=5).collect();
+        sim.cluster = sim.cluster.with_non_members(&non_members);
         sim.faults = Faults {
             loss: [0, 10, 30][random.below(3)],
             duplicate: 10,
@@ -334,11 +341,11 @@ fn whatever_happens_while_memberships_replace_each_other_somebody_serves_in_the_
             }
         }
         sim.recover();
-        sim.until("everybody serves again", Sim::converged);
+        sim.until("the servers converge", Sim::converged);
         written += 1;
         assert!(sim.write(written));
-        sim.until("all is delivered", Sim::converged);
-        let leader = sim.leader().expect("everybody serves");
+        sim.until("all servers have delivered everything", Sim::converged);
+        let leader = sim.leader().expect("all servers serve");
         assert!(
             sim.cluster
                 .zab

@@ -1,8 +1,9 @@
-//! A deterministic simulation: the actors' own timers in virtual time, a network with faults, saves
-//! that complete later, crashes, cut links and paused servers.
+//! A deterministic simulation of an ensemble in virtual time.
 //!
-//! Spec: `spec/0-assumptions.md`. Everything random comes from one seed. What it must never do: read a
-//! clock, or iterate over something without an order.
+//! It runs the actors' own timers, a faulty network and asynchronous saves. Tests can crash and
+//! pause servers and cut links. All randomness derives from one seed.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use types::ServerId;
 use zab::{Config, Message, Msg, Timer};
 
-/// A small generator of random numbers (SplitMix64).
+/// A small random number generator (SplitMix64).
 #[derive(Clone, Debug)]
 pub struct Random(pub u64);
 
@@ -23,12 +24,12 @@ impl Random {
         x ^ (x >> 31)
     }
 
-    /// A number below `limit`, which must not be 0.
+    /// Returns a number below `limit`, which must not be 0.
     pub fn below(&mut self, limit: usize) -> usize {
         (self.next() % limit as u64) as usize
     }
 
-    /// True `percent` times in a hundred.
+    /// Returns true with the given probability in percent.
     pub fn chance(&mut self, percent: u8) -> bool {
         self.below(100) < usize::from(percent)
     }
@@ -42,26 +43,28 @@ impl Random {
     }
 }
 
-/// The variable of the environment that picks one seed.
+/// The environment variable that selects a single seed.
 const SEED: &str = "KEEPRIGHT_SEED";
 
-/// The variable of the environment that says how many seeds to take.
+/// The environment variable that sets the number of seeds.
 const RUNS: &str = "KEEPRIGHT_RUNS";
 
-/// Whether the environment asks for one seed.
+/// Returns whether the environment selects a single seed.
 pub fn one_seed() -> bool {
     std::env::var(SEED).is_ok()
 }
 
-/// Runs `test` with `count_by_default` seeds, or with as many or with the one that the environment asks for. If
-/// it fails, says how to repeat it.
+/// Runs `test` with `count_by_default` seeds, unless the environment selects other seeds. If a run
+/// fails, prints a command that repeats it, with `name` as the test filter.
 pub fn with_seeds(name: &str, count_by_default: u64, mut test: impl FnMut(u64)) {
     struct Replay<'a>(&'a str, u64);
     impl Drop for Replay<'_> {
         fn drop(&mut self) {
             if std::thread::panicking() {
                 let Self(name, seed) = self;
-                eprintln!("seed {seed}; again: {SEED}={seed} cargo test --test zab {name}");
+                eprintln!(
+                    "seed {seed}; to repeat, run: {SEED}={seed} cargo test --test zab {name}"
+                );
             }
         }
     }
@@ -75,28 +78,28 @@ pub fn with_seeds(name: &str, count_by_default: u64, mut test: impl FnMut(u64)) 
             0..count.unwrap_or(count_by_default)
         }
     };
-    println!("{name}: seeds {seeds:?}; one of them: {SEED}=n cargo test --test zab {name}");
+    println!("{name}: seeds {seeds:?}; to run one: {SEED}=n cargo test --test zab {name}");
     for seed in seeds {
         let _replay = Replay(name, seed);
         test(seed);
     }
 }
 
-/// How bad the network and the disks are. Durations in microseconds.
+/// The behaviour of the network and the disks. Durations are in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Faults {
-    /// How many of a hundred datagrams are lost.
+    /// The percentage of messages that are lost.
     pub loss: u8,
-    /// How many of a hundred datagrams arrive twice.
+    /// The percentage of messages that arrive twice.
     pub duplicate: u8,
-    /// How long a datagram takes, at least and at most.
+    /// The minimum and maximum delay of a message.
     pub delay: (u64, u64),
-    /// How long a save takes, at least and at most.
+    /// The minimum and maximum duration of a save.
     pub save: (u64, u64),
 }
 
 impl Faults {
-    /// A network that loses nothing and keeps the order, with a little delay.
+    /// A reliable, ordered network and disks, both with a delay of 1 ms.
     pub const NONE: Self = Self {
         loss: 0,
         duplicate: 0,
@@ -117,25 +120,25 @@ pub struct Sim {
     pub cluster: Cluster,
     pub faults: Faults,
     pub random: Random,
-    /// Every datagram that was sent, with the time.
+    /// Every message that was sent, with the time of sending.
     pub sent: Vec<(u64, Envelope)>,
     /// Virtual time in microseconds.
     pub now: u64,
     number: u64,
-    /// By time, then by order of creation.
+    /// The scheduled events, ordered by time and then by creation.
     events: BTreeMap<(u64, u64), Event>,
-    /// The event that each running timer stands for.
+    /// The key in `events` of each running timer.
     timers: BTreeMap<(ServerId, Timer), (u64, u64)>,
     flushes: BTreeMap<ServerId, Vec<(u64, u64)>>,
     cut: BTreeSet<(ServerId, ServerId)>,
-    /// How long a second takes by the clock of a server, in percent; 100 if it is not here.
+    /// The duration of each server's timers, in percent of the configured one. The default is 100.
     pub clocks: BTreeMap<ServerId, u64>,
-    /// Paused servers, with what has happened to them meanwhile.
+    /// The paused servers, with the events that are held back for them.
     paused: BTreeMap<ServerId, Vec<Event>>,
 }
 
 impl Sim {
-    /// An ensemble of which every server is down.
+    /// Creates an ensemble in which every server is down.
     pub fn new(config: Config, seed: u64) -> Self {
         Self {
             cluster: Cluster::new(config),
@@ -153,7 +156,7 @@ impl Sim {
         }
     }
 
-    /// The same with every server started.
+    /// Creates an ensemble and starts every server.
     pub fn started(config: Config, seed: u64) -> Self {
         let mut sim = Self::new(config, seed);
         for id in sim.cluster.ids() {
@@ -162,10 +165,10 @@ impl Sim {
         sim
     }
 
-    /// The same with an established leader whom everybody follows.
+    /// Creates an ensemble and runs it until all servers serve under one leader.
     pub fn established(config: Config, seed: u64) -> Self {
         let mut sim = Self::started(config, seed);
-        sim.until("everybody serves", Sim::all_serve);
+        sim.until("all servers serve", Sim::all_serve);
         sim
     }
 
@@ -178,10 +181,10 @@ impl Sim {
 
     pub fn start(&mut self, id: ServerId) {
         let effects = self.cluster.start(id);
-        self.carry_out(id, effects);
+        self.apply_effects(id, effects);
     }
 
-    /// Kills a server; of its pending saves the oldest `kept` turn out to be durable.
+    /// Crashes a server. The oldest `kept` of its pending saves survive.
     pub fn crash(&mut self, id: ServerId, kept: usize) {
         self.cluster.crash(id, kept);
         self.paused.remove(&id);
@@ -196,7 +199,7 @@ impl Sim {
         }
     }
 
-    /// Nothing reaches the server, not even its own timers, until it is resumed.
+    /// Holds back all events for a server, including its timers, until it is resumed.
     pub fn pause(&mut self, id: ServerId) {
         self.paused.entry(id).or_default();
     }
@@ -217,13 +220,13 @@ impl Sim {
         }
     }
 
-    /// Cuts the link between two servers, both ways.
+    /// Cuts the link between two servers in both directions.
     pub fn cut(&mut self, a: ServerId, b: ServerId) {
         self.cut.insert((a, b));
         self.cut.insert((b, a));
     }
 
-    /// Cuts the link from one server to another, but not the way back.
+    /// Cuts the link between two servers in one direction.
     pub fn cut_one_way(&mut self, from: ServerId, to: ServerId) {
         self.cut.insert((from, to));
     }
@@ -235,12 +238,12 @@ impl Sim {
         }
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// Ends every fault: links, network, clocks, pauses, and servers that are down.
+    /// Ends all faults of links, network and clocks, and resumes or restarts all servers.
     pub fn recover(&mut self) {
         self.heal();
         self.clocks.clear();
@@ -253,37 +256,38 @@ impl Sim {
         }
     }
 
-    /// Tells the actor of a server something.
+    /// Passes an input from the runtime to a server.
     pub fn input(&mut self, id: ServerId, msg: Msg<Numbers>) {
         let effects = self.cluster.input(id, msg);
-        self.carry_out(id, effects);
+        self.apply_effects(id, effects);
     }
 
-    /// The service of a server has found that it must not lead, or may again.
-    pub fn decline_leadership(&mut self, id: ServerId, stands_aside: bool) {
-        let effects = self.cluster.decline_leadership(id, stands_aside);
-        self.carry_out(id, effects);
+    /// Sets whether the service of a server forbids it to lead.
+    pub fn decline_leadership(&mut self, id: ServerId, declines: bool) {
+        let effects = self.cluster.decline_leadership(id, declines);
+        self.apply_effects(id, effects);
     }
 
-    /// Has the service of a server take a snapshot.
+    /// Takes a snapshot on a server.
     pub fn snapshot(&mut self, id: ServerId) {
         let effects = self.cluster.snapshot(id);
-        self.carry_out(id, effects);
+        self.apply_effects(id, effects);
     }
 
-    /// Delivers a datagram now, whatever the network thinks of it.
+    /// Delivers a message immediately, bypassing the network's faults.
     pub fn deliver(&mut self, envelope: &Envelope) {
         let effects = self.cluster.deliver(envelope);
-        self.carry_out(envelope.dst, effects);
+        self.apply_effects(envelope.dst, effects);
     }
 
-    fn carry_out(&mut self, id: ServerId, effects: Effects) {
+    fn apply_effects(&mut self, id: ServerId, effects: Effects) {
         for (timer, duration) in effects.timers {
             if let Some(old) = self.timers.remove(&(id, timer)) {
                 self.events.remove(&old);
             }
             if let Some(duration) = duration {
-                let after = u64::try_from(duration.as_micros()).expect("not so long");
+                let after =
+                    u64::try_from(duration.as_micros()).expect("the duration fits in 64 bits");
                 let percent = self.clocks.get(&id).copied().unwrap_or(100);
                 let key = self.schedule(after * percent / 100, Event::Fire(id, timer));
                 self.timers.insert((id, timer), key);
@@ -313,7 +317,7 @@ impl Sim {
         }
     }
 
-    /// The next event happens.
+    /// Processes the next event.
     pub fn step(&mut self) {
         let Some((key, event)) = self.events.pop_first() else {
             return;
@@ -336,27 +340,31 @@ impl Sim {
                     Some(held) => held.push(Event::Fire(id, timer)),
                     None => {
                         let effects = self.cluster.fire(id, timer);
-                        self.carry_out(id, effects);
+                        self.apply_effects(id, effects);
                     }
                 }
             }
             Event::Flush(id) => {
-                let keys = self.flushes.get_mut(&id).expect("a save of this server");
+                let keys = self
+                    .flushes
+                    .get_mut(&id)
+                    .expect("the server has a pending save");
                 keys.retain(|other| *other != key);
                 match self.paused.get_mut(&id) {
                     Some(held) => held.push(Event::Flush(id)),
                     None => {
                         let effects = self.cluster.flush(id, 1);
-                        self.carry_out(id, effects);
+                        self.apply_effects(id, effects);
                     }
                 }
             }
         }
     }
 
-    /// Lets so much virtual time go by.
+    /// Advances the virtual time by `duration`.
     pub fn run(&mut self, duration: Duration) {
-        let end = self.now + u64::try_from(duration.as_micros()).expect("not so long");
+        let end =
+            self.now + u64::try_from(duration.as_micros()).expect("the duration fits in 64 bits");
         while self
             .events
             .first_key_value()
@@ -371,13 +379,13 @@ impl Sim {
         self.run(Duration::from_millis(milliseconds));
     }
 
-    /// Runs until `done`, for at most 30 s of virtual time. Returns how long it took.
+    /// Runs until `done` is true, and returns the elapsed time. Panics after 30 s of virtual time.
     pub fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) -> Duration {
         let start = self.now;
         while !done(self) {
             assert!(
                 self.now < start + 30_000_000,
-                "not within 30 s: {what}\n{}",
+                "timed out after 30 s waiting until {what}\n{}",
                 self.cluster.describe()
             );
             self.step();
@@ -385,7 +393,7 @@ impl Sim {
         Duration::from_micros(self.now - start)
     }
 
-    /// The established leader of the latest epoch, if there is one.
+    /// Returns the established leader of the latest epoch, if there is one.
     pub fn leader(&self) -> Option<ServerId> {
         let leads = |id: &ServerId| {
             let state = self.cluster.nodes[id].state.as_ref()?;
@@ -395,7 +403,7 @@ impl Sim {
         leaders.max().map(|(_, id)| id)
     }
 
-    /// Whether every server that is up serves, and all of them the same leader in the same epoch.
+    /// Returns whether all running servers serve under the same leader in the same epoch.
     pub fn all_serve(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;
@@ -408,7 +416,7 @@ impl Sim {
         })
     }
 
-    /// Whether all servers that are up serve, and all have delivered everything that they have.
+    /// Returns whether all running servers serve and have delivered the leader's whole history.
     pub fn converged(&self) -> bool {
         let Some(leader) = self.leader().filter(|_| self.all_serve()) else {
             return false;
@@ -421,7 +429,7 @@ impl Sim {
         })
     }
 
-    /// Asks the leader for a transaction; says whether there was one who could propose it.
+    /// Submits a transaction to the leader. Returns false if no leader can propose it.
     pub fn write(&mut self, number: u32) -> bool {
         let Some(leader) = self.leader() else {
             return false;
@@ -433,8 +441,8 @@ impl Sim {
         can
     }
 
-    /// The messages that `from` has sent to `to`, since the beginning.
-    pub fn said(&self, from: ServerId, to: ServerId) -> Vec<&Message<Numbers>> {
+    /// Returns all messages that `from` has sent to `to`.
+    pub fn sent_between(&self, from: ServerId, to: ServerId) -> Vec<&Message<Numbers>> {
         self.sent
             .iter()
             .filter(|(_, envelope)| (envelope.src, envelope.dst) == (from, to))

@@ -1,7 +1,9 @@
-//! The names of servers do not matter (`spec/0-assumptions.md`, "Symmetry").
+//! Tests that the actor does not depend on the ids of the servers.
 //!
-//! The checker takes states that differ only in the names of the voters for one. That is sound only
-//! if every step of the renamed state is the renamed step.
+//! The checker merges states that differ only by a permutation of the voters. That is sound only if
+//! renaming and taking a step commute.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::cluster::{Envelope, Numbers};
 use crate::sim::{Random, with_seeds};
@@ -13,7 +15,7 @@ use types::ServerId;
 use verification::prelude::*;
 use zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 
-/// A permutation of the voters.
+/// Returns a random permutation of the voters.
 fn names(walk: &Walk, random: &mut Random) -> BTreeMap<ServerId, ServerId> {
     let from: Vec<_> = walk.cluster.zab.config.membership.voters.iter().collect();
     let mut to = from.clone();
@@ -23,13 +25,14 @@ fn names(walk: &Walk, random: &mut Random) -> BTreeMap<ServerId, ServerId> {
     from.into_iter().zip(to).collect()
 }
 
-/// The effects of a step, in an order that does not depend on names: as text.
+/// Returns the renamed effects of a step as text, sorted so that their order does not depend on
+/// ids.
 fn effects(out: Out<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Vec<String> {
     let mut effects: Vec<_> = out
         .into_iter()
         .map(|command| match command {
             Command::Send(to, Msg::Peer(message)) => {
-                let to = ServerId::from_actor(to).expect("a server");
+                let to = ServerId::from_actor(to).expect("the server exists");
                 let message = message.renamed(names);
                 format!("{:?} {message:?}", names(to))
             }
@@ -59,7 +62,7 @@ fn rename_input(msg: &Msg<Numbers>, names: &impl Fn(ServerId) -> ServerId) -> Ms
     }
 }
 
-/// What `step` does to a server, all of whose names are exchanged before or after.
+/// Renames a server with `first`, applies `step`, and renames the result with `then`.
 fn outcome(
     zab: &Zab<Numbers>,
     (before, disk): (&State<Numbers>, &Storage<Numbers>),
@@ -103,7 +106,7 @@ fn outcome(
 fn renaming_there_and_back_changes_nothing() {
     for elections in [Elections::External, Elections::Held] {
         with_seeds("renaming_there", 40, |seed| {
-            let mut walk = Walk::of_the_same_voters(seed, elections);
+            let mut walk = Walk::with_fixed_voters(seed, elections);
             let mut random = Random(seed);
             for _ in 0..300 {
                 let step = walk.choose();
@@ -124,7 +127,7 @@ fn renaming_there_and_back_changes_nothing() {
 }
 
 #[test]
-fn a_message_that_names_a_server_is_renamed_inside() {
+fn server_ids_inside_a_message_are_renamed() {
     use types::{Epoch, Round};
     use zab::{Notification, PeerState, Vote};
     let notification = |peer_state| -> Message<Numbers> {
@@ -151,18 +154,18 @@ fn a_message_that_names_a_server_is_renamed_inside() {
 }
 
 #[test]
-fn renaming_and_then_stepping_is_stepping_and_then_renaming() {
+fn renaming_and_stepping_commute() {
     let same = |id: ServerId| id;
     with_seeds("renaming_and", 150, |seed| {
-        let mut walk = Walk::of_the_same_voters(seed, Elections::External);
+        let mut walk = Walk::with_fixed_voters(seed, Elections::External);
         if seed % 2 == 1 {
-            // Epochs have names from the next start on, in which their leaders stand.
+            // After the restart, epochs have ids, which contain the id of their leader.
             for id in walk.cluster.ids() {
                 walk.take(&Step::Crash(id, 0));
                 walk.cluster
                     .nodes
                     .get_mut(&id)
-                    .expect("a server")
+                    .expect("the server exists")
                     .disk
                     .incarnation = 1;
                 walk.take(&Step::Start(id));
@@ -175,7 +178,7 @@ fn renaming_and_then_stepping_is_stepping_and_then_renaming() {
             let names = |id| names.get(&id).copied().unwrap_or(id);
             let zab = &walk.cluster.zab;
             let node = &walk.cluster.nodes[&step.server()];
-            // A server that is down has no state: any will do for its start.
+            // A stopped server has no state. Its start does not read one, so any state will do.
             let any = walk
                 .cluster
                 .nodes

@@ -1,4 +1,5 @@
-//! The statements of `spec/2-discovery.md` and `spec/3-synchronization.md`.
+//! Tests of discovery and synchronization. Spec: `spec/2-discovery.md`,
+//! `spec/3-synchronization.md`.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, z};
 use crate::sim::{Faults, Sim};
@@ -8,13 +9,14 @@ use types::{Epoch, EpochId, Zxid};
 use zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
 use zab::{DiskState, Lineage};
 
-/// Three servers, of which 3 leads, with `count` transactions that everybody has delivered.
+/// Returns an ensemble with server 3 as its leader, in which all servers have delivered `count`
+/// transactions.
 fn with_writes(config: Config, count: u32) -> Sim {
     let mut sim = Sim::established(config, 1);
     for number in 1..=count {
         assert!(sim.write(number));
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.leader(), Some(s(3)));
     sim
 }
@@ -23,7 +25,7 @@ fn numbers(range: std::ops::RangeInclusive<u32>) -> Vec<u32> {
     range.collect()
 }
 
-/// The steps that were sent to server `to` since the log was emptied.
+/// Returns the synchronization steps that were sent to server `to` since `sim.sent` was cleared.
 fn steps(sim: &Sim, to: u8) -> Vec<Difference<Numbers>> {
     let steps = sim
         .sent
@@ -40,16 +42,16 @@ fn steps(sim: &Sim, to: u8) -> Vec<Difference<Numbers>> {
 }
 
 #[test]
-fn diff_for_a_learner_that_is_a_little_behind() {
+fn diff_for_a_learner_that_is_slightly_behind() {
     let mut sim = with_writes(config(3, 0), 2);
     sim.crash(s(1), 0);
     assert!(sim.write(3) && sim.write(4));
     sim.run_ms(100);
     sim.sent.clear();
-    // The leader starts a new epoch, so that 1 is synchronized and not sent proposals.
+    // Force a new epoch, so that server 1 receives a DIFF instead of proposals.
     sim.crash(s(3), 0);
     sim.start(s(1));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     let entries = [3, 4].map(|n| Entry {
         zxid: z(1, n),
         txn: n,
@@ -63,18 +65,20 @@ fn diff_for_a_learner_that_is_a_little_behind() {
 }
 
 #[test]
-fn trunc_for_a_learner_with_a_dead_leaders_transactions() {
+fn trunc_for_a_learner_with_uncommitted_transactions() {
     let mut sim = with_writes(config(3, 0), 2);
     sim.isolate(s(3));
     sim.input(s(3), Msg::Propose(100));
     sim.input(s(3), Msg::Propose(101));
-    sim.until("another leader", |sim| sim.leader() == Some(s(2)));
+    sim.until("a new leader is established", |sim| {
+        sim.leader() == Some(s(2))
+    });
     assert!(sim.write(3));
     sim.run_ms(3000);
     assert_eq!(sim.cluster.mark(s(3)).last_zxid, z(1, 4), "it is on disk");
     sim.sent.clear();
     sim.heal();
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     let trunc = Difference::Trunc {
         from: z(1, 4),
         to: z(1, 2),
@@ -86,7 +90,7 @@ fn trunc_for_a_learner_with_a_dead_leaders_transactions() {
 }
 
 #[test]
-fn snap_for_a_learner_that_is_behind_the_start() {
+fn snap_for_a_learner_that_is_behind_the_retained_log() {
     let config = Config {
         retain: 2,
         ..config(3, 0)
@@ -101,12 +105,12 @@ fn snap_for_a_learner_that_is_behind_the_start() {
     for id in [2, 3] {
         sim.snapshot(s(id));
         let history = sim.cluster.state(s(id)).storage().history.clone();
-        assert_eq!(history.start(), z(1, 7), "two are kept");
+        assert_eq!(history.start(), z(1, 7), "two transactions are retained");
     }
     sim.sent.clear();
     sim.crash(s(3), 0);
     sim.start(s(1));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     let steps = steps(&sim, 1);
     assert!(
         matches!(&steps[..], [Difference::Snap { snapshot, .. }] if snapshot.zxid == z(1, 9)),
@@ -116,7 +120,7 @@ fn snap_for_a_learner_that_is_behind_the_start() {
 }
 
 #[test]
-fn a_learner_of_the_same_epoch_that_is_behind_the_start_gets_the_snapshot() {
+fn snap_for_a_lagging_learner_of_the_same_epoch() {
     let config = Config {
         retain: 0,
         ..config(3, 0)
@@ -130,13 +134,13 @@ fn a_learner_of_the_same_epoch_that_is_behind_the_start_gets_the_snapshot() {
     sim.run_ms(100);
     sim.snapshot(s(3));
     sim.start(s(1));
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)));
     assert_eq!(sim.cluster.delivered(s(1)), numbers(1..=9));
 }
 
 #[test]
-fn what_a_learner_has_not_acknowledged_is_kept_beside_a_snapshot() {
+fn compaction_keeps_unacknowledged_transactions() {
     let config = Config {
         retain: 0,
         ..config(3, 0)
@@ -150,33 +154,33 @@ fn what_a_learner_has_not_acknowledged_is_kept_beside_a_snapshot() {
     sim.snapshot(s(3));
     sim.sent.clear();
     sim.heal();
-    sim.until("all is delivered", Sim::converged);
-    assert_eq!(steps(&sim, 1), [], "it needs no more than transactions");
+    sim.until("all servers have delivered everything", Sim::converged);
+    assert_eq!(steps(&sim, 1), [], "proposals are enough");
 }
 
 #[test]
-fn late_joiners_are_brought_up_to_date_while_writes_go_on() {
+fn late_joiners_catch_up_during_writes() {
     let mut sim = Sim::new(config(5, 1), 1);
     for id in 1..=3 {
         sim.start(s(id));
     }
-    sim.until("everybody serves", Sim::all_serve);
+    sim.until("all servers serve", Sim::all_serve);
     let mut written = 0;
     for late in 4..=6 {
         for _ in 0..10 {
             written += 1;
-            assert!(sim.write(written), "writes go on");
+            assert!(sim.write(written), "writes continue");
             sim.run_ms(5);
         }
         sim.start(s(late));
         while !sim.all_serve() {
             written += 1;
-            assert!(sim.write(written), "writes go on");
+            assert!(sim.write(written), "writes continue");
             sim.run_ms(5);
             assert!(sim.now < 20_000_000);
         }
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for id in sim.cluster.ids() {
         assert_eq!(sim.cluster.delivered(id), numbers(1..=written));
     }
@@ -184,7 +188,7 @@ fn late_joiners_are_brought_up_to_date_while_writes_go_on() {
 }
 
 #[test]
-fn what_was_committed_anywhere_survives_every_leader_change() {
+fn committed_transactions_survive_every_leader_change() {
     let mut sim = Sim::established(config(3, 0), 1);
     for number in 1..=10 {
         assert!(sim.write(number));
@@ -193,10 +197,10 @@ fn what_was_committed_anywhere_survives_every_leader_change() {
             sim.cluster.delivered(leader).last() == Some(&number)
         });
         sim.crash(leader, 0);
-        sim.until("another leader", Sim::all_serve);
+        sim.until("a new leader is established", Sim::all_serve);
         assert_ne!(sim.leader(), Some(leader));
         sim.start(leader);
-        sim.until("all is delivered", Sim::converged);
+        sim.until("all servers have delivered everything", Sim::converged);
         for id in sim.cluster.ids() {
             assert_eq!(sim.cluster.delivered(id), numbers(1..=number));
         }
@@ -204,7 +208,7 @@ fn what_was_committed_anywhere_survives_every_leader_change() {
     assert!(sim.cluster.record.leaders.len() > 10, "a leader for each");
 }
 
-/// Server 1, which follows 2; every save waits until it is flushed.
+/// Returns a cluster in which server 1 follows server 2. Saves stay pending until they are flushed.
 fn follower() -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
@@ -212,7 +216,7 @@ fn follower() -> Cluster {
     });
     cluster.start(s(1));
     cluster.input(s(1), Msg::Elected(s(2)));
-    // What 2 says below, a leader of epoch 1 might have proposed.
+    // Record the transaction that server 2 sends below as a proposal of epoch 1.
     cluster.record.proposed = vec![Entry {
         zxid: z(1, 1),
         txn: 7,
@@ -262,14 +266,14 @@ fn new_leader() -> Message<Numbers> {
 }
 
 #[test]
-fn a_leader_proposes_an_epoch_above_all_that_its_followers_have_accepted() {
+fn leader_proposes_an_epoch_above_all_accepted_epochs() {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
         ..config(5, 0)
     });
     cluster.start(s(5));
     cluster.input(s(5), Msg::Elected(s(5)));
-    // Server 1 has been elsewhere in between.
+    // Server 1 accepts a later epoch between its first and its second message.
     for (from, accepted) in [(1, 0), (1, 7), (1, 7), (2, 3)] {
         assert_eq!(cluster.state(s(5)).epoch(), None, "no quorum yet");
         cluster.deliver(&Envelope {
@@ -284,14 +288,14 @@ fn a_leader_proposes_an_epoch_above_all_that_its_followers_have_accepted() {
 }
 
 #[test]
-fn a_leader_repeats_its_epoch_to_a_learner_that_has_come_late() {
+fn leader_repeats_its_epoch_to_a_late_learner() {
     let mut sim = with_writes(config(3, 0), 1);
-    let leader = sim.leader().expect("it leads");
+    let leader = sim.leader().expect("there is a leader");
     sim.crash(s(1), 0);
     sim.run_ms(3000);
     let ticks = |sim: &mut Sim| sim.cluster.fire(leader, Timer::Heartbeat).sent;
     let to_it = |sent: Vec<Envelope>| sent.into_iter().filter(|e| e.dst == s(1)).count();
-    assert_eq!(to_it(ticks(&mut sim)), 0, "it is given up");
+    assert_eq!(to_it(ticks(&mut sim)), 0, "the leader has dropped server 1");
     let accepted_epoch = Epoch(0);
     sim.cluster.deliver(&Envelope {
         src: s(1),
@@ -302,7 +306,7 @@ fn a_leader_repeats_its_epoch_to_a_learner_that_has_come_late() {
 }
 
 #[test]
-fn a_learner_says_what_the_leader_lacks_if_its_own_history_is_the_more_recent() {
+fn learner_with_a_newer_history_sends_the_difference() {
     for (current_epoch, last_zxid, lacks) in [
         (Epoch(0), Zxid::ZERO, true),
         (Epoch(0), z(1, 9), true),
@@ -313,7 +317,11 @@ fn a_learner_says_what_the_leader_lacks_if_its_own_history_is_the_more_recent() 
     ] {
         let mut cluster = follower();
         cluster.crash(s(1), 0);
-        let disk = &mut cluster.nodes.get_mut(&s(1)).expect("it is there").disk;
+        let disk = &mut cluster
+            .nodes
+            .get_mut(&s(1))
+            .expect("the server exists")
+            .disk;
         disk.accepted_epoch = Epoch(1);
         disk.current_epoch = Epoch(1);
         disk.history.append(z(1, 1), 7);
@@ -342,7 +350,7 @@ fn a_learner_says_what_the_leader_lacks_if_its_own_history_is_the_more_recent() 
 }
 
 #[test]
-fn the_accepted_epoch_is_durable_before_ack_epoch() {
+fn accepted_epoch_is_durable_before_ack_epoch() {
     let mut cluster = follower();
     assert_eq!(cluster.state(s(1)).pending_saves(), 0);
     let effects = from_leader(&mut cluster, new_epoch());
@@ -353,7 +361,7 @@ fn the_accepted_epoch_is_durable_before_ack_epoch() {
     assert_eq!(
         (again.saved.len(), again.sent.len()),
         (0, 0),
-        "nor if asked"
+        "a duplicate NewEpoch triggers nothing"
     );
     let effects = cluster.flush(s(1), 1);
     assert!(matches!(
@@ -370,12 +378,12 @@ fn the_accepted_epoch_is_durable_before_ack_epoch() {
 }
 
 #[test]
-fn the_history_is_durable_before_the_current_epoch_and_that_before_the_acknowledgement() {
+fn history_then_current_epoch_are_durable_before_ack() {
     let mut cluster = follower();
     from_leader(&mut cluster, new_epoch());
     cluster.flush(s(1), 1);
     let early = from_leader(&mut cluster, new_leader());
-    assert!(!early.changed, "without the history it has to wait");
+    assert!(!early.changed, "NewLeader must wait for the history");
     let history = from_leader(&mut cluster, sync());
     let epoch = from_leader(&mut cluster, new_leader());
     assert_eq!(history.saved.len(), 1);
@@ -396,7 +404,7 @@ fn the_history_is_durable_before_the_current_epoch_and_that_before_the_acknowled
 }
 
 #[test]
-fn a_crash_between_the_history_and_the_current_epoch_leaves_the_old_epoch() {
+fn crash_between_history_and_current_epoch_leaves_the_old_epoch() {
     for kept in 0..=2 {
         let mut cluster = follower();
         from_leader(&mut cluster, new_epoch());
@@ -412,7 +420,7 @@ fn a_crash_between_the_history_and_the_current_epoch_leaves_the_old_epoch() {
 }
 
 #[test]
-fn a_leader_is_established_only_by_the_acknowledgements_of_a_quorum() {
+fn leader_is_established_only_by_a_quorum_of_acks() {
     let mut sim = Sim::new(config(3, 0), 1);
     sim.faults = Faults {
         save: (20_000, 20_000),
@@ -428,7 +436,7 @@ fn a_leader_is_established_only_by_the_acknowledgements_of_a_quorum() {
 }
 
 #[test]
-fn a_restart_from_disk_keeps_the_epochs_and_the_history() {
+fn restart_keeps_the_epochs_and_the_history() {
     let mut sim = with_writes(config(3, 0), 5);
     let before: Vec<_> = sim
         .cluster
@@ -446,17 +454,18 @@ fn a_restart_from_disk_keeps_the_epochs_and_the_history() {
         assert_eq!(
             state.committed(),
             Zxid::ZERO,
-            "what is committed is found out anew"
+            "the commit point is not durable"
         );
     }
-    sim.until("all is delivered", Sim::converged);
+    sim.until("all servers have delivered everything", Sim::converged);
     for id in sim.cluster.ids() {
         assert_eq!(sim.cluster.delivered(id), numbers(1..=5));
         assert_eq!(sim.cluster.mark(id).accepted_epoch, Epoch(2));
     }
 }
 
-/// Server 5 of five, which leads and has proposed epoch 1 to the servers up to `last`.
+/// Returns a cluster of five voters in which server 5 has proposed epoch 1 to the servers 1 to
+/// `last`.
 fn proposing(last: u8) -> Cluster {
     let mut cluster = Cluster::new(Config {
         elections: Elections::External,
@@ -466,7 +475,7 @@ fn proposing(last: u8) -> Cluster {
     cluster.input(s(5), Msg::Elected(s(5)));
     for id in 1..=last {
         let accepted_epoch = Epoch(0);
-        say(
+        deliver_from(
             &mut cluster,
             id,
             Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
@@ -476,8 +485,8 @@ fn proposing(last: u8) -> Cluster {
     cluster
 }
 
-/// What a server says to server 5.
-fn say(cluster: &mut Cluster, from: u8, message: Message<Numbers>) -> Effects {
+/// Delivers a message to server 5.
+fn deliver_from(cluster: &mut Cluster, from: u8, message: Message<Numbers>) -> Effects {
     cluster.deliver(&Envelope {
         src: s(from),
         dst: s(5),
@@ -499,81 +508,96 @@ fn ack_epoch(epoch: u32, promise: bool) -> Message<Numbers> {
 }
 
 #[test]
-fn a_follower_that_restarts_after_its_promise_does_not_depose_the_leader() {
+fn follower_restart_after_its_promise_does_not_depose_the_leader() {
     let mut cluster = proposing(2);
-    say(&mut cluster, 1, ack_epoch(1, true));
-    say(&mut cluster, 1, ack_epoch(1, false));
+    deliver_from(&mut cluster, 1, ack_epoch(1, true));
+    deliver_from(&mut cluster, 1, ack_epoch(1, false));
     assert!(
         cluster.state(s(5)).is_leading(),
         "1 has promised it this epoch"
     );
-    say(&mut cluster, 2, ack_epoch(1, true));
+    deliver_from(&mut cluster, 2, ack_epoch(1, true));
     assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(1));
 }
 
 #[test]
-fn a_follower_that_cannot_promise_the_epoch_keeps_no_others_from_it() {
+fn follower_that_cannot_promise_does_not_block_the_epoch() {
     let mut cluster = proposing(3);
-    say(&mut cluster, 1, ack_epoch(1, false));
-    say(&mut cluster, 2, ack_epoch(1, true));
-    let begun = say(&mut cluster, 3, ack_epoch(1, true));
+    deliver_from(&mut cluster, 1, ack_epoch(1, false));
+    deliver_from(&mut cluster, 2, ack_epoch(1, true));
+    let begun = deliver_from(&mut cluster, 3, ack_epoch(1, true));
     assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(1));
     let to: Vec<_> = begun.sent.iter().map(|envelope| envelope.dst).collect();
-    assert!(to.contains(&s(1)), "it follows all the same: {to:?}");
+    assert!(
+        to.contains(&s(1)),
+        "server 1 is synchronized anyway: {to:?}"
+    );
 }
 
 #[test]
-fn a_leader_whose_epoch_too_few_can_promise_proposes_the_next_one() {
+fn leader_proposes_the_next_epoch_if_too_few_can_promise() {
     let proposed = |cluster: &Cluster| cluster.state(s(5)).storage().accepted_epoch;
     let mut cluster = proposing(2);
-    say(&mut cluster, 1, ack_epoch(1, false));
-    assert_eq!(proposed(&cluster), Epoch(2), "with 2 alone it is none");
+    deliver_from(&mut cluster, 1, ack_epoch(1, false));
+    assert_eq!(
+        proposed(&cluster),
+        Epoch(2),
+        "server 2 and the leader are not a quorum"
+    );
 
     let mut cluster = proposing(3);
-    say(&mut cluster, 1, ack_epoch(1, false));
+    deliver_from(&mut cluster, 1, ack_epoch(1, false));
     assert_eq!(proposed(&cluster), Epoch(1), "2 and 3 may promise it");
     cluster.fire(s(5), Timer::Peer(s(3)));
     assert_eq!(proposed(&cluster), Epoch(2), "3 is gone");
     cluster.flush(s(5), 1);
     for id in 1..=2 {
-        say(&mut cluster, id, ack_epoch(2, true));
+        deliver_from(&mut cluster, id, ack_epoch(2, true));
     }
     assert_eq!(cluster.state(s(5)).summary().current_epoch, Epoch(2));
 }
 
 #[test]
-fn a_leader_that_loses_followers_proposes_no_other_epoch_if_that_would_not_help() {
+fn leader_keeps_its_epoch_if_a_later_one_would_not_help() {
     let proposed = |cluster: &Cluster| cluster.state(s(5)).storage().accepted_epoch;
     let mut cluster = proposing(2);
     cluster.fire(s(5), Timer::Peer(s(2)));
-    assert_eq!(proposed(&cluster), Epoch(1), "nobody has refused it");
+    assert_eq!(
+        proposed(&cluster),
+        Epoch(1),
+        "no voter has declined the epoch"
+    );
 
     let mut cluster = proposing(2);
     let accepted_epoch = Epoch(0);
-    say(
+    deliver_from(
         &mut cluster,
         6,
         Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }),
     );
-    say(&mut cluster, 6, ack_epoch(1, false));
+    deliver_from(&mut cluster, 6, ack_epoch(1, false));
     cluster.fire(s(5), Timer::Peer(s(2)));
     assert_eq!(proposed(&cluster), Epoch(1), "an observer promises nothing");
 
     let mut cluster = proposing(3);
-    say(&mut cluster, 1, ack_epoch(1, false));
-    say(&mut cluster, 2, ack_epoch(1, true));
+    deliver_from(&mut cluster, 1, ack_epoch(1, false));
+    deliver_from(&mut cluster, 2, ack_epoch(1, true));
     cluster.fire(s(5), Timer::Peer(s(2)));
     assert_eq!(proposed(&cluster), Epoch(1), "2 has promised it, and 3 may");
 }
 
 #[test]
-fn the_limit_for_discovery_and_synchronization_ends_with_them() {
+fn establish_timer_is_cancelled_once() {
     let mut cluster = follower();
     from_leader(&mut cluster, new_epoch());
     from_leader(&mut cluster, sync());
     from_leader(&mut cluster, new_leader());
     cluster.flush(s(1), 3);
-    let leaders_disk = &mut cluster.nodes.get_mut(&s(2)).expect("it is there").disk;
+    let leaders_disk = &mut cluster
+        .nodes
+        .get_mut(&s(2))
+        .expect("the server exists")
+        .disk;
     leaders_disk.history.append(z(1, 1), 7);
     let commit = Message::Commit(zab::Commit {
         epoch: Epoch(2),
@@ -584,7 +608,10 @@ fn the_limit_for_discovery_and_synchronization_ends_with_them() {
     let first = from_leader(&mut cluster, commit.clone());
     assert!(first.changed && ended(&first));
     let again = from_leader(&mut cluster, commit);
-    assert!(!again.changed && !ended(&again), "known");
+    assert!(
+        !again.changed && !ended(&again),
+        "the Commit is a duplicate"
+    );
 
     let mut alone = Cluster::new(config(1, 0));
     alone.start(s(1));
@@ -596,7 +623,7 @@ fn the_limit_for_discovery_and_synchronization_ends_with_them() {
 }
 
 #[test]
-fn a_snapshot_is_taken_over_if_it_is_newer_and_committed() {
+fn snapshot_is_stored_only_if_newer_and_committed() {
     let mut sim = with_writes(config(3, 0), 3);
     let snapshot = |zxid| {
         Msg::Snapshot(Snapshot {
@@ -613,22 +640,22 @@ fn a_snapshot_is_taken_over_if_it_is_newer_and_committed() {
     let effects = sim.cluster.input(s(3), snapshot(z(1, 4)));
     assert!(effects.saved.is_empty(), "not committed");
     let effects = sim.cluster.input(s(3), snapshot(z(0, 9)));
-    assert!(effects.saved.is_empty(), "of another history");
+    assert!(effects.saved.is_empty(), "not in this history");
     let effects = sim.cluster.snapshot(s(3));
     assert_eq!(effects.saved[0].history.snapshot().zxid, z(1, 3));
 }
 
 #[test]
-fn a_leader_repeats_its_epoch_to_those_who_have_not_answered() {
+fn leader_repeats_its_epoch_until_a_learner_responds() {
     let mut cluster = proposing(2);
-    say(&mut cluster, 1, ack_epoch(1, true));
+    deliver_from(&mut cluster, 1, ack_epoch(1, true));
     let sent = cluster.fire(s(5), Timer::Heartbeat).sent;
     let to: Vec<_> = sent.iter().map(|envelope| envelope.dst).collect();
     assert_eq!(to, [s(2)]);
 }
 
 #[test]
-fn a_snapshot_that_comes_late_takes_nothing_away() {
+fn delayed_snapshot_removes_nothing() {
     let mut cluster = follower();
     let entry = |zxid: Zxid| Entry { zxid, txn: 7 };
     cluster.record.proposed.push(entry(z(2, 1)));
@@ -649,24 +676,27 @@ fn a_snapshot_that_comes_late_takes_nothing_away() {
         entry: entry(z(2, 1)),
     });
     assert!(from_leader(&mut cluster, proposal).changed);
-    assert!(!from_leader(&mut cluster, snap).changed, "it has gone on");
+    assert!(
+        !from_leader(&mut cluster, snap).changed,
+        "the history is already longer"
+    );
 }
 
 #[test]
-fn a_server_whose_disk_is_replaced_gets_everything_from_the_leader_that_it_had() {
+fn server_with_a_replaced_disk_resynchronizes_without_an_election() {
     for (voters, observers, joiner) in [(3, 0, 1), (3, 1, 4)] {
         let mut sim = with_writes(config(voters, observers), 5);
-        let leader = sim.leader().expect("it leads");
-        // A voter that has forgotten its promises breaks an assumption, so invariants may fall meanwhile.
-        sim.cluster.fallen = Some(BTreeSet::new());
+        let leader = sim.leader().expect("there is a leader");
+        // The empty disk claims to be intact. This breaks an assumption, so invariants may fail.
+        sim.cluster.violated = Some(BTreeSet::new());
         sim.crash(s(joiner), 0);
         sim.cluster
             .nodes
             .get_mut(&s(joiner))
-            .expect("it is there")
+            .expect("the server exists")
             .disk = Storage::default();
         sim.start(s(joiner));
-        sim.until("all is delivered", Sim::converged);
+        sim.until("all servers have delivered everything", Sim::converged);
         assert_eq!(sim.cluster.delivered(s(joiner)), numbers(1..=5));
         assert_eq!(sim.leader(), Some(leader), "no election was needed");
     }

@@ -1,7 +1,6 @@
-//! Dialogues of the protocol as text files: what is done to an ensemble, and all that its servers say and do then.
+//! Runs the transcripts: text files that list commands and every effect that they have.
 //!
-//! `tests/transcripts/README.md` has the commands. `TRANSCRIPTS=write cargo test -p keepright-zab --test zab transcripts` writes the
-//! answers anew. What it must never do: leave out a message that has an effect.
+//! `tests/transcripts/README.md` describes the commands and how to regenerate the files.
 
 use crate::cluster::{Cluster, Effects, Envelope, Numbers, config, s, voters};
 use std::collections::BTreeSet;
@@ -11,21 +10,21 @@ use types::{ServerId, Zxid};
 use verification::invariants;
 use zab::{Config, Msg, State, StepOutcome, Timer, display};
 
-/// An ensemble whose datagrams wait until they are delivered, in the order in which they were sent.
+/// An ensemble whose messages wait in a queue until a command delivers them.
 struct Stage {
     cluster: Cluster,
     sent: Vec<Envelope>,
     /// Servers whose saves stay pending until `flush`.
     slow: BTreeSet<ServerId>,
-    /// Servers that nobody hears and that hear nobody.
+    /// The servers that are partitioned from all others.
     cut: BTreeSet<ServerId>,
-    /// Servers that have seen a quorum for their vote, and wait for a better one.
+    /// The servers whose `Timer::Finalize` is running.
     finalizing: BTreeSet<ServerId>,
     lines: Vec<String>,
 }
 
-/// Whether a settling ensemble has got stuck in a circle.
-const ENDLESS: usize = 10_000;
+/// The number of heartbeat rounds after which `settle` assumes a livelock.
+const MAX_SETTLE_ROUNDS: usize = 10_000;
 
 impl Stage {
     fn new(config: Config) -> Self {
@@ -39,8 +38,8 @@ impl Stage {
         }
     }
 
-    /// What a server is and has delivered: a line is written when it changes.
-    fn standing(&self, id: ServerId) -> (String, Zxid) {
+    /// Returns a server's role and commit point. The transcript gets a line when either changes.
+    fn status(&self, id: ServerId) -> (String, Zxid) {
         let Some(state) = &self.cluster.nodes[&id].state else {
             return ("down".to_owned(), Zxid::ZERO);
         };
@@ -52,12 +51,12 @@ impl Stage {
         (role.unwrap_or_default(), state.committed())
     }
 
-    /// Does something with a server, and writes down what has come of it.
+    /// Runs a step of a server and writes down its result. Returns whether the step had an effect.
     fn step(&mut self, id: ServerId, step: impl FnOnce(&mut Cluster) -> Effects) -> bool {
-        let (role, committed) = self.standing(id);
+        let (role, committed) = self.status(id);
         let effects = step(&mut self.cluster);
         let mut happened = effects.changed || !effects.sent.is_empty();
-        let why = match effects.reaction {
+        let why = match effects.outcome {
             StepOutcome::StartedElection(why) => format!(": {why}"),
             StepOutcome::Handled | StepOutcome::Ignored(_) => String::new(),
         };
@@ -67,7 +66,7 @@ impl Stage {
             happened = true;
             self.note(id, effects);
         }
-        let now = self.standing(id);
+        let now = self.status(id);
         if now.0 != role {
             self.lines.push(format!("{id} is {}{why}", now.0));
         }
@@ -95,13 +94,13 @@ impl Stage {
         }
     }
 
-    /// Whether a datagram arrives.
+    /// Returns whether a message can reach its recipient.
     fn arrives(&self, Envelope { src, dst, .. }: &Envelope) -> bool {
         let known = self.cluster.nodes.contains_key(dst);
         known && self.cluster.up(*dst) && !self.cut.contains(src) && !self.cut.contains(dst)
     }
 
-    /// Delivers a datagram. The same words of one sender to several receivers stand in one line.
+    /// Delivers a message. Consecutive identical messages from one sender share a line.
     fn deliver(&mut self, envelope: &Envelope) {
         let Envelope { src, dst, message } = envelope;
         if !self.arrives(envelope) {
@@ -125,10 +124,10 @@ impl Stage {
         }
     }
 
-    /// Delivers everything, in order, and lets the servers repeat their status, until nothing changes any more. A round
-    /// that changes nothing is not written down.
+    /// Delivers all messages in order and fires heartbeats until no state changes. The last round,
+    /// which changes nothing, is omitted from the transcript.
     fn settle(&mut self) {
-        for _ in 0..ENDLESS {
+        for _ in 0..MAX_SETTLE_ROUNDS {
             self.deliver_all();
             let (before, lines) = (self.states(), self.lines.len());
             for id in self.cluster.ids() {
@@ -142,7 +141,7 @@ impl Stage {
                 return;
             }
         }
-        panic!("no end:\n{}", self.lines.join("\n"));
+        panic!("the ensemble does not settle:\n{}", self.lines.join("\n"));
     }
 
     fn deliver_all(&mut self) {
@@ -163,16 +162,16 @@ impl Stage {
         nodes.map(|node| node.state.clone()).collect()
     }
 
-    /// Takes the oldest datagram between two servers whose message has that name.
+    /// Returns the index of the oldest queued message that matches `SRC -> DST NAME`.
     fn find(&self, words: &[&str]) -> usize {
         let [src, "->", dst, name] = words else {
-            panic!("a datagram is named as in `1 -> 3 NewEpoch`, not {words:?}");
+            panic!("expected a message such as `1 -> 3 NewEpoch`, not {words:?}");
         };
         let (src, dst) = (server(src), server(dst));
         let wanted =
             |e: &Envelope| e.src == src && e.dst == dst && e.message.to_string().starts_with(name);
         let found = self.sent.iter().position(wanted);
-        found.unwrap_or_else(|| panic!("no {name} is on its way from {src} to {dst}"))
+        found.unwrap_or_else(|| panic!("no {name} is in flight from {src} to {dst}"))
     }
 
     fn show(&mut self) {
@@ -197,7 +196,7 @@ impl Stage {
         }
     }
 
-    fn obey(&mut self, command: &str) {
+    fn execute(&mut self, command: &str) {
         let words: Vec<_> = command.split_whitespace().collect();
         match words[..] {
             ["start", ref ids @ ..] => {
@@ -266,7 +265,7 @@ impl Stage {
             ["cut", ref ids @ ..] => self.cut.extend(servers(ids)),
             ["heal"] => self.cut.clear(),
             ["show"] => self.show(),
-            _ => panic!("no such command: {command}"),
+            _ => panic!("unknown command: {command}"),
         }
     }
 }
@@ -274,14 +273,15 @@ impl Stage {
 fn server(word: &str) -> ServerId {
     s(word
         .parse()
-        .unwrap_or_else(|_| panic!("{word} is no server")))
+        .unwrap_or_else(|_| panic!("{word} is not a server id")))
 }
 
 fn servers<'a>(words: &'a [&'a str]) -> impl Iterator<Item = ServerId> + 'a {
     words.iter().map(|word| server(word))
 }
 
-/// The ensemble of a first line such as `ensemble: 3 voters, 1 observers, counters to 2, 0 retained`.
+/// Creates the ensemble from a line such as
+/// `ensemble: 3 voters, 1 observers, counters to 2, 0 retained`.
 fn ensemble(line: &str) -> Stage {
     let parts = line.strip_prefix("ensemble:");
     let parts = parts.unwrap_or_else(|| panic!("the first line names the ensemble, not {line}"));
@@ -306,7 +306,7 @@ fn ensemble(line: &str) -> Stage {
     Stage::new(config)
 }
 
-/// The transcript with the answers that the actors give today.
+/// Runs the commands of a transcript, and returns the transcript with their actual effects.
 fn perform(text: &str) -> String {
     let mut written = String::new();
     let mut stage: Option<Stage> = None;
@@ -319,16 +319,16 @@ fn perform(text: &str) -> String {
             stage = Some(ensemble(line));
             continue;
         };
-        stage.obey(line);
-        for answer in stage.lines.drain(..) {
-            let _ = writeln!(written, "    {answer}");
+        stage.execute(line);
+        for response in stage.lines.drain(..) {
+            let _ = writeln!(written, "    {response}");
         }
     }
     written
 }
 
 #[test]
-fn the_actors_say_what_the_transcripts_say() {
+fn actors_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/transcripts");
     let entries = std::fs::read_dir(&folder).expect("the folder of transcripts");
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -341,7 +341,7 @@ fn the_actors_say_what_the_transcripts_say() {
     }
 }
 
-/// Holds what the actors say now against a file, or writes it there if the environment asks for that.
+/// Compares the actual output with a file, or overwrites the file if `TRANSCRIPTS=write` is set.
 pub fn compare(file: &Path, performed: &str) {
     if std::env::var("TRANSCRIPTS").is_ok_and(|value| value == "write") {
         return std::fs::write(file, performed).expect("a transcript can be written");
@@ -354,7 +354,7 @@ pub fn compare(file: &Path, performed: &str) {
     let line = differs.unwrap_or(text.lines().count().min(performed.lines().count()));
     assert!(
         text == performed,
-        "{}:{}: the actors say otherwise now:\n{performed}\nIf that is right: TRANSCRIPTS=write cargo test -p keepright-zab --test zab",
+        "{}:{}: the output has changed:\n{performed}\nIf the change is intended, run: TRANSCRIPTS=write cargo test -p keepright-zab --test zab",
         file.display(),
         line + 1,
     );

@@ -1,10 +1,12 @@
-//! A random walk through the states of an ensemble, without time: anything that could happen may
-//! happen next, and every datagram that was ever sent may arrive (again).
+//! A random walk through the states of an ensemble, without a clock.
 //!
-//! Spec: `spec/0-assumptions.md`. It goes where the checker goes, further but not everywhere. What it
-//! must never do: drop a datagram, since the tests say which could be dropped.
+//! Any enabled step may happen next, and every message that was ever sent may arrive again. The
+//! walk goes deeper than the checker, but is not exhaustive. It never removes a message, because
+//! `obsolete.rs` uses it to test which messages may be removed.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-use crate::cluster::{Cluster, Effects, Envelope, Numbers, OF_SERVERS_ALONE, config, voters};
+use crate::cluster::{Cluster, Effects, Envelope, Numbers, STANDALONE_WITNESS, config, voters};
 use crate::sim::Random;
 use std::collections::BTreeSet;
 use std::collections::HashSet;
@@ -13,23 +15,23 @@ use verification::Mutant;
 use verification::obsolete::FaultModel;
 use zab::{Config, Elections, Msg, Role, State, Timer};
 
-/// An ensemble and everything that was ever sent in it.
+/// An ensemble and all messages that were ever sent in it.
 pub struct Walk {
     pub cluster: Cluster,
     pub random: Random,
-    /// Every datagram that was ever sent, once, oldest first.
+    /// The distinct messages that were ever sent, oldest first.
     pub sent: Vec<Envelope>,
     pub ever_sent: HashSet<Envelope>,
     written: u32,
-    /// Whether a save is durable at once.
-    coarse: bool,
-    /// Whether the voters are replaced now and then.
+    /// Whether saves become durable immediately.
+    instant_saves: bool,
+    /// Whether the walk includes reconfigurations.
     reconfigures: bool,
-    /// Whether services may still take snapshots, servers crash, and roles be given up.
+    /// The faults that may still occur.
     pub faults: FaultModel,
 }
 
-/// Something that the walk does next.
+/// A step of the walk.
 #[derive(Clone, Debug)]
 pub enum Step {
     Deliver(Envelope),
@@ -42,7 +44,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// The server that it concerns.
+    /// Returns the server that takes the step.
     pub fn server(&self) -> ServerId {
         match self {
             Self::Deliver(envelope) => envelope.dst,
@@ -57,22 +59,22 @@ impl Step {
 }
 
 impl Walk {
-    /// An ensemble with everybody up, of a size and with settings that depend on the seed.
+    /// Starts an ensemble whose size and settings are derived from the seed.
     pub fn new(seed: u64, elections: Elections) -> Self {
         Self::of(seed, elections, Mutant::Unmodified)
     }
 
-    /// The same of a variant of the protocol.
-    fn of(seed: u64, elections: Elections, variant: Mutant) -> Self {
-        Self::with(seed, elections, variant, seed % 4 > 1)
+    /// Starts such an ensemble with a mutant of the protocol.
+    fn of(seed: u64, elections: Elections, mutant: Mutant) -> Self {
+        Self::with(seed, elections, mutant, seed % 4 > 1)
     }
 
-    /// The same, where the voters stay what they are.
-    pub fn of_the_same_voters(seed: u64, elections: Elections) -> Self {
+    /// Starts such an ensemble with a fixed membership.
+    pub fn with_fixed_voters(seed: u64, elections: Elections) -> Self {
         Self::with(seed, elections, Mutant::Unmodified, false)
     }
 
-    fn with(seed: u64, elections: Elections, variant: Mutant, reconfigures: bool) -> Self {
+    fn with(seed: u64, elections: Elections, mutant: Mutant, reconfigures: bool) -> Self {
         let mut random = Random(seed);
         let voters = [2, 3, 3, 3, 4, 5][random.below(6)];
         let observers = [0, 0, 1][random.below(3)];
@@ -84,11 +86,11 @@ impl Walk {
         };
         let joining: &[u8] = if reconfigures { &[9] } else { &[] };
         let mut walk = Self {
-            cluster: Cluster::of(variant.actor(config)).with_newcomers(joining),
+            cluster: Cluster::of(mutant.actor(config)).with_non_members(joining),
             sent: Vec::new(),
             ever_sent: HashSet::new(),
             written: 0,
-            coarse: random.chance(50),
+            instant_saves: random.chance(50),
             reconfigures,
             faults: FaultModel {
                 compacts: random.chance(50),
@@ -106,11 +108,11 @@ impl Walk {
         walk
     }
 
-    /// Chooses what happens next.
+    /// Chooses the next step.
     pub fn choose(&mut self) -> Step {
         loop {
             let ids = self.cluster.ids();
-            let id = self.random.pick(&ids).expect("a server");
+            let id = self.random.pick(&ids).expect("the server exists");
             let Some(state) = self.cluster.nodes[&id].state.clone() else {
                 if self.random.chance(20) {
                     return Step::Start(id);
@@ -162,10 +164,10 @@ impl Walk {
         }
     }
 
-    /// The number that makes some of the servers the voters.
+    /// Returns a transaction that proposes a random subset of the servers as the voters.
     fn some_voters(&mut self) -> u32 {
         let mut ids: Vec<u8> = self.cluster.ids().iter().map(|id| id.0).collect();
-        let one = self.random.pick(&ids).expect("a server");
+        let one = self.random.pick(&ids).expect("the server exists");
         ids.retain(|id| *id == one || self.random.chance(75));
         voters(&ids)
     }
@@ -182,7 +184,7 @@ impl Walk {
                 } else {
                     self.cluster.zab.config.membership.voters.iter().collect()
                 };
-                // Mostly a sensible outcome: somebody whom another one follows.
+                // Prefer a plausible result: a leader that some server already follows.
                 let followed = self.cluster.nodes.values().find_map(|node| {
                     let state = node.state.as_ref()?;
                     state.following()
@@ -208,7 +210,7 @@ impl Walk {
         Some(Step::Fire(id, self.random.pick(&timers)?))
     }
 
-    /// A datagram to that server, mostly a recent one.
+    /// Picks a message to a server, usually a recent one.
     fn datagram(&mut self, to: ServerId) -> Option<Envelope> {
         let count = self.sent.len();
         let recent = if self.random.chance(85) { 30 } else { count };
@@ -217,7 +219,7 @@ impl Walk {
         self.random.pick(&to_it)
     }
 
-    /// Does it, and keeps what is sent.
+    /// Takes a step and stores the messages that it sends.
     pub fn take(&mut self, step: &Step) {
         let id = step.server();
         let cluster = &mut self.cluster;
@@ -234,7 +236,7 @@ impl Walk {
             }
         };
         self.keep(std::mem::take(&mut effects.sent));
-        while self.coarse && !self.cluster.nodes[&id].unsaved.is_empty() {
+        while self.instant_saves && !self.cluster.nodes[&id].unsaved.is_empty() {
             let effects = self.cluster.flush(id, 1);
             self.keep(effects.sent);
         }
@@ -248,17 +250,17 @@ impl Walk {
         }
     }
 
-    /// What kinds of state it is in, to know that the walk was worth it.
+    /// Returns the witnesses that hold in the current state.
     pub fn witnessed(&self) -> BTreeSet<&'static str> {
         self.cluster.witnessed().into_iter().collect()
     }
 }
 
 #[test]
-fn a_walk_comes_by_the_witness_of_every_invariant_and_breaks_none() {
+fn walks_reach_every_witness_and_violate_no_invariant() {
     let mut witnessed = BTreeSet::new();
     for (elections, seeds) in [(Elections::External, 40), (Elections::Held, 40)] {
-        crate::sim::with_seeds("a_walk", seeds, |seed| {
+        crate::sim::with_seeds("walks_reach", seeds, |seed| {
             let mut walk = Walk::new(seed, elections);
             for _ in 0..1500 {
                 let step = walk.choose();
@@ -270,37 +272,41 @@ fn a_walk_comes_by_the_witness_of_every_invariant_and_breaks_none() {
     let all: BTreeSet<_> = verification::invariants::all::<Numbers>()
         .iter()
         .map(|invariant| invariant.witness_id)
-        .filter(|witness| *witness != OF_SERVERS_ALONE)
+        .filter(|witness| *witness != STANDALONE_WITNESS)
         .collect();
     if !crate::sim::one_seed() {
         assert_eq!(witnessed, all);
     }
 }
 
-/// How many walks of a variant it takes until an invariant falls, and which.
-fn falls(variant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
+/// Returns the number of walks that it takes to detect a mutant, and the violated invariants.
+fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
     (0..1000).find_map(|seed| {
         let elections = match seed % 2 {
             0 => Elections::External,
             _ => Elections::Held,
         };
-        let mut walk = Walk::of(seed, elections, variant);
-        walk.cluster.fallen = Some(BTreeSet::new());
+        let mut walk = Walk::of(seed, elections, mutant);
+        walk.cluster.violated = Some(BTreeSet::new());
         for _ in 0..1500 {
             let step = walk.choose();
             walk.take(&step);
-            let fallen = walk.cluster.fallen.clone().expect("wanted");
-            if !fallen.is_empty() {
-                return Some((seed + 1, fallen));
+            let violated = walk
+                .cluster
+                .violated
+                .clone()
+                .expect("violations are collected");
+            if !violated.is_empty() {
+                return Some((seed + 1, violated));
             }
         }
         None
     })
 }
 
-/// What does nothing wrong that a walk sees. Its disks neither fail nor forget, and it has no strangers; that nothing good happens
-/// is no invariant; and what a step leaves unsaid the models alone write down.
-const ELSEWHERE: [Mutant; 25] = [
+/// The mutants that a walk cannot detect. A walk has no disk faults and no spoofed messages. It
+/// does not check liveness, and it does not record the messages that a leader omits.
+const UNDETECTABLE: [Mutant; 25] = [
     Mutant::Unmodified,
     Mutant::DiskErrorIgnored,
     Mutant::DirectoryNotFlushed,
@@ -320,7 +326,7 @@ const ELSEWHERE: [Mutant; 25] = [
     Mutant::LaterPromiseIgnored,
     Mutant::LateJoinerNotCaughtUp,
     Mutant::LateJoinerStaleCommit,
-    // Every vote counts the same, and the voters stay what they are.
+    // These need weighted votes or specific reconfigurations.
     Mutant::WeightsIgnored,
     Mutant::ReconfiguredByOld,
     Mutant::ReconfiguredByNew,
@@ -330,13 +336,13 @@ const ELSEWHERE: [Mutant; 25] = [
 ];
 
 #[test]
-fn a_walk_of_a_wrong_protocol_makes_an_invariant_fall() {
+fn walks_detect_mutants() {
     let mut missed = Vec::new();
-    for variant in Mutant::ALL.iter().filter(|v| !ELSEWHERE.contains(v)) {
-        let found = falls(*variant);
-        println!("{variant:?}: {found:?}");
+    for mutant in Mutant::ALL.iter().filter(|v| !UNDETECTABLE.contains(v)) {
+        let found = detect(*mutant);
+        println!("{mutant:?}: {found:?}");
         if found.is_none() {
-            missed.push(*variant);
+            missed.push(*mutant);
         }
     }
     assert!(missed.is_empty(), "not caught: {missed:?}");

@@ -93,10 +93,9 @@ impl std::fmt::Display for Divergence {
             "the histories diverge after {common}: one ends at {last}, the other at {other}; "
         )?;
         match reason {
-            Reason::DuplicateEpoch(epoch) => write!(
-                f,
-                "epoch {epoch} was started is_duplicate by different leaders"
-            ),
+            Reason::DuplicateEpoch(epoch) => {
+                write!(f, "epoch {epoch} was started twice by different leaders")
+            }
             Reason::Committed(zxid) => write!(
                 f,
                 "truncation would lose transactions committed up to {}",
@@ -233,7 +232,7 @@ impl<'a> HistoryId<'a> {
         }
         // No epoch is in both lineages. This proves that the histories are unrelated only if each
         // lineage reaches back to before the end of the other history.
-        let begins = |id: Self| id.spans().next().map(|(record, _)| record.after);
+        let begins = |history: Self| history.spans().next().map(|(record, _)| record.after);
         let (ours, theirs) = (begins(self)?, begins(other)?);
         (ours < other.last && theirs < self.last).then_some(Zxid::ZERO)
     }
@@ -286,7 +285,7 @@ impl<'a> HistoryId<'a> {
         if common < committed {
             return diverge(Reason::Committed(committed));
         }
-        let after = |id: Self| id.lineage.epoch_after(common, id.last);
+        let after = |history: Self| history.lineage.epoch_after(common, history.last);
         match (after(self), after(other)) {
             (Some(ours), Some(theirs)) if disjoint_quorums(&ours.voters, &theirs.voters) => {
                 diverge(Reason::DisjointQuorums(ours.voters, theirs.voters))

@@ -136,8 +136,8 @@ impl MembershipLog {
 }
 
 impl<P: Payload> History<P> {
-    /// Returns the voter configuration at the end of this history. The `configured` membership applies
-    /// until the history contains one.
+    /// Returns the voter configuration at the end of this history. The `configured` membership
+    /// applies until the history contains one.
     pub fn voter_config<'a>(&'a self, configured: &'a Membership) -> VoterConfig<'a> {
         self.voter_config_at(configured, Zxid(u64::MAX))
     }

@@ -31,7 +31,7 @@ pub(crate) const NOT_CAUGHT_UP: Zxid = Zxid(u64::MAX);
 /// The servers that take part in a discovery, including the leader, grouped by the state of their
 /// disks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct DiskSurvey {
+pub(crate) struct DiskGroups {
     /// Servers that know that an epoch was established.
     intact: ServerSet,
     /// Servers with a new disk that have adopted an epoch, but do not know whether it was
@@ -44,14 +44,14 @@ pub(crate) struct DiskSurvey {
 }
 
 impl<P: Payload> Zab<P> {
-    /// Decides whether the surveyed servers may start an epoch with this history. Returns the
+    /// Decides whether the servers in `disks` may start an epoch with this history. Returns the
     /// servers that do not count toward a quorum at first, or `None` if the others are not a
     /// quorum.
     pub(crate) fn recovering_voters(
         &self,
         history: &History<P>,
         lineage: &Lineage,
-        disks: DiskSurvey,
+        disks: DiskGroups,
     ) -> Option<ServerSet> {
         let voter_config = self.voter_config_of(history);
         let voters = voter_config.voters();
@@ -120,15 +120,15 @@ impl<P: Payload> State<P> {
 /// The leader's side of recovery.
 impl<P: Payload> Step<'_, '_, P> {
     /// Groups this leader and the senders of `reports` by the state of their disks.
-    pub(crate) fn survey_disks<'r>(
+    pub(crate) fn group_by_disk_state<'r>(
         &self,
         reports: impl Iterator<Item = (&'r ServerId, &'r Report<P>)>,
-    ) -> DiskSurvey {
+    ) -> DiskGroups {
         let storage = &self.state.storage;
         let leader = (self.me, storage.disk_state, storage.current_epoch);
         let learners =
             reports.map(|(peer, report)| (*peer, report.disk_state, report.current_epoch));
-        let mut disks = DiskSurvey::default();
+        let mut disks = DiskGroups::default();
         for (server, disk_state, current_epoch) in learners.chain([leader]) {
             let group = match disk_state {
                 DiskState::Intact => &mut disks.intact,
@@ -149,7 +149,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let Stage::NewEpoch { reports, .. } = &self.state.leading()?.stage else {
             return None;
         };
-        let disks = self.survey_disks(reports.iter());
+        let disks = self.group_by_disk_state(reports.iter());
         let trusted = disks.intact.union(&disks.bootstrapping);
         let empty = disks.new.union(&disks.wiped);
         (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)

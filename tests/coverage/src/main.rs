@@ -1,9 +1,9 @@
-//! Which decisions of `src/zab` does no state of the default models reach?
+//! Lists the branches of the protocol that no state of the default models reaches.
 //!
-//! The compiler counts how often each region of the source is executed while `check` explores. README.md says how to
-//! run it. What it must never do: write outside `target/coverage`, or take code for reached that was not.
+//! The program builds `check` with coverage counters, runs it, and compares the unreached regions
+//! with `unreached.toml`. README.md describes how to run it.
 
-#![allow(clippy::disallowed_methods)] // A program with files of its own.
+#![allow(clippy::disallowed_methods)] // This program reads and writes files.
 
 mod record;
 mod source;
@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `Ok(false)` if something is neither reached nor listed, or listed and reached.
+/// Returns `Ok(false)` if a region is neither reached nor listed, or is both reached and listed.
 fn run() -> Result<bool, String> {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let root = here.join("../..");
@@ -33,7 +33,7 @@ fn run() -> Result<bool, String> {
     let counts = match std::env::args().nth(1).as_deref() {
         None => record::explore(&root)?,
         Some("--again") => record::read(&root)?,
-        Some(other) => return Err(format!("unknown option {other}; the only one is --again")),
+        Some(other) => return Err(format!("unknown option {other}; expected --again")),
     };
     let listed = verdict::Listed::read(&here.join("unreached.toml"))?;
     verdict::print(&root, &counts, listed)

@@ -1,4 +1,4 @@
-//! Builds `check` with counters, lets it explore, and reads the counters.
+//! Builds `check` with coverage counters, runs it, and reads the counters.
 
 use llvm_profparser::{CoverageMapping, merge_profiles};
 use std::collections::BTreeMap;
@@ -8,28 +8,32 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
-/// A place in a file: line and column, from 1.
-pub type Place = (usize, usize);
+/// A line and a column in a file, both counted from 1.
+pub type Position = (usize, usize);
 
-/// A region of a file, and how often it was executed.
+/// A region of a file, with the number of times that it was executed.
 #[derive(Clone, Copy, Debug)]
 pub struct Region {
-    pub from: Place,
-    /// The place after its last character.
-    pub to: Place,
+    pub from: Position,
+    /// The position after the region's last character.
+    pub to: Position,
     pub count: usize,
 }
 
-/// The regions of each file of `src/zab`, by its path in the repository, in order.
+/// The sorted regions of each measured file, by its path in the repository.
 pub type Counts = BTreeMap<String, Vec<Region>>;
 
-/// How many states of each default model are explored, breadth first. A part of what `check` explores
-/// reaches no more than the whole, and much less time suffices to reach as much.
+/// The directories whose coverage is measured.
+const MEASURED: [&str; 2] = ["src/zab", "models/verification"];
+
+/// The number of states to explore in each model. This is much faster than a full search, and
+/// reaches the same code.
 const STATES: &str = "150000";
-/// A state of the model without budgets takes ten times as long.
+/// The limit for the unbounded model, in which each state takes ten times as long.
 const UNBOUNDED_STATES: &str = "30000";
 
-/// What is explored, the largest first. One thread each: two of them would lose counts.
+/// The arguments of each run, longest run first. Each run uses one thread, because concurrent
+/// threads would lose counts.
 const RUNS: [&[&str]; 11] = [
     &["run", "zab"],
     &["run", "unbounded"],
@@ -44,7 +48,7 @@ const RUNS: [&[&str]; 11] = [
     &["live", "links"],
 ];
 
-/// Builds, explores and reads.
+/// Builds `check`, runs all models, and returns the counters.
 pub fn explore(root: &Path) -> Result<Counts, String> {
     let out = root.join("target/coverage");
     let profiles = out.join("profiles");
@@ -53,8 +57,8 @@ pub fn explore(root: &Path) -> Result<Counts, String> {
     }
     fs::create_dir_all(&profiles).map_err(|e| format!("{}: {e}", profiles.display()))?;
     println!("building check with counters");
-    // In the folder of all other builds, where the dependencies are: a test is named because they have other features
-    // where none is built.
+    // Build in the usual target directory, to reuse the dependencies. Building a test gives the
+    // dependencies the same features as in `cargo test`.
     let built = Command::new("cargo")
         .args(["test", "--workspace", "--locked", "--quiet", "--no-run"])
         .args(["--test", "spawn"])
@@ -62,7 +66,7 @@ pub fn explore(root: &Path) -> Result<Counts, String> {
             "RUSTC_WORKSPACE_WRAPPER",
             root.join("tests/coverage/instrument.sh"),
         )
-        // What is never called is left out of some incremental builds.
+        // Some incremental builds omit the counters of functions that are never called.
         .env("CARGO_INCREMENTAL", "0")
         .current_dir(root)
         .status();
@@ -73,11 +77,11 @@ pub fn explore(root: &Path) -> Result<Counts, String> {
     }
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or(root.join("target"), PathBuf::from);
     let built = target.join("debug/check");
-    // Nobody is to take it for the `check` without counters, which the next build puts there.
+    // Move the binary away, so that it is not mistaken for an uninstrumented `check`.
     fs::copy(&built, binary(root))
         .and_then(|_| fs::remove_file(&built))
         .map_err(|e| format!("{}: {e}", built.display()))?;
-    // Each counts by itself, so as many run at a time as there are processors.
+    // Each run writes its own profile, so one run per processor can proceed in parallel.
     let next = AtomicUsize::new(0);
     let work = || {
         while let Some(run) = RUNS.get(next.fetch_add(1, Relaxed)) {
@@ -97,32 +101,34 @@ pub fn explore(root: &Path) -> Result<Counts, String> {
     read(root)
 }
 
-/// Lets `check` explore, and leaves what it has counted among the profiles.
+/// Runs `check` once and stores its counters in `profiles`.
 fn count(root: &Path, profiles: &Path, run: &[&str]) -> Result<(), String> {
     println!("check {}", run.join(" "));
     let profile = profiles.join(format!("{}.profraw", run.join("-")));
     let output = Command::new(binary(root))
         .args(run)
         .args(["--threads", "1", "--max-states"])
-        .arg(match run.contains(&"unbounded") {
-            true => UNBOUNDED_STATES,
-            false => STATES,
+        .arg(if run.contains(&"unbounded") {
+            UNBOUNDED_STATES
+        } else {
+            STATES
         })
         .env("LLVM_PROFILE_FILE", &profile)
         .output()
         .map_err(|error| format!("cannot run check: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    // The larger models stop early, as they are told to; that is no failure here.
-    let last = said.lines().rev().find(|line| !line.trim().is_empty());
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    // The larger models stop at the state limit, which is not a failure here.
+    let last = stdout.lines().rev().find(|line| !line.trim().is_empty());
     let expected = [
         "PASSED",
         "INCOMPLETE",
         "CONVERGES",
         "FAILED: no state witnesses",
     ];
-    match last.is_some_and(|last| expected.iter().any(|word| last.starts_with(word))) {
-        true => Ok(()),
-        false => Err(format!("check {} went wrong:\n{said}", run.join(" "))),
+    if last.is_some_and(|last| expected.iter().any(|word| last.starts_with(word))) {
+        Ok(())
+    } else {
+        Err(format!("check {} went wrong:\n{stdout}", run.join(" ")))
     }
 }
 
@@ -130,7 +136,7 @@ fn binary(root: &Path) -> PathBuf {
     root.join("target/coverage/check")
 }
 
-/// Reads what the last exploration has counted.
+/// Reads the counters of the previous run.
 pub fn read(root: &Path) -> Result<Counts, String> {
     let folder = root.join("target/coverage/profiles");
     let entries = fs::read_dir(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
@@ -138,21 +144,20 @@ pub fn read(root: &Path) -> Result<Counts, String> {
     if profiles.len() != RUNS.len() {
         let (there, folder) = (profiles.len(), folder.display());
         return Err(format!(
-            "{there} profiles in {folder}, and not {}: run without --again",
+            "found {there} profiles in {folder}, expected {}; run without --again",
             RUNS.len()
         ));
     }
     let profile = merge_profiles(&profiles).map_err(|e| format!("{}: {e}", folder.display()))?;
     let binaries = [binary(root)];
-    let zab = root.join("src/zab");
+    let measured = MEASURED.map(|directory| root.join(directory));
+    let is_measured = |path: &PathBuf| measured.iter().any(|directory| path.starts_with(directory));
     let report = CoverageMapping::new(&binaries, &profile, false)
-        .and_then(|mapping| {
-            mapping.generate_subreport(|paths| paths.iter().any(|path| path.starts_with(&zab)))
-        })
+        .and_then(|mapping| mapping.generate_subreport(|paths| paths.iter().any(is_measured)))
         .map_err(|error| format!("{}: {error}", binaries[0].display()))?;
     let mut counts = Counts::new();
     for (path, result) in report.files {
-        if !path.starts_with(&zab) {
+        if !is_measured(&path) {
             continue;
         }
         let name = path
@@ -169,11 +174,12 @@ pub fn read(root: &Path) -> Result<Counts, String> {
         regions.sort_by_key(|region| (region.from, std::cmp::Reverse(region.to)));
         counts.insert(name, regions);
     }
-    match counts.is_empty() {
-        true => Err(format!(
+    if counts.is_empty() {
+        Err(format!(
             "{} has no counters for src/zab",
             binaries[0].display()
-        )),
-        false => Ok(counts),
+        ))
+    } else {
+        Ok(counts)
     }
 }

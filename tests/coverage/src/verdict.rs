@@ -1,4 +1,4 @@
-//! What is not reached, against the list of what need not be.
+//! Compares the unreached regions with the list in `unreached.toml`.
 
 use crate::record::{Counts, Region};
 use crate::source::{Branch, Source};
@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// Code that no state of the default models reaches, and why that may be.
+/// Code that no state of the default models reaches, and the reason.
 #[derive(Debug, Deserialize)]
-struct Excuse {
+struct Exemption {
     reason: String,
-    /// Each is a file, or a file and a function, or a file, a function and the line in which the code begins:
-    /// `src/zab/lib.rs Zab::abandon: Role::Looking(election) => election.round,`.
-    places: Vec<String>,
+    /// Each entry is `FILE`, `FILE FUNCTION` or `FILE FUNCTION: LINE`, where `LINE` is the text of
+    /// the line in which the code starts.
+    regions: Vec<String>,
 }
 
-/// `unreached.toml`.
+/// The content of `unreached.toml`.
 #[derive(Debug, Deserialize)]
 pub struct Listed {
-    unreached: Vec<Excuse>,
+    unreached: Vec<Exemption>,
     #[serde(skip)]
     used: BTreeSet<String>,
 }
@@ -31,19 +31,19 @@ impl Listed {
         match listed
             .unreached
             .iter()
-            .find(|excuse| excuse.reason.trim().is_empty())
+            .find(|exemption| exemption.reason.trim().is_empty())
         {
-            Some(excuse) => Err(format!(
+            Some(exemption) => Err(format!(
                 "{}: {:?} without a reason",
                 path.display(),
-                excuse.places
+                exemption.regions
             )),
             None => Ok(listed),
         }
     }
 
-    /// Whether something is listed. Notes that it was needed.
-    fn excuses(&mut self, found: &Unreached) -> bool {
+    /// Returns whether a region is listed, and marks the matching entries as used.
+    fn is_listed(&mut self, found: &Unreached) -> bool {
         let Unreached {
             file,
             function,
@@ -55,61 +55,68 @@ impl Listed {
             format!("{file} {function}"),
             format!("{file} {function}: {code}"),
         ];
-        let places = self.unreached.iter().flat_map(|excuse| &excuse.places);
-        let fitting: Vec<_> = places
-            .filter(|place| names.contains(place))
+        let regions = self
+            .unreached
+            .iter()
+            .flat_map(|exemption| &exemption.regions);
+        let fitting: Vec<_> = regions
+            .filter(|position| names.contains(position))
             .cloned()
             .collect();
         self.used.extend(fitting.iter().cloned());
         !fitting.is_empty()
     }
 
-    /// What is listed for nothing.
-    fn needless(&self) -> impl Iterator<Item = &String> {
-        let places = self.unreached.iter().flat_map(|excuse| &excuse.places);
-        places.filter(|place| !self.used.contains(*place))
+    /// Returns the entries that matched no unreached region.
+    fn unused(&self) -> impl Iterator<Item = &String> {
+        let regions = self
+            .unreached
+            .iter()
+            .flat_map(|exemption| &exemption.regions);
+        regions.filter(|position| !self.used.contains(*position))
     }
 }
 
-/// Code that was not reached.
+/// A region that was not reached.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Unreached {
     file: String,
     line: usize,
     function: String,
-    /// The line in which it begins.
+    /// The text of the line in which the region starts.
     code: String,
-    /// What is wrong with it, in words.
+    /// The label of the region in the report.
     what: &'static str,
 }
 
-/// Prints a line for each file and everything that is not reached. `Ok(false)` if some of it is not listed,
-/// or what is listed is reached.
+/// Prints a line for each file and for each unreached region that is not listed. Returns
+/// `Ok(false)` if there is such a region, or if a listed region is reached.
 pub fn print(root: &Path, counts: &Counts, mut listed: Listed) -> Result<bool, String> {
-    let (mut surprising, mut excused) = (Vec::new(), 0);
+    let (mut unlisted, mut listed_count) = (Vec::new(), 0);
     println!(
-        "\n{:<40}{:>8}{:>9}{:>9}",
-        "file", "regions", "reached", "outside"
+        "\n{:<52}{:>8}{:>9}{:>9}",
+        "file", "regions", "reached", "exempt"
     );
     for (file, regions) in counts {
         let text = fs::read_to_string(root.join(file)).map_err(|e| format!("{file}: {e}"))?;
         let source = Source::read(&text).map_err(|e| format!("{file}: {e}"))?;
         let reached = regions.iter().filter(|region| region.count > 0).count();
         let idle = regions.iter().filter(|region| region.count == 0);
-        let outside = idle.filter(|region| source.is_outside(region)).count();
-        println!("{file:<40}{:>8}{reached:>9}{outside:>9}", regions.len());
+        let exempt = idle.filter(|region| source.is_exempt(region)).count();
+        println!("{file:<52}{:>8}{reached:>9}{exempt:>9}", regions.len());
         for found in unreached(file, &text, regions, &source) {
-            match listed.excuses(&found) {
-                true => excused += 1,
-                false => surprising.push(found),
+            if listed.is_listed(&found) {
+                listed_count += 1
+            } else {
+                unlisted.push(found)
             }
         }
     }
     println!(
-        "\noutside: not reached, and no part of the protocol: only broken variants get there, or unreachable! says\n\
-         that nobody does. Of the others, {excused} places are listed in tests/coverage/unreached.toml."
+        "\nexempt: regions that belong to a mutant or only panic. Another {listed_count} unreached regions\n\
+         are listed in tests/coverage/unreached.toml."
     );
-    for found in &surprising {
+    for found in &unlisted {
         let Unreached {
             file,
             line,
@@ -119,26 +126,26 @@ pub fn print(root: &Path, counts: &Counts, mut listed: Listed) -> Result<bool, S
         } = found;
         println!("{what}: {file}:{line}\n    \"{file} {function}: {code}\"");
     }
-    for place in listed.needless() {
-        println!("LISTED, BUT REACHED or gone: {place}");
+    for position in listed.unused() {
+        println!("LISTED, BUT REACHED OR REMOVED: {position}");
     }
-    let needless = listed.needless().count();
-    match (surprising.len(), needless) {
+    let unused = listed.unused().count();
+    match (unlisted.len(), unused) {
         (0, 0) => {
-            println!("REACHED: every other decision of src/zab, by a state of the default models")
+            println!("PASSED: the default models reach every other branch")
         }
         (new, old) => println!(
-            "FAILED: {new} places are not reached and not listed, {old} are listed for nothing"
+            "FAILED: {new} regions are neither reached nor listed, and {old} entries are obsolete"
         ),
     }
-    Ok(surprising.is_empty() && needless == 0)
+    Ok(unlisted.is_empty() && unused == 0)
 }
 
 fn unreached(file: &str, text: &str, regions: &[Region], source: &Source) -> BTreeSet<Unreached> {
     let lines: Vec<&str> = text.lines().collect();
     let idle = regions.iter().filter(|region| region.count == 0);
-    // A function without a branch is reached where its call is. And the compiler copies small ones into other crates,
-    // after which their counters are found in some builds only.
+    // Skip functions without a branch. They are reached whenever their call is. The compiler also
+    // inlines small ones into other crates, and then only some builds have their counters.
     let decides = |region: &&Region| {
         let around = source
             .branches
@@ -154,7 +161,7 @@ fn unreached(file: &str, text: &str, regions: &[Region], source: &Source) -> BTr
         others.any(|branch| branch.to <= function.to)
     };
     let relevant = idle
-        .filter(|region| !source.is_outside(region))
+        .filter(|region| !source.is_exempt(region))
         .filter(decides);
     relevant
         .map(|region| {
@@ -164,7 +171,7 @@ fn unreached(file: &str, text: &str, regions: &[Region], source: &Source) -> BTr
                     .iter()
                     .filter(|branch| branch.contains(region))
             };
-            // The outermost branch of which nothing was executed says it all.
+            // Report only the outermost branch that was not executed at all.
             let is_idle = |branch: &&Branch| {
                 let mut inside = regions.iter().filter(|region| branch.contains(region));
                 inside.all(|region| region.count == 0)
@@ -196,8 +203,8 @@ impl Branch {
 }
 
 impl Source {
-    fn is_outside(&self, region: &Region) -> bool {
+    fn is_exempt(&self, region: &Region) -> bool {
         let mut branches = self.branches.iter();
-        branches.any(|branch| branch.is_outside && branch.contains(region))
+        branches.any(|branch| branch.is_exempt && branch.contains(region))
     }
 }

@@ -422,7 +422,7 @@ const COUNTS: &[&str] = &[
 
 const MEMBERSHIPS: &str = "whatever_happens_while_memberships_replace_each_other";
 const MESSAGES: &str = "no_well_formed_message_ends_a_server";
-const SHOULD_PANIC: &str = "a_transaction_cannot_be_appended_out_of_order";
+const SHOULD_PANIC: &str = "appending_out_of_order_panics";
 
 /// By [`Mutant::key`]: the suite that caught it, and the test if it is known.
 pub type Ledger = BTreeMap<String, (String, String)>;

@@ -1,6 +1,6 @@
-//! The messages of learners, as leaders take them.
+//! The reactions of a leader to the messages of learners.
 
-use super::{Situation, entry, foreign, give, hold, ours, term};
+use super::{Situation, check_all, entry, epoch_record, foreign, ours, write_disk};
 use crate::cluster::{Cluster, Envelope, Numbers, config, s, voters, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
@@ -11,22 +11,27 @@ use zab::{
 
 const LEADER: u8 = 3;
 
-/// Server 3 of three, which has two transactions of epoch 1 and wants to lead. Server 4 observes, and server 5 is about to join.
+/// Returns a cluster in which server 3 of three is elected and has two transactions of epoch 1.
+/// Server 4 is an observer, and server 5 is not a member.
 fn discovering() -> Cluster {
     elected(config(3, 1), 2, ours())
 }
 
-/// Server 3 when all have voted for it. It has so many transactions, of this lineage.
+/// Returns a cluster in which all voters have elected server 3, which has this number of
+/// transactions and this lineage.
 fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
     let others = config
         .membership
         .voters
         .difference(&[s(LEADER)].into_iter().collect());
-    let mut cluster = Cluster::new(config).with_newcomers(&[5]);
-    // What others say below, nobody has done.
-    cluster.fallen = Some(BTreeSet::new());
-    give(&mut cluster, LEADER, transactions, 1, 3);
-    let node = cluster.nodes.get_mut(&s(LEADER)).expect("a server");
+    let mut cluster = Cluster::new(config).with_non_members(&[5]);
+    // The messages below are forged, so invariants may fail.
+    cluster.violated = Some(BTreeSet::new());
+    write_disk(&mut cluster, LEADER, transactions, 1, 3);
+    let node = cluster
+        .nodes
+        .get_mut(&s(LEADER))
+        .expect("the server exists");
     node.disk.lineage = lineage;
     cluster.start(s(LEADER));
     for voter in others.iter() {
@@ -34,37 +39,37 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
             round: Round::first(Epoch(3)),
             peer_state: PeerState::Following(s(LEADER)),
         };
-        say(&mut cluster, voter.0, Message::Notification(supports));
+        deliver_from(&mut cluster, voter.0, Message::Notification(supports));
     }
     cluster
 }
 
-/// The same when server 1 has followed it, and it has proposed epoch 5.
+/// Continues until server 1 has joined and the leader has proposed epoch 5.
 fn proposing() -> Cluster {
     let mut cluster = discovering();
-    say(&mut cluster, 1, follower_info(4));
+    deliver_from(&mut cluster, 1, follower_info(4));
     cluster.flush(s(LEADER), 1);
     cluster
 }
 
-/// The same when server 1 has promised that epoch, and it has begun.
+/// Continues until server 1 has promised the epoch and synchronization has started.
 fn begun() -> Cluster {
     let mut cluster = proposing();
-    say(&mut cluster, 1, promise(5, true));
+    deliver_from(&mut cluster, 1, promise(5, true));
     cluster
 }
 
-/// The same when server 1 has taken it over, and a transaction is on its way.
+/// Continues until server 1 has adopted the epoch and a proposal is in flight.
 fn established() -> Cluster {
     let mut cluster = begun();
     cluster.flush(s(LEADER), 1);
-    say(&mut cluster, 1, ack(5, z(1, 2)));
+    deliver_from(&mut cluster, 1, ack(5, z(1, 2)));
     cluster.input(s(LEADER), Msg::Propose(51));
     cluster.flush(s(LEADER), 1);
     cluster
 }
 
-fn say(cluster: &mut Cluster, from: u8, message: Message<Numbers>) {
+fn deliver_from(cluster: &mut Cluster, from: u8, message: Message<Numbers>) {
     let (src, dst) = (s(from), s(LEADER));
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
@@ -102,13 +107,13 @@ fn ack_epoch(
     })
 }
 
-/// Of a server that has what the leader has.
+/// Returns the report of a learner with the same history as the leader.
 fn promise(epoch: u32, promise: bool) -> Message<Numbers> {
     ack_epoch(epoch, promise, z(1, 2), ours(), None)
 }
 
-/// Of a server that has a transaction more than the leader.
-fn of_more(promise: bool) -> Message<Numbers> {
+/// Returns the report of a learner that has one more transaction than the leader.
+fn longer_report(promise: bool) -> Message<Numbers> {
     let newer = Difference::Diff {
         after: z(1, 2),
         entries: vec![entry(1, 3)],
@@ -116,13 +121,13 @@ fn of_more(promise: bool) -> Message<Numbers> {
     ack_epoch(5, promise, z(1, 3), ours(), Some(newer))
 }
 
-/// Of a server that has another history.
-fn of_another() -> Message<Numbers> {
+/// Returns the report of a learner whose history has diverged.
+fn diverged_message() -> Message<Numbers> {
     ack_epoch(5, true, z(1, 1), foreign(), None)
 }
 
-/// Of a server whose disk was empty when others had data.
-fn of_nothing(incarnation: u64) -> Message<Numbers> {
+/// Returns the report of a learner with a wiped disk.
+fn wiped_report(incarnation: u64) -> Message<Numbers> {
     Message::AckEpoch(zab::AckEpoch {
         epoch: Epoch(5),
         current_epoch: Epoch(0),
@@ -135,8 +140,9 @@ fn of_nothing(incarnation: u64) -> Message<Numbers> {
     })
 }
 
-/// Of a server that has gone on after the first transaction with these, which the leader lacks.
-fn gone_on(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> {
+/// Returns the report of a learner that has the first transaction, followed by `next`, which the
+/// leader lacks.
+fn extended_report(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> {
     let entries: Vec<_> = next
         .iter()
         .map(|(epoch, counter)| entry(*epoch, *counter))
@@ -144,11 +150,11 @@ fn gone_on(next: &[(u32, u32)], later: EpochRecord) -> Message<Numbers> {
     let last = entries.last().map_or(z(1, 1), |entry| entry.zxid);
     let after = z(1, 1);
     let newer = Difference::Diff { after, entries };
-    let lineage = Lineage::of(vec![term(1, 7, Zxid::ZERO), later]);
+    let lineage = Lineage::of(vec![epoch_record(1, 7, Zxid::ZERO), later]);
     ack_epoch(5, true, last, lineage, Some(newer))
 }
 
-fn refuse(epoch: u32) -> Message<Numbers> {
+fn rejection(epoch: u32) -> Message<Numbers> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
@@ -163,7 +169,7 @@ fn refuse(epoch: u32) -> Message<Numbers> {
 }
 
 #[test]
-fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
+fn leader_reactions_match_the_recorded_ones() {
     let situations = [
         Situation {
             title: "A leader in discovery learns the accepted epochs of voters.",
@@ -179,7 +185,7 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             ],
         },
         Situation {
-            title: "A leader that has proposed an epoch takes promises of it.",
+            title: "A leader that has proposed an epoch collects promises.",
             server: LEADER,
             make: proposing,
             rows: vec![
@@ -198,31 +204,31 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
                 (
                     2,
                     ack_epoch(4, true, z(1, 1), foreign(), None),
-                    ", with another history",
+                    ", with a diverged history",
                 ),
-                (1, of_more(true), ""),
-                (4, of_more(true), ""),
-                (5, of_more(true), ""),
-                (1, of_another(), ", with another history"),
-                (2, of_nothing(7), ""),
+                (1, longer_report(true), ""),
+                (4, longer_report(true), ""),
+                (5, longer_report(true), ""),
+                (1, diverged_message(), ", with a diverged history"),
+                (2, wiped_report(7), ""),
                 (1, ack(5, z(1, 2)), ""),
-                (1, refuse(5), ""),
-                (1, refuse(3), ""),
+                (1, rejection(5), ""),
+                (1, rejection(3), ""),
             ],
         },
         Situation {
-            title: "A leader that synchronizes answers reports and counts acknowledgements.",
+            title: "A leader in synchronization responds to reports and counts acknowledgements.",
             server: LEADER,
             make: begun,
             rows: vec![
                 (1, promise(5, false), ""),
                 (2, promise(5, true), ""),
-                (2, of_more(true), ""),
-                (1, of_another(), ", with another history"),
-                (2, of_another(), ", with another history"),
+                (2, longer_report(true), ""),
+                (1, diverged_message(), ", with a diverged history"),
+                (2, diverged_message(), ", with a diverged history"),
                 (1, ack(5, z(1, 2)), ""),
                 (4, ack(5, z(1, 2)), ""),
-                (1, refuse(5), ""),
+                (1, rejection(5), ""),
             ],
         },
         Situation {
@@ -243,37 +249,37 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
                 (1, follower_info(6), ""),
                 (2, promise(5, true), ""),
                 (2, ack_epoch(5, false, z(5, 1), ours(), None), ""),
-                (1, of_nothing(7), ""),
-                (1, refuse(5), ""),
-                (1, refuse(4), ""),
+                (1, wiped_report(7), ""),
+                (1, rejection(5), ""),
+                (1, rejection(4), ""),
             ],
         },
         Situation {
-            title: "A server that is kept out counts for nothing until it reports another history.",
+            title: "A rejected server does not count until it reports a different history.",
             server: LEADER,
             make: || {
                 let mut cluster = begun();
-                say(&mut cluster, 2, follower_info(4));
-                say(&mut cluster, 1, of_another());
+                deliver_from(&mut cluster, 2, follower_info(4));
+                deliver_from(&mut cluster, 1, diverged_message());
                 cluster.flush(s(LEADER), 1);
                 cluster
             },
             rows: vec![
                 (1, follower_info(9), ""),
-                (1, of_another(), ", with another history"),
-                (1, refuse(5), ""),
+                (1, diverged_message(), ", with a diverged history"),
+                (1, rejection(5), ""),
                 (1, promise(5, true), ""),
-                (2, refuse(5), ""),
-                (2, of_another(), ", with another history"),
+                (2, rejection(5), ""),
+                (2, diverged_message(), ", with a diverged history"),
                 (2, ack(5, z(1, 2)), ""),
             ],
         },
         Situation {
-            title: "A leader has given up server 2, which is silent.",
+            title: "The leader has dropped server 2 after a timeout.",
             server: LEADER,
             make: || {
                 let mut cluster = established();
-                say(&mut cluster, 2, ack(5, z(1, 2)));
+                deliver_from(&mut cluster, 2, ack(5, z(1, 2)));
                 cluster.fire(s(LEADER), Timer::Peer(s(2)));
                 cluster
             },
@@ -284,80 +290,92 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             server: LEADER,
             make: || {
                 let mut cluster = established();
-                say(&mut cluster, 2, ack(5, z(5, 1)));
-                say(&mut cluster, 1, of_nothing(7));
+                deliver_from(&mut cluster, 2, ack(5, z(5, 1)));
+                deliver_from(&mut cluster, 1, wiped_report(7));
                 cluster
             },
             rows: vec![
                 (1, ack(5, z(1, 2)), ""),
                 (1, ack(5, z(5, 1)), ""),
-                (1, of_nothing(7), ""),
+                (1, wiped_report(7), ""),
             ],
         },
         Situation {
-            title: "One has promised the epoch, but its disk does not remember.",
+            title: "A voter with a wiped disk has promised the epoch.",
             server: LEADER,
             make: || {
                 let mut cluster = proposing();
-                say(&mut cluster, 2, of_nothing(7));
+                deliver_from(&mut cluster, 2, wiped_report(7));
                 cluster
             },
             rows: vec![
-                (2, of_nothing(7), ""),
-                (2, refuse(5), ""),
+                (2, wiped_report(7), ""),
+                (2, rejection(5), ""),
                 (1, promise(5, true), ""),
             ],
         },
         Situation {
-            title: "An observer has promised the epoch, but its disk does not remember.",
+            title: "An observer with a wiped disk has promised the epoch.",
             server: LEADER,
             make: || {
                 let mut cluster = proposing();
-                say(&mut cluster, 4, of_nothing(7));
+                deliver_from(&mut cluster, 4, wiped_report(7));
                 cluster
             },
             rows: vec![(1, promise(5, true), "")],
         },
         Situation {
-            title: "Server 3 has decided alone what it has; others may have gone on from the transaction before.",
+            title: "Server 3 wrote its history standalone; others may have extended its first transaction.",
             server: LEADER,
             make: || {
                 let alone = EpochRecord {
                     voters: [s(LEADER)].into_iter().collect(),
-                    ..term(1, 7, Zxid::ZERO)
+                    ..epoch_record(1, 7, Zxid::ZERO)
                 };
                 let mut cluster = elected(config(3, 0), 2, Lineage::of(vec![alone]));
-                say(&mut cluster, 1, follower_info(4));
+                deliver_from(&mut cluster, 1, follower_info(4));
                 cluster.flush(s(LEADER), 1);
                 cluster
             },
-            rows: vec![(1, gone_on(&[(2, 1)], term(2, 8, z(1, 1))), "")],
+            rows: vec![(
+                1,
+                extended_report(&[(2, 1)], epoch_record(2, 8, z(1, 1))),
+                "",
+            )],
         },
         Situation {
-            title: "Server 1 of five has gone on from the first transaction, without the second one that server 2 goes on from.",
+            title: "Of five servers, server 1 extends the first transaction and server 2 extends the second.",
             server: LEADER,
             make: || {
                 let mut cluster = elected(config(5, 0), 1, ours());
-                say(&mut cluster, 1, follower_info(4));
-                say(&mut cluster, 2, follower_info(4));
+                deliver_from(&mut cluster, 1, follower_info(4));
+                deliver_from(&mut cluster, 2, follower_info(4));
                 cluster.flush(s(LEADER), 1);
-                say(&mut cluster, 1, gone_on(&[(3, 1)], term(3, 8, z(1, 1))));
+                deliver_from(
+                    &mut cluster,
+                    1,
+                    extended_report(&[(3, 1)], epoch_record(3, 8, z(1, 1))),
+                );
                 cluster
             },
             rows: vec![
-                (2, gone_on(&[(1, 2), (2, 1)], term(2, 9, z(1, 2))), ""),
+                (
+                    2,
+                    extended_report(&[(1, 2), (2, 1)], epoch_record(2, 9, z(1, 2))),
+                    "",
+                ),
                 (4, ack_epoch(5, true, z(1, 1), ours(), None), ""),
             ],
         },
         Situation {
-            title: "A learner has taken over the epoch before the leader has it on disk.",
+            title: "A learner has adopted the epoch before it is durable on the leader.",
             server: LEADER,
             make: || {
                 let mut cluster = begun();
-                say(&mut cluster, 1, ack(5, z(1, 2)));
+                deliver_from(&mut cluster, 1, ack(5, z(1, 2)));
                 cluster
             },
-            rows: vec![(1, refuse(5), ""), (2, refuse(5), "")],
+            rows: vec![(1, rejection(5), ""), (2, rejection(5), "")],
         },
         Situation {
             title: "An observer is synchronized before a quorum is.",
@@ -365,20 +383,20 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             make: || {
                 let mut cluster = begun();
                 cluster.flush(s(LEADER), 1);
-                say(&mut cluster, 4, ack(5, z(1, 2)));
+                deliver_from(&mut cluster, 4, ack(5, z(1, 2)));
                 cluster
             },
             rows: vec![(1, ack(5, z(1, 2)), "")],
         },
         Situation {
-            title: "Server 1 is to be the only voter, and that is committed; a write and the end of the change are not.",
+            title: "A membership of only server 1 is committed; a write and the activation are not.",
             server: LEADER,
             make: || {
                 let mut cluster = established();
                 cluster.input(s(LEADER), Msg::Propose(voters(&[1])));
                 cluster.input(s(LEADER), Msg::Propose(53));
                 cluster.flush(s(LEADER), 2);
-                say(&mut cluster, 1, ack(5, z(5, 2)));
+                deliver_from(&mut cluster, 1, ack(5, z(5, 2)));
                 cluster
             },
             rows: vec![(1, ack(5, z(5, 3)), ""), (1, ack(5, z(5, 4)), "")],
@@ -389,7 +407,7 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             make: || {
                 let mut cluster = established();
                 cluster.zab.config.retain = 0;
-                say(&mut cluster, 1, ack(5, z(5, 1)));
+                deliver_from(&mut cluster, 1, ack(5, z(5, 1)));
                 cluster.snapshot(s(LEADER));
                 cluster
             },
@@ -400,15 +418,15 @@ fn leaders_react_to_the_messages_of_learners_as_is_written_down() {
             ],
         },
         Situation {
-            title: "A server without a vote has promised the epoch, and has more than the leader.",
+            title: "A non-member with a longer history than the leader has promised the epoch.",
             server: LEADER,
             make: || {
                 let mut cluster = proposing();
-                say(&mut cluster, 5, of_more(true));
+                deliver_from(&mut cluster, 5, longer_report(true));
                 cluster
             },
             rows: vec![(1, promise(5, true), "")],
         },
     ];
-    hold("leader.txt", &situations);
+    check_all("leader.txt", &situations);
 }

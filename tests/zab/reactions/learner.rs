@@ -1,6 +1,6 @@
-//! The messages of a leader, as learners take them.
+//! The reactions of a learner to the messages of a leader.
 
-use super::{Situation, entry, foreign, give, hold, name, ours, term};
+use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
 use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
@@ -11,32 +11,33 @@ use zab::{
 
 const OBSERVER: u8 = 4;
 
-/// An observer of server 3, which has proposed epoch 5. It has accepted epoch 9 elsewhere, and its history is of epoch 1.
+/// Returns an observer to which server 3 has proposed epoch 5. The observer has accepted epoch 9
+/// from another leader, and its history is from epoch 1.
 fn observer() -> Cluster {
     let mut cluster = Cluster::new(config(3, 1));
-    // What others say below, nobody has done.
-    cluster.fallen = Some(BTreeSet::new());
-    give(&mut cluster, OBSERVER, 2, 1, 9);
+    // The messages below are forged, so invariants may fail.
+    cluster.violated = Some(BTreeSet::new());
+    write_disk(&mut cluster, OBSERVER, 2, 1, 9);
     cluster.start(s(OBSERVER));
     follow(&mut cluster, OBSERVER);
-    say(&mut cluster, new_epoch(5));
+    deliver_from(&mut cluster, new_epoch(5));
     cluster
 }
 
-/// The same when it has taken over the epoch, and has a transaction of it.
+/// Continues until the observer has adopted the epoch and received one transaction.
 fn synchronized() -> Cluster {
     let mut cluster = observer();
-    say(&mut cluster, new_leader(5, z(1, 2), true));
-    say(&mut cluster, inform(5, z(1, 2), 5, 1));
+    deliver_from(&mut cluster, new_leader(5, z(1, 2), true));
+    deliver_from(&mut cluster, inform(5, z(1, 2), 5, 1));
     cluster.flush(s(OBSERVER), 2);
     cluster
 }
 
-/// Server 1, which has accepted epoch 5 before, perhaps of another leader.
+/// Returns server 1 as a follower that has already accepted epoch 5, possibly from another leader.
 fn voter() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
-    cluster.fallen = Some(BTreeSet::new());
-    give(&mut cluster, 1, 2, 1, 5);
+    cluster.violated = Some(BTreeSet::new());
+    write_disk(&mut cluster, 1, 2, 1, 5);
     cluster.start(s(1));
     follow(&mut cluster, 1);
     cluster
@@ -51,7 +52,7 @@ fn follow(cluster: &mut Cluster, learner: u8) {
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
 }
 
-fn say(cluster: &mut Cluster, message: Message<Numbers>) {
+fn deliver_from(cluster: &mut Cluster, message: Message<Numbers>) {
     let (src, dst) = (s(3), s(OBSERVER));
     let effects = cluster.deliver(&Envelope { src, dst, message });
     assert!(effects.changed);
@@ -67,9 +68,12 @@ fn new_epoch(epoch: u32) -> Message<Numbers> {
     })
 }
 
-/// The lineage of the leader in epoch 5.
+/// Returns the lineage of the leader in epoch 5.
 fn begun() -> Lineage {
-    Lineage::of(vec![term(1, 7, Zxid::ZERO), term(5, 9, z(1, 2))])
+    Lineage::of(vec![
+        epoch_record(1, 7, Zxid::ZERO),
+        epoch_record(5, 9, z(1, 2)),
+    ])
 }
 
 fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Numbers> {
@@ -129,7 +133,7 @@ fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Numbers> {
     })
 }
 
-fn refuse(epoch: u32) -> Message<Numbers> {
+fn rejection(epoch: u32) -> Message<Numbers> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(2),
@@ -143,60 +147,65 @@ fn refuse(epoch: u32) -> Message<Numbers> {
     })
 }
 
-/// Epoch 1, where server 1 alone had a vote.
+/// Returns the record of an epoch 1 in which server 1 was the only voter.
 fn alone() -> EpochRecord {
     EpochRecord {
         voters: [s(1)].into_iter().collect(),
-        ..term(1, 7, Zxid::ZERO)
+        ..epoch_record(1, 7, Zxid::ZERO)
     }
 }
 
-/// Server 1 of three, which has decided alone what it has, and follows server 3 now.
-fn decided_alone() -> Cluster {
+/// Returns server 1 of three, which wrote its history standalone and now follows server 3.
+fn standalone_writer() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
-    cluster.fallen = Some(BTreeSet::new());
-    give(&mut cluster, 1, 2, 1, 1);
-    let disk = &mut cluster.nodes.get_mut(&s(1)).expect("a server").disk;
+    cluster.violated = Some(BTreeSet::new());
+    write_disk(&mut cluster, 1, 2, 1, 1);
+    let disk = &mut cluster
+        .nodes
+        .get_mut(&s(1))
+        .expect("the server exists")
+        .disk;
     disk.lineage = Lineage::of(vec![alone()]);
     cluster.start(s(1));
     follow(&mut cluster, 1);
     cluster
 }
 
-/// The epoch of a leader whose history went on from the first transaction with three voters.
-fn of_many() -> Message<Numbers> {
+/// Returns the proposal of a leader whose history continues the first transaction with three
+/// voters.
+fn ensemble_new_epoch() -> Message<Numbers> {
     Message::NewEpoch(zab::NewEpoch {
         epoch: Epoch(5),
         id: name(9),
         current_epoch: Epoch(2),
         last_zxid: z(2, 1),
-        lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
     })
 }
 
-/// What server 1 has decided alone is to be cut, and was gone on from with three voters.
-fn cut_by_many() -> Message<Numbers> {
+/// Returns a TRUNC from that leader, which would remove a standalone write of server 1.
+fn ensemble_trunc() -> Message<Numbers> {
     Message::Sync(zab::SyncStep {
         epoch: Epoch(5),
         step: Difference::Trunc {
             from: z(1, 2),
             to: z(1, 1),
         },
-        lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
     })
 }
 
-fn begun_by_many() -> Message<Numbers> {
+fn ensemble_new_leader() -> Message<Numbers> {
     Message::NewLeader(zab::NewLeader {
         epoch: Epoch(5),
         last_zxid: z(1, 2),
-        lineage: Lineage::of(vec![alone(), term(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
         counts: true,
     })
 }
 
-/// The same message with the lineage of another history.
-fn of_another(message: Message<Numbers>) -> Message<Numbers> {
+/// Returns the same message with the lineage of a diverged history.
+fn diverged_message(message: Message<Numbers>) -> Message<Numbers> {
     match message {
         Message::Sync(zab::SyncStep { epoch, step, .. }) => Message::Sync(zab::SyncStep {
             epoch,
@@ -232,10 +241,10 @@ fn of_another(message: Message<Numbers>) -> Message<Numbers> {
 }
 
 #[test]
-fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
+fn learner_reactions_match_the_recorded_ones() {
     let situations = [
         Situation {
-            title: "A learner that is not synchronized takes steps of its leaders epoch alone.",
+            title: "A learner that is not synchronized accepts only steps of its leader's epoch.",
             server: OBSERVER,
             make: observer,
             rows: vec![
@@ -244,7 +253,11 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
                 (3, new_epoch(4), ""),
                 (3, new_epoch(6), ""),
                 (3, new_epoch(10), ""),
-                (3, of_another(new_epoch(6)), ", with another history"),
+                (
+                    3,
+                    diverged_message(new_epoch(6)),
+                    ", with a diverged history",
+                ),
                 (3, diff(5, z(1, 2), &[(2, 1)]), ""),
                 (2, diff(5, z(1, 2), &[(2, 1)]), ""),
                 (3, diff(9, z(1, 2), &[(2, 1)]), ""),
@@ -254,8 +267,8 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
                 (3, diff(5, z(1, 2), &[(6, 1)]), ""),
                 (
                     3,
-                    of_another(diff(5, z(1, 2), &[(2, 1)])),
-                    ", with another history",
+                    diverged_message(diff(5, z(1, 2), &[(2, 1)])),
+                    ", with a diverged history",
                 ),
                 (3, snap(5, z(5, 3)), ""),
                 (3, new_leader(5, z(1, 2), true), ""),
@@ -263,25 +276,25 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
                 (3, new_leader(5, z(1, 1), true), ""),
                 (
                     3,
-                    of_another(new_leader(5, z(1, 1), true)),
-                    ", with another history",
+                    diverged_message(new_leader(5, z(1, 1), true)),
+                    ", with a diverged history",
                 ),
                 (2, new_leader(5, z(1, 2), true), ""),
                 (3, new_leader(9, z(1, 2), true), ""),
                 (
                     3,
-                    of_another(new_leader(5, z(1, 2), true)),
-                    ", with another history",
+                    diverged_message(new_leader(5, z(1, 2), true)),
+                    ", with a diverged history",
                 ),
                 (3, inform(5, z(1, 2), 5, 1), ""),
                 (3, propose(5, z(1, 2), 5, 1), ""),
                 (3, commit(5, z(1, 2), true), ""),
-                (3, refuse(5), ""),
-                (2, refuse(5), ""),
+                (3, rejection(5), ""),
+                (2, rejection(5), ""),
             ],
         },
         Situation {
-            title: "A synchronized learner takes what follows from its leader alone.",
+            title: "A synchronized learner accepts only the next transaction from its leader.",
             server: OBSERVER,
             make: synchronized,
             rows: vec![
@@ -305,11 +318,15 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
                 (3, snap(5, z(5, 3)), ""),
                 (3, snap(5, z(5, 1)), ""),
                 (3, diff(5, z(5, 1), &[(5, 2)]), ""),
-                (3, of_another(snap(5, z(5, 3))), ", with another history"),
+                (
+                    3,
+                    diverged_message(snap(5, z(5, 3))),
+                    ", with a diverged history",
+                ),
                 (3, new_leader(5, z(5, 1), true), ""),
                 (3, new_epoch(5), ""),
                 (3, new_epoch(6), ""),
-                (3, refuse(5), ""),
+                (3, rejection(5), ""),
             ],
         },
         Situation {
@@ -324,11 +341,11 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             ],
         },
         Situation {
-            title: "A learner whose disk forgot reports again when a Commit says that it counts: that may have been meant for the disk before.",
+            title: "A learner with a wiped disk reports again when a Commit states that it counts.",
             server: OBSERVER,
             make: || {
                 let mut cluster = observer();
-                say(&mut cluster, new_leader(5, z(1, 2), false));
+                deliver_from(&mut cluster, new_leader(5, z(1, 2), false));
                 cluster.flush(s(OBSERVER), 1);
                 cluster
             },
@@ -339,13 +356,13 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             ],
         },
         Situation {
-            title: "It counts when the answer says so, in an epoch that is established.",
+            title: "It counts once the leader of an established epoch confirms that in NewLeader.",
             server: OBSERVER,
             make: || {
                 let mut cluster = observer();
-                say(&mut cluster, new_leader(5, z(1, 2), false));
+                deliver_from(&mut cluster, new_leader(5, z(1, 2), false));
                 cluster.flush(s(OBSERVER), 1);
-                say(&mut cluster, commit(5, z(1, 2), true));
+                deliver_from(&mut cluster, commit(5, z(1, 2), true));
                 cluster
             },
             rows: vec![
@@ -354,7 +371,7 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             ],
         },
         Situation {
-            title: "An observer comes back to the epoch that it was in.",
+            title: "An observer restarts and returns to its epoch.",
             server: OBSERVER,
             make: || {
                 let mut cluster = synchronized();
@@ -366,16 +383,16 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
             rows: vec![(3, new_epoch(5), ""), (3, new_epoch(4), "")],
         },
         Situation {
-            title: "Server 1 has decided alone what it has; its leader's history goes on from the transaction before.",
+            title: "Server 1 wrote its history standalone; its leader's history extends only the first transaction.",
             server: 1,
-            make: decided_alone,
-            rows: vec![(3, of_many(), "")],
+            make: standalone_writer,
+            rows: vec![(3, ensemble_new_epoch(), "")],
         },
         Situation {
-            title: "Its leader says so only when the epoch is promised.",
+            title: "The leader's lineage shows the divergence only after the promise.",
             server: 1,
             make: || {
-                let mut cluster = decided_alone();
+                let mut cluster = standalone_writer();
                 let proposed = Message::NewEpoch(zab::NewEpoch {
                     epoch: Epoch(5),
                     id: name(9),
@@ -387,8 +404,8 @@ fn learners_react_to_the_messages_of_leaders_as_is_written_down() {
                 assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 cluster
             },
-            rows: vec![(3, cut_by_many(), ""), (3, begun_by_many(), "")],
+            rows: vec![(3, ensemble_trunc(), ""), (3, ensemble_new_leader(), "")],
         },
     ];
-    hold("learner.txt", &situations);
+    check_all("learner.txt", &situations);
 }

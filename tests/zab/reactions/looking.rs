@@ -1,23 +1,23 @@
-//! The notifications of others, as LOOKING servers take them.
+//! The reactions of a server to notifications.
 
-use super::{Situation, give, hold};
+use super::{Situation, check_all, write_disk};
 use crate::cluster::{Cluster, Envelope, Numbers, config, s, z};
 use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
 
-/// Server 1 of five, which votes for server 3 in round 2.5. Server 6 observes.
+/// Returns server 1 of five, which votes for server 3 in round 2.5. Server 6 is an observer.
 fn voting() -> Cluster {
     let mut cluster = Cluster::new(config(5, 1));
-    cluster.fallen = Some(BTreeSet::new());
-    give(&mut cluster, 1, 2, 1, 2);
+    cluster.violated = Some(BTreeSet::new());
+    write_disk(&mut cluster, 1, 2, 1, 2);
     cluster.start(s(1));
     let (src, dst, message) = (s(3), s(1), vote(5, 3, z(1, 3)));
     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
     cluster
 }
 
-fn says(count: u32, peer_state: PeerState) -> Message<Numbers> {
+fn notification_of(count: u32, peer_state: PeerState) -> Message<Numbers> {
     let round = Round {
         epoch: Epoch(2),
         count,
@@ -25,8 +25,8 @@ fn says(count: u32, peer_state: PeerState) -> Message<Numbers> {
     Message::Notification(Notification { round, peer_state })
 }
 
-/// Its sender has another history.
-fn refuse() -> Message<Numbers> {
+/// Returns a rejection from a server whose history has diverged.
+fn rejection() -> Message<Numbers> {
     Message::Reject(zab::Rejection {
         epoch: Epoch(3),
         current_epoch: Epoch(1),
@@ -40,7 +40,7 @@ fn refuse() -> Message<Numbers> {
     })
 }
 
-/// A vote for a server whose history of epoch 1 ends there.
+/// Returns a vote for a server whose history is from epoch 1 and ends at `last_zxid`.
 fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
     let vote = Vote {
         leader: s(leader),
@@ -49,12 +49,12 @@ fn vote(count: u32, leader: u8, last_zxid: Zxid) -> Message<Numbers> {
         change: Zxid::ZERO,
         has_membership: false,
     };
-    says(count, PeerState::Looking(vote))
+    notification_of(count, PeerState::Looking(vote))
 }
 
-/// A vote for a server that has nothing.
+/// Returns a vote for a server with an empty history.
 fn vote_for_nothing(count: u32, leader: u8) -> Message<Numbers> {
-    says(count, PeerState::Looking(nothing(leader)))
+    notification_of(count, PeerState::Looking(nothing(leader)))
 }
 
 fn nothing(leader: u8) -> Vote {
@@ -67,7 +67,7 @@ fn nothing(leader: u8) -> Vote {
     }
 }
 
-/// A vote for a server whose history has more than that of others, and says who votes.
+/// Returns a vote for a server whose history is the most recent and contains a membership.
 fn vote_by_members(count: u32, leader: u8) -> Message<Numbers> {
     let vote = Vote {
         current_epoch: Epoch(1),
@@ -75,14 +75,14 @@ fn vote_by_members(count: u32, leader: u8) -> Message<Numbers> {
         has_membership: true,
         ..nothing(leader)
     };
-    says(count, PeerState::Looking(vote))
+    notification_of(count, PeerState::Looking(vote))
 }
 
 #[test]
-fn servers_react_to_notifications_as_is_written_down() {
+fn notification_reactions_match_the_recorded_ones() {
     let situations = [
         Situation {
-            title: "A looking server takes votes of its round and of later ones.",
+            title: "A LOOKING server accepts votes of its own round and of later rounds.",
             server: 1,
             make: voting,
             rows: vec![
@@ -98,21 +98,33 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (2, vote(5, 1, z(1, 9)), ""),
                 (2, vote(4, 1, z(1, 9)), ""),
                 (2, vote(6, 1, z(1, 9)), ""),
-                (2, says(5, PeerState::Asking), ""),
-                (2, says(6, PeerState::Asking), ""),
-                (6, says(6, PeerState::Asking), ""),
-                (2, says(5, PeerState::Following(s(3))), ""),
-                (2, says(6, PeerState::Following(s(3))), ""),
-                (2, says(5, PeerState::Following(s(4))), ""),
-                (2, says(5, PeerState::Following(s(9))), ""),
-                (6, says(5, PeerState::Following(s(3))), ""),
-                (2, says(4, PeerState::Leading { established: false }), ""),
-                (2, says(4, PeerState::Leading { established: true }), ""),
-                (2, says(5, PeerState::Leading { established: false }), ""),
+                (2, notification_of(5, PeerState::Asking), ""),
+                (2, notification_of(6, PeerState::Asking), ""),
+                (6, notification_of(6, PeerState::Asking), ""),
+                (2, notification_of(5, PeerState::Following(s(3))), ""),
+                (2, notification_of(6, PeerState::Following(s(3))), ""),
+                (2, notification_of(5, PeerState::Following(s(4))), ""),
+                (2, notification_of(5, PeerState::Following(s(9))), ""),
+                (6, notification_of(5, PeerState::Following(s(3))), ""),
+                (
+                    2,
+                    notification_of(4, PeerState::Leading { established: false }),
+                    "",
+                ),
+                (
+                    2,
+                    notification_of(4, PeerState::Leading { established: true }),
+                    "",
+                ),
+                (
+                    2,
+                    notification_of(5, PeerState::Leading { established: false }),
+                    "",
+                ),
             ],
         },
         Situation {
-            title: "A server that stands aside supports whoever asks it.",
+            title: "A server that declines leadership supports any candidate.",
             server: 1,
             make: || {
                 let mut cluster = voting();
@@ -127,33 +139,37 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (4, vote(9, 4, z(1, 9)), ""),
                 (2, vote(9, 1, z(1, 9)), ""),
                 (2, vote_for_nothing(6, 1), ""),
-                (2, says(9, PeerState::Asking), ""),
-                (4, says(9, PeerState::Leading { established: true }), ""),
-                (2, says(9, PeerState::Following(s(4))), ""),
+                (2, notification_of(9, PeerState::Asking), ""),
+                (
+                    4,
+                    notification_of(9, PeerState::Leading { established: true }),
+                    "",
+                ),
+                (2, notification_of(9, PeerState::Following(s(4))), ""),
             ],
         },
         Situation {
-            title: "A server that has a leader says so to who asks.",
+            title: "A server that has a leader reports it to LOOKING peers.",
             server: 1,
             make: || {
                 let mut cluster = voting();
                 let (src, dst, message) = (
                     s(3),
                     s(1),
-                    says(5, PeerState::Leading { established: true }),
+                    notification_of(5, PeerState::Leading { established: true }),
                 );
                 cluster.deliver(&Envelope { src, dst, message });
                 cluster
             },
             rows: vec![
                 (2, vote(6, 2, z(1, 4)), ""),
-                (6, says(0, PeerState::Asking), ""),
-                (2, says(6, PeerState::Following(s(3))), ""),
-                (3, refuse(), ""),
+                (6, notification_of(0, PeerState::Asking), ""),
+                (2, notification_of(6, PeerState::Following(s(3))), ""),
+                (3, rejection(), ""),
             ],
         },
         Situation {
-            title: "A server that stands aside prefers whoever may lead, though nobody has anything.",
+            title: "A server that declines leadership prefers another candidate even if all histories are empty.",
             server: 3,
             make: || {
                 let mut cluster = Cluster::new(config(3, 0));
@@ -164,11 +180,11 @@ fn servers_react_to_notifications_as_is_written_down() {
             rows: vec![(1, vote_for_nothing(9, 1), "")],
         },
         Situation {
-            title: "Server 1 of two votes for server 9, which knows of other members.",
+            title: "Server 1 of two votes for server 9, which has a different membership.",
             server: 1,
             make: || {
-                let mut cluster = Cluster::new(config(2, 0)).with_newcomers(&[9]);
-                give(&mut cluster, 1, 2, 1, 2);
+                let mut cluster = Cluster::new(config(2, 0)).with_non_members(&[9]);
+                write_disk(&mut cluster, 1, 2, 1, 2);
                 cluster.start(s(1));
                 let (src, dst, message) = (s(9), s(1), vote_by_members(5, 9));
                 assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
@@ -176,7 +192,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             },
             rows: vec![
                 (9, vote_by_members(4, 9), ""),
-                (2, says(5, PeerState::Following(s(9))), ""),
+                (2, notification_of(5, PeerState::Following(s(9))), ""),
             ],
         },
         Situation {
@@ -184,7 +200,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             server: 1,
             make: || {
                 let mut cluster = Cluster::new(config(5, 1));
-                give(&mut cluster, 1, 2, 1, 2);
+                write_disk(&mut cluster, 1, 2, 1, 2);
                 cluster.start(s(1));
                 cluster
             },
@@ -195,7 +211,7 @@ fn servers_react_to_notifications_as_is_written_down() {
             ],
         },
         Situation {
-            title: "A server that stands aside votes for another one.",
+            title: "A server that declines leadership has voted for another server.",
             server: 1,
             make: || {
                 let mut cluster = voting();
@@ -212,11 +228,11 @@ fn servers_react_to_notifications_as_is_written_down() {
             ],
         },
         Situation {
-            title: "An observer asks who leads.",
+            title: "An observer looks for a leader.",
             server: 6,
             make: || {
                 let mut cluster = Cluster::new(config(5, 1));
-                give(&mut cluster, 6, 2, 1, 2);
+                write_disk(&mut cluster, 6, 2, 1, 2);
                 cluster.start(s(6));
                 cluster
             },
@@ -224,16 +240,19 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (2, vote(0, 2, z(1, 1)), ""),
                 (2, vote(5, 2, z(1, 1)), ""),
                 (9, vote(5, 9, z(1, 1)), ""),
-                (2, says(5, PeerState::Asking), ""),
-                (2, says(0, PeerState::Following(s(9))), ""),
+                (2, notification_of(5, PeerState::Asking), ""),
+                (2, notification_of(0, PeerState::Following(s(9))), ""),
             ],
         },
         Situation {
-            title: "A server has left its leader, whose history is another one.",
+            title: "A server has left its leader because their histories have diverged.",
             server: 1,
             make: || {
                 let mut cluster = voting();
-                for message in [says(5, PeerState::Leading { established: true }), refuse()] {
+                for message in [
+                    notification_of(5, PeerState::Leading { established: true }),
+                    rejection(),
+                ] {
                     let (src, dst) = (s(3), s(1));
                     assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
                 }
@@ -245,11 +264,23 @@ fn servers_react_to_notifications_as_is_written_down() {
                 (6, vote(6, 3, z(1, 3)), ""),
                 (3, vote(6, 3, z(1, 4)), ""),
                 (2, vote(6, 3, z(1, 4)), ""),
-                (3, says(5, PeerState::Leading { established: true }), ""),
-                (3, says(6, PeerState::Leading { established: true }), ""),
-                (2, says(6, PeerState::Leading { established: true }), ""),
+                (
+                    3,
+                    notification_of(5, PeerState::Leading { established: true }),
+                    "",
+                ),
+                (
+                    3,
+                    notification_of(6, PeerState::Leading { established: true }),
+                    "",
+                ),
+                (
+                    2,
+                    notification_of(6, PeerState::Leading { established: true }),
+                    "",
+                ),
             ],
         },
     ];
-    hold("looking.txt", &situations);
+    check_all("looking.txt", &situations);
 }

@@ -7,8 +7,8 @@ use stateright::actor::Command;
 use std::collections::BTreeMap;
 use types::Round;
 
-fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskSurvey {
-    DiskSurvey {
+fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskGroups {
+    DiskGroups {
         intact: set(intact),
         bootstrapping: set(bootstrapping),
         new: set(new),
@@ -17,7 +17,7 @@ fn disks(intact: &[u8], bootstrapping: &[u8], new: &[u8], wiped: &[u8]) -> DiskS
 }
 
 /// Returns the recovering voters of an epoch with three voters, or `None` if it cannot start.
-fn recovering(txns: &[u8], records: &[EpochRecord], disks: DiskSurvey) -> Option<ServerSet> {
+fn recovering(txns: &[u8], records: &[EpochRecord], disks: DiskGroups) -> Option<ServerSet> {
     let (zab, lineage) = (TestServer::new().zab, Lineage::of(records.to_vec()));
     zab.recovering_voters(&history(txns), &lineage, disks)
 }
@@ -70,13 +70,13 @@ fn last_zxid(server: &TestServer) -> Zxid {
 }
 
 #[test]
-fn survey_groups_servers_by_disk_state() {
+fn servers_are_grouped_by_disk_state() {
     let reports = BTreeMap::from([
         (ServerId(2), report(DiskState::New, 1)),
         (ServerId(3), report(DiskState::New, 0)),
         (ServerId(4), report(DiskState::Wiped, 1)),
     ]);
-    let found = TestServer::new().step().survey_disks(reports.iter());
+    let found = TestServer::new().step().group_by_disk_state(reports.iter());
     let groups = (found.intact, found.bootstrapping, found.new, found.wiped);
     assert_eq!(groups, (set(&[1]), set(&[2]), set(&[3]), set(&[4])));
 }

@@ -1,7 +1,9 @@
-//! Whom a server listens to, and how it notices that somebody is still there: in every state that a walk comes by.
+//! Tests that a server accepts messages only from the right peers, and restarts their timers.
 //!
-//! Spec: `spec/0-assumptions.md`, "Timers". A server that forgets to restart a timer gives up a peer that is well; no invariant
-//! is violated by that.
+//! A server that fails to restart a timer drops a healthy peer. That violates no safety invariant,
+//! so these tests check it directly in every state of random walks.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
 use crate::cluster::{Envelope, Numbers};
 use crate::sim::with_seeds;
@@ -11,13 +13,13 @@ use std::borrow::Cow;
 use types::ServerId;
 use zab::{Elections, Message, Msg, Out, Role, Timer};
 
-/// What a message does to a copy of its recipient.
+/// The effect of a message on a copy of its recipient.
 struct Outcome {
     changes: bool,
     saves: bool,
-    /// The peers of whom it has heard, by its timers.
-    heard: Vec<ServerId>,
-    is_in_its_role: bool,
+    /// The peers whose timers were restarted.
+    restarted_timers: Vec<ServerId>,
+    keeps_role: bool,
 }
 
 fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
@@ -26,7 +28,7 @@ fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
     let (to, from) = (envelope.dst.into(), envelope.src.into());
     let msg = Msg::Peer(envelope.message.clone());
     walk.cluster.zab.on_msg(to, &mut state, from, msg, &mut out);
-    let heard = out.iter().filter_map(|command| match command {
+    let restarted_timers = out.iter().filter_map(|command| match command {
         Command::SetTimer(Timer::Peer(peer), _) => Some(*peer),
         _ => None,
     });
@@ -35,9 +37,8 @@ fn outcome(walk: &Walk, envelope: &Envelope) -> Option<Outcome> {
         saves: out
             .iter()
             .any(|command| matches!(command, Command::Save(_))),
-        heard: heard.collect(),
-        is_in_its_role: std::mem::discriminant(state.role())
-            == std::mem::discriminant(before.role()),
+        restarted_timers: restarted_timers.collect(),
+        keeps_role: std::mem::discriminant(state.role()) == std::mem::discriminant(before.role()),
     })
 }
 
@@ -53,7 +54,7 @@ fn is_from_leaders(message: &Message<Numbers>) -> bool {
     )
 }
 
-/// Calls `look` after each step of many walks, with the server that has taken it.
+/// Calls `look` after each step of many walks, with the server that took the step.
 fn at_each_step(name: &str, mut look: impl FnMut(&Walk, ServerId)) {
     for elections in [Elections::External, Elections::Held] {
         with_seeds(name, 60, |seed| {
@@ -67,15 +68,15 @@ fn at_each_step(name: &str, mut look: impl FnMut(&Walk, ServerId)) {
     }
 }
 
-/// What was sent last.
+/// Returns the most recently sent messages.
 fn recent(walk: &Walk) -> &[Envelope] {
     &walk.sent[walk.sent.len().saturating_sub(20)..]
 }
 
 #[test]
-fn a_learner_listens_to_its_leader_alone_and_notices_that_it_is_there() {
+fn learner_accepts_only_its_leader_and_restarts_its_timer() {
     let (mut ignored, mut taken) = (0, 0);
-    at_each_step("a_learner_listens", |walk, server| {
+    at_each_step("learner_accepts_only", |walk, server| {
         let state = walk.cluster.nodes[&server].state.as_ref();
         let Some(leader) = state.and_then(|state| state.following()) else {
             return;
@@ -88,13 +89,13 @@ fn a_learner_listens_to_its_leader_alone_and_notices_that_it_is_there() {
                     dst: server,
                     message: sent.message.clone(),
                 };
-                let outcome = outcome(walk, &envelope).expect("it is up");
-                let says = || format!("{envelope:?}\n{}", walk.cluster.describe());
+                let outcome = outcome(walk, &envelope).expect("the server is up");
+                let context = || format!("{envelope:?}\n{}", walk.cluster.describe());
                 if src != leader {
-                    assert!(!outcome.changes && !outcome.saves, "{}", says());
+                    assert!(!outcome.changes && !outcome.saves, "{}", context());
                     ignored += 1;
-                } else if outcome.changes && outcome.is_in_its_role {
-                    assert_eq!(outcome.heard, [leader], "{}", says());
+                } else if outcome.changes && outcome.keeps_role {
+                    assert_eq!(outcome.restarted_timers, [leader], "{}", context());
                     taken += 1;
                 }
             }
@@ -104,18 +105,22 @@ fn a_learner_listens_to_its_leader_alone_and_notices_that_it_is_there() {
 }
 
 #[test]
-fn a_leader_notices_whose_word_it_takes() {
+fn leader_restarts_the_timer_of_each_learner_that_it_accepts() {
     let mut taken = 0;
-    at_each_step("a_leader_notices", |walk, server| {
+    at_each_step("leader_restarts_the_timer", |walk, server| {
         let state = walk.cluster.nodes[&server].state.as_ref();
         if !state.is_some_and(|state| matches!(state.role(), Role::Leading(_))) {
             return;
         }
         for envelope in recent(walk).iter().filter(|e| e.dst == server) {
-            let outcome = outcome(walk, envelope).expect("it is up");
-            if outcome.changes && outcome.is_in_its_role {
-                let says = || format!("{envelope:?}\n{}", walk.cluster.describe());
-                assert!(outcome.heard.contains(&envelope.src), "{}", says());
+            let outcome = outcome(walk, envelope).expect("the server is up");
+            if outcome.changes && outcome.keeps_role {
+                let context = || format!("{envelope:?}\n{}", walk.cluster.describe());
+                assert!(
+                    outcome.restarted_timers.contains(&envelope.src),
+                    "{}",
+                    context()
+                );
                 taken += 1;
             }
         }
