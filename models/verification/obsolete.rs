@@ -104,7 +104,8 @@ pub trait Obsolescence<P: Payload> {
     ///
     /// 1. A durable epoch never decreases.
     /// 2. Within an epoch, a durable history only grows.
-    /// 3. A round decreases only by a crash, and then not below the first round of the accepted epoch.
+    /// 3. A round decreases only by a crash, and then not below the first round of the accepted
+    ///    epoch.
     /// 4. A follower leaves its role only after a timeout or a crash.
     fn is_obsolete(
         &self,
@@ -115,7 +116,8 @@ pub trait Obsolescence<P: Payload> {
     ) -> bool;
 
     /// Returns whether `message` can never affect `to` differently than `other`, which has the same
-    /// sender. Of several equivalent messages, only the one from the latest round is not superseded.
+    /// sender. Of several equivalent messages, only the one from the latest round is not
+    /// superseded.
     fn is_superseded(
         &self,
         to: &Peer<'_, P>,
@@ -124,8 +126,8 @@ pub trait Obsolescence<P: Payload> {
         faults: FaultModel,
     ) -> bool;
 
-    /// Returns whether [`Self::is_obsolete`] and [`Self::is_superseded`] give the same result for every
-    /// message in these two states of one server.
+    /// Returns whether [`Self::is_obsolete`] and [`Self::is_superseded`] give the same result for
+    /// every message in these two states of one server.
     fn is_alike(&self, one: &Peer<'_, P>, other: &Peer<'_, P>) -> bool;
 }
 
@@ -151,10 +153,10 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         // earlier leader.
         let grows = !faults.reconfigures;
         let current = if self.mutant().keeps_histories() {
- to.durable.current_epoch
- } else {
- Epoch(0) // Disables the rules that depend on the current epoch.
-};
+            to.durable.current_epoch
+        } else {
+            Epoch(0) // Disables the rules that depend on the current epoch.
+        };
         match message {
             Message::Notification(n) => match self.config.elections {
                 Elections::External => true,

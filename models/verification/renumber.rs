@@ -393,8 +393,8 @@ impl<P: Recorded> Renumber for Message<P> {
 }
 
 impl<T: Clone> Record<T> {
-    /// Returns a renumbered copy that keeps only the epochs for which `known` is true. The other epochs
-    /// can no longer affect an invariant.
+    /// Returns a renumbered copy that keeps only the epochs for which `known` is true. The other
+    /// epochs can no longer affect an invariant.
     pub fn renumbered(
         &self,
         to: &Renumbering<impl Fn(Epoch) -> Epoch, impl Fn(Epoch) -> Epoch>,

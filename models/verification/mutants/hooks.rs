@@ -110,7 +110,8 @@ impl<P: Payload> Hooks<P> for Mutant {
         if *self == Self::MalformedVoteHaltsElection
             && let Role::Looking(election) = &mut step.state.to_mut().role
         {
-            // An empty set never occurs otherwise. It marks the server for `intercept_notification`.
+            // An empty set never occurs otherwise. It marks the server for
+            // `intercept_notification`.
             election.supporters = ServerSet::EMPTY;
         }
     }
@@ -252,8 +253,8 @@ impl<P: Payload> Hooks<P> for Mutant {
                     history: old,
                     ..state.storage.clone()
                 };
-                // The mark omits the new epoch, so the learner still acknowledges nothing before the history is
-                // durable.
+                // The mark omits the new epoch, so the learner still acknowledges nothing before
+                // the history is durable.
                 let mark = DurableMark::from(&early);
                 early.current_epoch = epoch;
                 (mark, early)
