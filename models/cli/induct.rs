@@ -62,7 +62,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
         variant,
         threads: limits.threads,
         finds_all: variant == Mutant::Unmodified,
-        is_over: &is_over,
+        is_cancelled: &is_over,
         ..Induction::of(universe)
     });
     for (times, first) in report.violations.values() {

@@ -1,13 +1,14 @@
 //! `check live`: checks that the ensemble serves clients again after the faults end.
 //!
 //! The model selects the method. The bounded Zab models and the service model follow deterministic
-//! fair schedules from every state. The unbounded model covers every fair run.
+//! fair schedules from every state. The unbounded model covers every fair run. The other
+//! protocols check that a fault-free path to completion exists, and show their known livelocks.
 //!
 //! Spec: `spec/7-convergence.md`, `spec/13-liveness.md`.
 
-use super::bounds;
 use super::run::{self, Engine, Format};
 use super::select::{self, Plan};
+use super::{AllBounds, bounds};
 use crate::liveness::converge;
 use crate::liveness::fair_runs::{self, Report};
 use crate::mutants::cases;
@@ -25,6 +26,7 @@ use display::unknown::unknown;
 use explore::coverage::Coverage;
 use explore::output::OutputFiles;
 use explore::trace_file;
+use protocols::protocol::PropertyKind;
 use search::engine::Limits;
 use std::path::PathBuf;
 use verification::Mutant;
@@ -32,8 +34,8 @@ use verification::Mutant;
 /// The options of `check live`.
 #[derive(Args)]
 pub struct Options {
-    /// The model: election, zab, ensemble, replaced, alone, links, service or unbounded [default:
-    /// all, or unbounded if one of its options is given]
+    /// The model or protocol (see `check list models`) [default: all, or unbounded if one of its
+    /// options is given]
     model: Option<String>,
     /// Check a mutant or a historical bug in the model unbounded, and search for a counterexample
     #[arg(long, value_name = "NAME")]
@@ -57,8 +59,9 @@ pub struct Options {
 pub enum Check {
     /// Convergence of bounded Zab models under the fair schedules.
     Convergence(Vec<(&'static Spec, Bounds)>),
-    /// Completion of requests and cleanup of sessions in the service model.
-    Service(Plan),
+    /// A model that evaluates its progress properties during the ordinary search: the service, or
+    /// the other protocols.
+    Search(Plan),
     /// Every fair run of the unbounded model.
     FairRuns(unbounded::bounds::Bounds),
 }
@@ -80,6 +83,7 @@ impl Options {
             return Ok(vec![
                 convergence,
                 self.service_check()?,
+                Check::Search(progress_only(Plan::of_all_protocols())),
                 self.fair_runs_check()?,
             ]);
         };
@@ -87,12 +91,14 @@ impl Options {
             bounds::not_of_unbounded(self.unbounded)?;
             return Err("--mutant and --svg apply only to the model unbounded".to_owned());
         }
+        let is_protocol = protocols::find(model).is_some();
+        if self.worst && (is_protocol || [unbounded::NAME, service::NAME].contains(&model)) {
+            return Err("--worst applies only to the bounded Zab models".to_owned());
+        }
         let check = match model {
-            unbounded::NAME | service::NAME if self.worst => {
-                return Err("--worst applies only to the bounded Zab models".to_owned());
-            }
             unbounded::NAME => self.fair_runs_check()?,
             service::NAME => self.service_check()?,
+            _ if is_protocol => self.protocol_check(model)?,
             _ => self.convergence_check(select::find(model)?)?,
         };
         Ok(vec![check])
@@ -119,7 +125,17 @@ impl Options {
 
     fn service_check(&self) -> Result<Check, String> {
         let bounds = bounds::of_service(self.bounds, self.service.clone())?;
-        Ok(Check::Service(select::service_liveness(bounds)))
+        Ok(Check::Search(select::service_liveness(bounds)))
+    }
+
+    fn protocol_check(&self, name: &str) -> Result<Check, String> {
+        if self.bounds.is_some() || self.service.is_some() {
+            return Err(format!(
+                "to check {name} with other bounds, use check run {name}"
+            ));
+        }
+        let plan = select::plan(Some(name), AllBounds::default())?;
+        Ok(Check::Search(progress_only(plan)))
     }
 
     fn fair_runs_check(&self) -> Result<Check, String> {
@@ -136,6 +152,13 @@ impl Options {
     }
 }
 
+/// Removes the known weaknesses that do not concern progress.
+fn progress_only(mut plan: Plan) -> Plan {
+    plan.claims
+        .retain(|claimed| claimed.property.term == PropertyKind::Progress);
+    plan
+}
+
 /// Runs the selected checks until one does not pass. Returns `Ok(true)` if all properties hold, or
 /// if the selected mutant is caught.
 pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
@@ -147,7 +170,7 @@ pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
                 limits,
                 &Coverage::new(&coverage::AXES),
             ),
-            Check::Service(plan) => {
+            Check::Search(plan) => {
                 run::run_all(
                     plan,
                     Engine::Check,
@@ -199,7 +222,7 @@ fn check_fair_runs(
         grouped(report.steps),
         seconds(report.elapsed),
     );
-    if let Some((_, run)) = &report.against {
+    if let Some((_, run)) = &report.violation {
         let title = run.trace.title();
         console::write_stdout(format_args!(
             "{}",
@@ -229,7 +252,7 @@ fn search_for(model: &Unbounded, limits: Limits) -> Report {
             ..limits
         };
         let report = fair_runs::check(model, limits);
-        let is_over = report.against.is_some() || report.is_complete;
+        let is_over = report.violation.is_some() || report.is_complete;
         if is_over || next.is_none() || explore::run::interrupted() {
             return report;
         }
@@ -237,7 +260,7 @@ fn search_for(model: &Unbounded, limits: Limits) -> Report {
 }
 
 fn unmodified_conclusion(report: &Report, bounds: unbounded::bounds::Bounds) -> Conclusion {
-    if let Some((property, _)) = &report.against {
+    if let Some((property, _)) = &report.violation {
         return Conclusion::new(Verdict::Failed, format!("{property} is violated"));
     }
     if !report.is_complete {
@@ -262,7 +285,7 @@ fn unmodified_conclusion(report: &Report, bounds: unbounded::bounds::Bounds) -> 
 }
 
 fn mutant_conclusion(report: &Report) -> Conclusion {
-    if report.against.is_some() {
+    if report.violation.is_some() {
         Conclusion::new(Verdict::Passed, "the mutant was caught")
     } else if report.is_complete {
         Conclusion::new(Verdict::Failed, "the mutant violates no liveness property")

@@ -25,12 +25,16 @@ pub struct Plan {
 impl Plan {
     /// Plans every recorded configuration of every model.
     pub fn all() -> Self {
+        let mut plan = Self::of_all_protocols();
+        plan.runs.splice(..0, runs_of_all());
+        plan
+    }
+
+    /// Plans the recorded configurations and known weaknesses of the protocols other than Zab.
+    pub fn of_all_protocols() -> Self {
         let others = protocols::ALL.iter();
-        let runs = runs_of_all().into_iter();
         Self {
-            runs: runs
-                .chain(others.clone().flat_map(|kind| kind.runs(None)))
-                .collect(),
+            runs: others.clone().flat_map(|kind| kind.runs(None)).collect(),
             claims: others.flat_map(|kind| kind.claims(None)).collect(),
             print_claim_traces: false,
             witnesses: Witnesses::Required,

@@ -177,7 +177,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
             "check explore paxos --claim nothing",
             "expected one of: paxos_duel",
         ),
-        ("check live paxos", "not a model of Zab"),
+        ("check live paxos --crashes 1", "use check run paxos"),
         ("check live service --worst", "the bounded Zab models"),
         ("check live zab --por", "from every state"),
         ("check run ensemble --por", "for the model zab"),

@@ -122,7 +122,7 @@ fn representatives(cache: &StepCache, servers: &[Number], id: ServerId) -> Vec<N
 /// Converts the ghost state into the record that the invariants read.
 fn record(facts: &Facts) -> Record<u8> {
     let known = &facts.ghost;
-    let begun = known.begun();
+    let begun = known.started_epochs();
     let led = begun
         .clone()
         .filter(|(epoch, _)| known.is_established(*epoch));

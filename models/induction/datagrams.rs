@@ -71,7 +71,7 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
                 })
             }));
         }
-        if known.beginning(epoch).is_some_and(|b| b.leader == src) {
+        if known.epoch_start(epoch).is_some_and(|b| b.leader == src) {
             all.extend(of_leader(facts, epoch));
         }
     }
@@ -82,7 +82,7 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
 fn of_leader(facts: &Facts, epoch: Epoch) -> Vec<Message<Writes>> {
     let known = &facts.ghost;
     let mut all = Vec::new();
-    let (Some(begun), Some(lineage)) = (known.beginning(epoch), facts.lineage_of(epoch)) else {
+    let (Some(begun), Some(lineage)) = (known.epoch_start(epoch), facts.lineage_of(epoch)) else {
         return all;
     };
     for known_history in facts.known_histories() {

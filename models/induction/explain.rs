@@ -24,11 +24,13 @@ impl Display for End {
 
 impl Display for Ghost {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (epoch, beginning) in self.begun() {
-            let (leader, initial) = (beginning.leader, End(beginning.initial));
+        for (epoch, epoch_start) in self.started_epochs() {
+            let (leader, initial) = (epoch_start.leader, End(epoch_start.initial));
             write!(f, "  Server {leader} started epoch {epoch} with {initial}")?;
             match self.end(epoch) {
-                Some(end) if end > beginning.initial => writeln!(f, ", and proposed up to {end}")?,
+                Some(end) if end > epoch_start.initial => {
+                    writeln!(f, ", and proposed up to {end}")?
+                }
                 _ => writeln!(f)?,
             }
         }
@@ -39,7 +41,7 @@ impl Display for Ghost {
                 0 => f.write_str("no epoch")?,
                 epoch => write!(f, "epoch {epoch}")?,
             }
-            for (epoch, _) in self.begun() {
+            for (epoch, _) in self.started_epochs() {
                 if let Some(held) = server_ghost.held(epoch) {
                     write!(f, ", held {} in epoch {epoch}", End(held))?;
                 }

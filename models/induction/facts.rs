@@ -71,7 +71,7 @@ impl Facts {
 
     /// Returns the lineage of a server that has joined `epoch`.
     pub fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
-        let initial = self.ghost.beginning(epoch)?.initial;
+        let initial = self.ghost.epoch_start(epoch)?.initial;
         let known = &self.known_history(initial)?.lineage;
         let mut terms = known.records().to_vec();
         terms.push(term(epoch, initial));
@@ -80,7 +80,7 @@ impl Facts {
 
     /// Returns the lineages of all epochs whose initial history ends at `end`.
     pub fn lineages_from(&self, end: Zxid) -> impl Iterator<Item = Lineage> + '_ {
-        let begun = self.ghost.begun();
+        let begun = self.ghost.started_epochs();
         let from = begun.filter(move |(_, begun)| begun.initial == end);
         from.filter_map(|(epoch, _)| self.lineage_of(epoch))
     }
@@ -114,8 +114,8 @@ fn lineage(ghost: &Ghost, end: Zxid) -> Lineage {
     let mut epochs: Vec<_> = ghost.back_from(end).map(Zxid::epoch).collect();
     epochs.dedup();
     let terms = epochs.into_iter().rev().filter_map(|epoch| {
-        let beginning = ghost.beginning(epoch)?;
-        Some(term(epoch, beginning.initial))
+        let epoch_start = ghost.epoch_start(epoch)?;
+        Some(term(epoch, epoch_start.initial))
     });
     Lineage::of(terms.collect())
 }
@@ -132,7 +132,7 @@ fn term(epoch: Epoch, after: Zxid) -> EpochRecord {
 /// Returns each SNAP that the leader of an epoch can send, with the part of the initial history
 /// that follows the snapshot.
 pub fn snapshots_of(facts: &Facts, epoch: Epoch) -> Vec<Difference<Writes>> {
-    let begun = facts.ghost.beginning(epoch);
+    let begun = facts.ghost.epoch_start(epoch);
     let with = |begun: EpochStart| {
         let forms = facts
             .known_history(begun.end)

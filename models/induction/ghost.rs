@@ -24,7 +24,7 @@ pub struct Ghost {
     /// For each server, its proposal of an epoch that can still start.
     pub proposals: [Option<EpochProposal>; 3],
     /// Whether an epoch has started twice, with different leaders or initial histories.
-    pub begun_twice: bool,
+    pub started_twice: bool,
 }
 
 /// The ghost state of one server.
@@ -99,19 +99,19 @@ impl Ghost {
     }
 
     /// Returns the start of an epoch, or `None` if it has not started.
-    pub fn beginning(&self, epoch: Epoch) -> Option<EpochStart> {
+    pub fn epoch_start(&self, epoch: Epoch) -> Option<EpochStart> {
         slot(epoch).and_then(|slot| self.epochs[slot])
     }
 
     /// Returns every epoch that has started.
-    pub fn begun(&self) -> impl Iterator<Item = (Epoch, EpochStart)> + Clone + '_ {
+    pub fn started_epochs(&self) -> impl Iterator<Item = (Epoch, EpochStart)> + Clone + '_ {
         let all = (1..).map(Epoch).zip(&self.epochs);
-        all.filter_map(|(epoch, beginning)| Some((epoch, (*beginning)?)))
+        all.filter_map(|(epoch, epoch_start)| Some((epoch, (*epoch_start)?)))
     }
 
     /// Returns the last zxid of the history of an epoch.
     pub fn end(&self, epoch: Epoch) -> Option<Zxid> {
-        self.beginning(epoch).map(|beginning| beginning.end)
+        self.epoch_start(epoch).map(|epoch_start| epoch_start.end)
     }
 
     /// Returns the predecessor of a transaction. It is the same in every history that contains the
@@ -119,8 +119,8 @@ impl Ghost {
     pub fn before(&self, zxid: Zxid) -> Zxid {
         match zxid.counter() {
             0 | 1 => self
-                .beginning(zxid.epoch())
-                .map_or(Zxid::ZERO, |beginning| beginning.initial),
+                .epoch_start(zxid.epoch())
+                .map_or(Zxid::ZERO, |epoch_start| epoch_start.initial),
             counter => Zxid::new(zxid.epoch(), counter - 1),
         }
     }
@@ -142,8 +142,8 @@ impl Ghost {
 
     /// Returns the payload of a transaction, which is the id of the leader that proposed it.
     pub fn txn(&self, zxid: Zxid) -> u8 {
-        let beginning = self.beginning(zxid.epoch());
-        beginning.map_or(0, |beginning| beginning.leader.0)
+        let epoch_start = self.epoch_start(zxid.epoch());
+        epoch_start.map_or(0, |epoch_start| epoch_start.leader.0)
     }
 
     /// Returns every zxid at which a history can end.
@@ -153,7 +153,7 @@ impl Ghost {
             let all = counters.map(move |counter| Zxid::new(epoch, counter));
             all.take_while(|zxid| self.is_known(*zxid))
         };
-        std::iter::once(Zxid::ZERO).chain(self.begun().flat_map(of_epoch))
+        std::iter::once(Zxid::ZERO).chain(self.started_epochs().flat_map(of_epoch))
     }
 
     /// Returns the transactions of the history that ends at `end`, newest first.
@@ -168,8 +168,8 @@ impl Ghost {
     /// Returns the transactions proposed in an epoch, newest first, followed by the last zxid of
     /// its initial history.
     pub fn written(&self, epoch: Epoch) -> impl Iterator<Item = Zxid> + '_ {
-        let beginning = self.beginning(epoch);
-        let initial = beginning.map(|beginning| beginning.initial);
+        let epoch_start = self.epoch_start(epoch);
+        let initial = epoch_start.map(|epoch_start| epoch_start.initial);
         let end = self.end(epoch).unwrap_or_default();
         let written = self.back_from(end);
         written
@@ -205,7 +205,7 @@ impl Ghost {
                 held.is_some_and(|held| self.has(held, zxid))
             })
         };
-        let mut epochs = self.begun().filter(|(epoch, _)| *epoch <= until);
+        let mut epochs = self.started_epochs().filter(|(epoch, _)| *epoch <= until);
         zxid == Zxid::ZERO || epochs.any(|(epoch, _)| in_epoch(epoch))
     }
 
@@ -215,25 +215,25 @@ impl Ghost {
     }
 
     /// Returns whether `leader` has started `epoch`.
-    pub fn has_begun(&self, leader: ServerId, epoch: Epoch) -> bool {
-        let beginning = self.beginning(epoch);
-        beginning.is_some_and(|beginning| beginning.leader == leader)
+    pub fn has_started(&self, leader: ServerId, epoch: Epoch) -> bool {
+        let epoch_start = self.epoch_start(epoch);
+        epoch_start.is_some_and(|epoch_start| epoch_start.leader == leader)
     }
 
     /// Returns whether `leader` can no longer start `epoch`, because it has started it, has joined
     /// it, or has promised a later epoch.
-    pub fn is_over(&self, leader: ServerId, epoch: Epoch) -> bool {
+    pub fn is_ended(&self, leader: ServerId, epoch: Epoch) -> bool {
         let server_ghost = self.server_ghost(leader);
         server_ghost.accepted > epoch
             || server_ghost.held(epoch).is_some()
-            || self.has_begun(leader, epoch)
+            || self.has_started(leader, epoch)
     }
 
     /// Returns whether `leader` has proposed `epoch` or can no longer start it.
     pub fn has_proposed(&self, leader: ServerId, epoch: Epoch) -> bool {
         let proposals =
             || self.server_ghost(leader).accepted == epoch && self.proposal(leader).is_some();
-        self.is_over(leader, epoch) || proposals()
+        self.is_ended(leader, epoch) || proposals()
     }
 
     /// Returns whether server `id` has promised `epoch` to `leader`, or `leader` can no longer
@@ -241,7 +241,7 @@ impl Ghost {
     pub fn has_promised(&self, id: ServerId, leader: ServerId, epoch: Epoch) -> bool {
         let proposal = self.proposal(leader);
         let is_recorded = || proposal.is_some_and(|proposal| proposal.promised_by.contains(id));
-        self.is_over(leader, epoch) || self.server_ghost(leader).accepted == epoch && is_recorded()
+        self.is_ended(leader, epoch) || self.server_ghost(leader).accepted == epoch && is_recorded()
     }
 
     /// Returns the ghost state after `disk` has become durable at server `id`.
@@ -293,12 +293,12 @@ impl Ghost {
                     }
                 }
                 Stage::Broadcast(ours) => {
-                    let beginning = EpochStart {
+                    let epoch_start = EpochStart {
                         leader: id,
                         initial: ours.initial,
                         end: server.last(),
                     };
-                    next.begin(ours.epoch, beginning);
+                    next.begin(ours.epoch, epoch_start);
                     next.proposals[index(id)] = None;
                 }
             },
@@ -306,14 +306,14 @@ impl Ghost {
         next
     }
 
-    fn begin(&mut self, epoch: Epoch, beginning: EpochStart) {
+    fn begin(&mut self, epoch: Epoch, epoch_start: EpochStart) {
         if let Some(known) = slot(epoch).and_then(|slot| self.epochs.get_mut(slot)) {
             let other = |known: EpochStart| {
-                (known.leader, known.initial) != (beginning.leader, beginning.initial)
+                (known.leader, known.initial) != (epoch_start.leader, epoch_start.initial)
             };
-            self.begun_twice |= known.is_some_and(other);
-            let known = known.get_or_insert(beginning);
-            known.end = known.end.max(beginning.end);
+            self.started_twice |= known.is_some_and(other);
+            let known = known.get_or_insert(epoch_start);
+            known.end = known.end.max(epoch_start.end);
         }
     }
 
@@ -321,8 +321,8 @@ impl Ghost {
     pub fn renamed(&self, names: &[ServerId; 3]) -> Self {
         let name = |id: ServerId| names[index(id)];
         let mut next = *self;
-        for beginning in next.epochs.iter_mut().flatten() {
-            beginning.leader = name(beginning.leader);
+        for epoch_start in next.epochs.iter_mut().flatten() {
+            epoch_start.leader = name(epoch_start.leader);
         }
         for (id, (server_ghost, proposal)) in SERVERS
             .into_iter()

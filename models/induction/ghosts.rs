@@ -21,25 +21,32 @@ const RENAMINGS: [[ServerId; 3]; 6] = {
 
 impl Universe {
     /// Returns every ghost state that satisfies the lemmas, up to a permutation of server ids.
-    /// Returns `None` if `is_over` cancels the enumeration.
-    pub fn ghosts(self, is_over: &dyn Fn() -> bool) -> Option<Vec<Ghost>> {
+    /// Returns `None` if `is_cancelled` cancels the enumeration.
+    pub fn ghosts(self, is_cancelled: &dyn Fn() -> bool) -> Option<Vec<Ghost>> {
         let mut all = vec![Ghost::default()];
         for epoch in (1..=self.epochs).map(Epoch) {
-            all = each(&all, is_over, |known| self.with_epoch(known, epoch))?;
+            all = each(&all, is_cancelled, |known| self.with_epoch(known, epoch))?;
         }
         for id in SERVERS {
-            all = each(&all, is_over, |known| self.with_server_ghost(known, id))?;
+            all = each(&all, is_cancelled, |known| {
+                self.with_server_ghost(known, id)
+            })?;
         }
         // Proposals are compared last. A ghost state that is not canonical without proposals is
         // therefore not canonical with them.
-        let is_right = |known: &&Ghost| lemmas::of_beginnings(known) && is_canonical(known);
-        all = each(&all, is_over, |known| Some(known).filter(is_right).copied())?;
+        let is_right =
+            |known: &&Ghost| lemmas::holds_without_proposals(known) && is_canonical(known);
+        all = each(&all, is_cancelled, |known| {
+            Some(known).filter(is_right).copied()
+        })?;
         for id in SERVERS {
-            all = each(&all, is_over, |known| with_proposal(known, id))?;
+            all = each(&all, is_cancelled, |known| with_proposal(known, id))?;
         }
         let is_right =
             |known: &&Ghost| lemmas::violated_by_ghost(known).is_none() && is_canonical(known);
-        each(&all, is_over, |known| Some(known).filter(is_right).copied())
+        each(&all, is_cancelled, |known| {
+            Some(known).filter(is_right).copied()
+        })
     }
 
     /// Extends a ghost state with every possible start and history of `epoch`, including no start.
@@ -79,11 +86,14 @@ impl Universe {
             all.push(next);
         }
         // With instant saves, the leader always holds the whole history of its epoch.
-        let is_open = |beginning: &EpochStart| self.pending_saves || beginning.leader != id;
-        for (epoch, beginning) in known.begun().filter(|(_, beginning)| is_open(beginning)) {
-            let mut held: Vec<_> = known.back_from(beginning.end).collect();
+        let is_open = |epoch_start: &EpochStart| self.pending_saves || epoch_start.leader != id;
+        for (epoch, epoch_start) in known
+            .started_epochs()
+            .filter(|(_, epoch_start)| is_open(epoch_start))
+        {
+            let mut held: Vec<_> = known.back_from(epoch_start.end).collect();
             held.push(Zxid::ZERO);
-            held.retain(|zxid| *zxid >= beginning.initial);
+            held.retain(|zxid| *zxid >= epoch_start.initial);
             let index = epoch.0 as usize - 1;
             let with = |next: &Ghost| {
                 let next = *next;
@@ -102,16 +112,16 @@ impl Universe {
     }
 }
 
-/// Applies `next` to each ghost state and concatenates the results. Returns `None` if `is_over`
+/// Applies `next` to each ghost state and concatenates the results. Returns `None` if `is_cancelled`
 /// cancels it.
 fn each<Next: IntoIterator<Item = Ghost>>(
     all: &[Ghost],
-    is_over: &dyn Fn() -> bool,
+    is_cancelled: &dyn Fn() -> bool,
     next: impl Fn(&Ghost) -> Next,
 ) -> Option<Vec<Ghost>> {
     let mut found = Vec::new();
     for known in all {
-        if is_over() {
+        if is_cancelled() {
             return None;
         }
         found.extend(next(known));
@@ -134,7 +144,7 @@ fn is_canonical(known: &Ghost) -> bool {
 fn with_proposal(known: &Ghost, id: ServerId) -> Vec<Ghost> {
     let mut all = vec![*known];
     let server_ghost = known.server_ghost(id);
-    if known.is_over(id, server_ghost.accepted) {
+    if known.is_ended(id, server_ghost.accepted) {
         return all;
     }
     let others = SERVERS.into_iter().filter(|other| *other != id);

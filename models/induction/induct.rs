@@ -32,7 +32,7 @@ pub struct Options<'a> {
     /// Whether to continue after the first batch with a violation.
     pub finds_all: bool,
     /// Returns true to cancel the induction. It is polled regularly.
-    pub is_over: &'a (dyn Fn() -> bool + Sync),
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
     /// Whether to check that the result of a step was enumerated even if the step changes the ghost
     /// state. This is slow.
     pub is_thorough: bool,
@@ -46,7 +46,7 @@ impl Options<'_> {
             variant: Mutant::Unmodified,
             threads: 1,
             finds_all: true,
-            is_over: &|| false,
+            is_cancelled: &|| false,
             is_thorough: false,
         }
     }
@@ -69,7 +69,7 @@ impl Context<'_> {
 /// Checks the base case, and one step from every state that satisfies the lemmas. The report is
 /// complete only if every ghost state was checked.
 pub fn check(options: Options<'_>) -> Report {
-    let Some(ghosts) = options.universe.ghosts(options.is_over) else {
+    let Some(ghosts) = options.universe.ghosts(options.is_cancelled) else {
         return Report::default();
     };
     let context = Context {
@@ -96,7 +96,7 @@ pub fn check(options: Options<'_>) -> Report {
                 }
             }
         });
-        if (options.is_over)() || !options.finds_all && !all.violations.is_empty() {
+        if (options.is_cancelled)() || !options.finds_all && !all.violations.is_empty() {
             return all;
         }
     }
@@ -106,8 +106,8 @@ pub fn check(options: Options<'_>) -> Report {
 
 fn check_batch(ghosts: &[Ghost], cache: &mut StepCache, context: &Context<'_>) -> Report {
     let mut report = Report::default();
-    let is_over = context.options.is_over;
-    for ghost in ghosts.iter().take_while(|_| !is_over()) {
+    let is_cancelled = context.options.is_cancelled;
+    for ghost in ghosts.iter().take_while(|_| !is_cancelled()) {
         Candidates::of(cache, *ghost).check(cache, context, &mut report);
     }
     report

@@ -91,9 +91,9 @@ pub fn violated_by_datagram(facts: &Facts, datagram: &Datagram) -> Option<&'stat
 
 /// Evaluates the ghost lemmas that do not refer to epoch proposals. The enumeration uses this to
 /// prune early.
-pub fn of_beginnings(known: &Ghost) -> bool {
+pub fn holds_without_proposals(known: &Ghost) -> bool {
     let is_promised = |(epoch, _)| is_promised(known, epoch);
-    known.begun().all(is_promised)
+    known.started_epochs().all(is_promised)
         && epoch_has_one_history(known)
         && later_epochs_extend_committed(known)
 }
@@ -104,16 +104,16 @@ fn is_promised(known: &Ghost, epoch: Epoch) -> bool {
 }
 
 fn epoch_starts_once(known: &Ghost) -> bool {
-    !known.begun_twice
+    !known.started_twice
 }
 
 fn epoch_has_one_history(known: &Ghost) -> bool {
-    let is_beginning = |(epoch, beginning): (Epoch, EpochStart)| {
+    let is_beginning = |(epoch, epoch_start): (Epoch, EpochStart)| {
         let EpochStart {
             leader,
             initial,
             end,
-        } = beginning;
+        } = epoch_start;
         // The leader proposes transactions only after a quorum holds the initial history.
         let is_written = end > initial;
         known.server_ghost(leader).accepted >= epoch
@@ -123,12 +123,12 @@ fn epoch_has_one_history(known: &Ghost) -> bool {
             && (!is_written || known.is_established(epoch))
     };
     let is_part = |id: ServerId, epoch: Epoch, held: Zxid| {
-        let (beginning, end) = (known.beginning(epoch), known.end(epoch));
+        let (epoch_start, end) = (known.epoch_start(epoch), known.end(epoch));
         known.server_ghost(id).accepted >= epoch
-            && beginning.is_some_and(|beginning| beginning.initial <= held)
+            && epoch_start.is_some_and(|epoch_start| epoch_start.initial <= held)
             && end.is_some_and(|end| known.has(end, held))
     };
-    known.begun().all(is_beginning)
+    known.started_epochs().all(is_beginning)
         && SERVERS.into_iter().all(|id| {
             let held = (1..).map(Epoch).zip(&known.server_ghost(id).held);
             let mut held = held.filter_map(|(epoch, held)| Some((epoch, (*held)?)));
@@ -150,7 +150,7 @@ fn epoch_is_promised_by_quorum(known: &Ghost) -> bool {
                 || known.server_ghost(id).accepted < epoch
         })
     };
-    known.begun().all(|(begun, _)| {
+    known.started_epochs().all(|(begun, _)| {
         let mut rivals = proposals(known).filter(|(_, epoch, _)| *epoch == begun);
         is_promised(known, begun)
             && !rivals.any(|(id, epoch, proposal)| may_begin(id, epoch, proposal))
@@ -170,12 +170,12 @@ fn epoch_is_promised_once(known: &Ghost) -> bool {
 }
 
 fn later_epochs_extend_committed(known: &Ghost) -> bool {
-    known.begun().all(|(epoch, _)| {
+    known.started_epochs().all(|(epoch, _)| {
         let Some(possible) = known.possible(epoch) else {
             return true;
         };
-        let mut later = known.begun().filter(|(later, _)| *later > epoch);
-        later.all(|(_, beginning)| known.extends_from(beginning.initial, possible, epoch))
+        let mut later = known.started_epochs().filter(|(later, _)| *later > epoch);
+        later.all(|(_, epoch_start)| known.extends_from(epoch_start.initial, possible, epoch))
     })
 }
 
@@ -238,7 +238,7 @@ fn is_leader_prefix(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool
 /// that the server must keep. These are all such transactions of epochs before `current`, and those
 /// of `current` that the server has held.
 fn keeps_possible(known: &Ghost, id: ServerId, current: Epoch, last: Zxid) -> bool {
-    let earlier = known.begun().filter(|(epoch, _)| *epoch < current);
+    let earlier = known.started_epochs().filter(|(epoch, _)| *epoch < current);
     let mut earlier = earlier.filter_map(|(epoch, _)| Some((epoch, known.possible(epoch)?)));
     let held = known.server_ghost(id).held(current).unwrap_or_default();
     let is_possible = |zxid: &Zxid| known.possible(current).is_some_and(|last| last >= *zxid);
@@ -293,7 +293,7 @@ fn had(known: &Ghost, server: &Server, epoch: Epoch) -> Option<Zxid> {
 
 /// Returns whether a server can have had the current epoch and last zxid `had` when it promised
 /// `epoch`.
-fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) -> bool {
+fn is_possible_position(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let known = &facts.ghost;
     known.server_ghost(id).before(epoch) == had.current_epoch
         && had.last_zxid.epoch() < epoch
@@ -303,10 +303,11 @@ fn may_have_had(facts: &Facts, id: ServerId, epoch: Epoch, had: StateSummary) ->
 
 /// Returns whether a server can have had the current epoch and last zxid `had` when it proposed
 /// `epoch`.
-fn may_have_offered(facts: &Facts, leader: ServerId, epoch: Epoch, had: StateSummary) -> bool {
+fn may_have_proposed(facts: &Facts, leader: ServerId, epoch: Epoch, had: StateSummary) -> bool {
     let proposal = facts.ghost.proposal(leader);
     let is_offer = || proposal.is_some_and(|proposal| proposal.end == had.last_zxid);
-    may_have_had(facts, leader, epoch, had) && (facts.ghost.is_over(leader, epoch) || is_offer())
+    is_possible_position(facts, leader, epoch, had)
+        && (facts.ghost.is_ended(leader, epoch) || is_offer())
 }
 
 fn follower_state_is_valid(facts: &Facts, server: &Server) -> bool {
@@ -325,10 +326,10 @@ fn follower_state_is_valid(facts: &Facts, server: &Server) -> bool {
                 && epoch > Epoch(0)
                 && known.has_proposed(leader, epoch)
                 && (is_in
-                    || (may_have_offered(facts, leader, epoch, follower.leader_summary)
+                    || (may_have_proposed(facts, leader, epoch, follower.leader_summary)
                         // After synchronization, the follower knows that the leader has the history
                         // that it sent.
-                        || known.has_begun(leader, epoch)
+                        || known.has_started(leader, epoch)
  && is_sync_target(facts, epoch, server.last())
                             && follower.leader_summary == server.state.summary())
                         && (!follower.promised || !server.has_saved_promise() || is_recorded()))
@@ -342,8 +343,8 @@ fn serves_up_to_date(facts: &Facts, server: &Server) -> bool {
         return true;
     };
     // A follower keeps serving while its leader moves to a later epoch.
-    let mut epochs = known.begun().filter(|(epoch, beginning)| {
-        beginning.leader == leader && had(known, server, *epoch).is_some()
+    let mut epochs = known.started_epochs().filter(|(epoch, epoch_start)| {
+        epoch_start.leader == leader && had(known, server, *epoch).is_some()
     });
     !server.state.serving() || epochs.any(|(_, b)| b.initial <= server.state.committed())
 }
@@ -384,14 +385,14 @@ fn leader_state_is_valid(facts: &Facts, server: &Server) -> bool {
                 && reports.values().all(|report| !report.promised)
         }
         Stage::Broadcast(ours) => {
-            let begun = facts.ghost.beginning(ours.epoch);
+            let begun = facts.ghost.epoch_start(ours.epoch);
             let is_served =
                 facts.ghost.is_established(ours.epoch) && ours.initial <= server.state.committed();
             (ours.epoch, ours.epoch) == (accepted, newest.current_epoch)
                 && server.has_saved_promise()
                 && facts.ghost.end(ours.epoch) == Some(server.last())
                 && *serving == ours.established
-                && may_have_had(facts, server.id, ours.epoch, *had)
+                && is_possible_position(facts, server.id, ours.epoch, *had)
                 && is_lineage(own_lineage)
                 && begun.is_some_and(|b| (b.leader, b.initial) == (server.id, ours.initial))
                 && (!ours.established || is_served)
@@ -418,7 +419,7 @@ fn leader_counts_are_valid(facts: &Facts, server: &Server) -> bool {
 /// initial history.
 fn has_held(facts: &Facts, id: ServerId, epoch: Epoch, zxid: Zxid) -> bool {
     let known = &facts.ghost;
-    let initial = known.beginning(epoch).map(|b| b.initial);
+    let initial = known.epoch_start(epoch).map(|b| b.initial);
     let held = known.server_ghost(id).held(epoch);
     initial.is_some_and(|initial| initial <= zxid) && held.is_some_and(|held| known.has(held, zxid))
 }
@@ -446,7 +447,7 @@ fn is_accurate(
         let after = of_leader.and_then(|of| of.history.apply(step?, Zxid::ZERO));
         after.is_some_and(|after| known_history.forms.contains(&after))
     };
-    let is_enough = known.is_over(leader, epoch)
+    let is_enough = known.is_ended(leader, epoch)
         || known.proposal(leader).is_some_and(|proposal| {
             let had = StateSummary {
                 current_epoch: known.server_ghost(leader).current(),
@@ -472,7 +473,7 @@ fn is_accurate(
         && is_committed
         && known.has_proposed(leader, epoch)
         && (!report.promised || known.has_promised(id, leader, epoch))
-        && (may_have_had(facts, id, epoch, has) || has_snapshot())
+        && (is_possible_position(facts, id, epoch, has) || has_snapshot())
         && report.lineage == known_history.lineage
         && is_enough
 }
@@ -493,7 +494,7 @@ fn new_epoch_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
             };
             let known_history = facts.known_history(*last_zxid);
             known.has_proposed(src, *epoch)
-                && may_have_offered(facts, src, *epoch, had)
+                && may_have_proposed(facts, src, *epoch, had)
                 && known_history.is_some_and(|known_history| known_history.lineage == *lineage)
         }
         _ => true,
@@ -531,7 +532,7 @@ fn ack_epoch_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
 /// the initial history or a later committed snapshot.
 pub fn is_sync_target(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
     let known = &facts.ghost;
-    known.beginning(epoch).is_some_and(|begun| {
+    known.epoch_start(epoch).is_some_and(|begun| {
         let is_written = begun.initial < end && known.has(begun.end, end);
         let has_snapshot = || facts.universe.snapshots && known.is_committed(end, epoch);
         begun.initial == end || is_written && has_snapshot()
@@ -539,9 +540,9 @@ pub fn is_sync_target(facts: &Facts, epoch: Epoch, end: Zxid) -> bool {
 }
 
 /// Returns the last zxid of the initial history of `epoch`, if `leader` started that epoch.
-fn begun_by(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
-    let beginning = facts.ghost.beginning(epoch)?;
-    (beginning.leader == leader).then_some(beginning.initial)
+fn initial_zxid_if_leader(facts: &Facts, leader: ServerId, epoch: Epoch) -> Option<Zxid> {
+    let epoch_start = facts.ghost.epoch_start(epoch)?;
+    (epoch_start.leader == leader).then_some(epoch_start.initial)
 }
 
 fn sync_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
@@ -553,7 +554,7 @@ fn sync_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
     else {
         return true;
     };
-    let Some(initial) = begun_by(facts, datagram.src, *epoch) else {
+    let Some(initial) = initial_zxid_if_leader(facts, datagram.src, *epoch) else {
         return false;
     };
     let known = &facts.ghost;
@@ -600,7 +601,7 @@ fn new_leader_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
         return true;
     };
     facts.ghost.server_ghost(datagram.dst).accepted >= *epoch
-        && facts.ghost.has_begun(datagram.src, *epoch)
+        && facts.ghost.has_started(datagram.src, *epoch)
         && is_sync_target(facts, *epoch, *last_zxid)
         && facts.lineage_of(*epoch).as_ref() == Some(lineage)
         && *counts
@@ -616,7 +617,7 @@ fn proposal_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
         return true;
     };
     let known = &facts.ghost;
-    begun_by(facts, datagram.src, *epoch).is_some()
+    initial_zxid_if_leader(facts, datagram.src, *epoch).is_some()
         && entry.zxid.epoch() == *epoch
         && known.is_known(entry.zxid)
         && known.before(entry.zxid) == *after
@@ -640,7 +641,7 @@ fn commit_is_valid(facts: &Facts, datagram: &Datagram) -> bool {
         return true;
     };
     let known = &facts.ghost;
-    let initial = begun_by(facts, datagram.src, epoch);
+    let initial = initial_zxid_if_leader(facts, datagram.src, epoch);
     counts
         && initial.is_some_and(|initial| initial <= zxid)
         && known.end(epoch).is_some_and(|end| known.has(end, zxid))

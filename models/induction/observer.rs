@@ -11,7 +11,7 @@ use crate::candidates::Candidates;
 use crate::ghost::Ghost;
 use crate::ghosts::canonical;
 use crate::state::{Datagram, Server};
-use crate::step::{actor, plain};
+use crate::step::{actor, normalized};
 use crate::universe::Universe;
 use foldhash::fast::RandomState;
 use std::collections::HashSet;
@@ -74,7 +74,7 @@ impl Observer {
 
     /// Returns whether the induction enumerates this server for the current ghost state.
     pub fn lists_server(&mut self, server: Server) -> bool {
-        let state = plain(server.id, server.state);
+        let state = normalized(server.id, server.state);
         let number = self.cache.number_of(Server { state, ..server });
         self.now.lists_server(number)
     }

@@ -116,7 +116,7 @@ fn steps(facts: &Facts, id: ServerId, saves: &[Storage<Writes>]) -> Vec<Storage<
         .collect();
     let epoch = before.accepted_epoch;
     let begun = known
-        .beginning(epoch)
+        .epoch_start(epoch)
         .filter(|_| disk.accepted_epoch == epoch);
     let (Some(begun), Some(whole)) = (begun, facts.lineage_of(epoch)) else {
         return all;
@@ -206,7 +206,7 @@ fn adopted(facts: &Facts, last: Zxid, initial: Zxid) -> Vec<Difference<Writes>> 
 
 /// Returns the changes that move a follower one step towards the initial history.
 fn led(facts: &Facts, epoch: Epoch, last: Zxid) -> Vec<Difference<Writes>> {
-    let Some(begun) = facts.ghost.beginning(epoch) else {
+    let Some(begun) = facts.ghost.epoch_start(epoch) else {
         return Vec::new();
     };
     let initial = facts.known_history(begun.initial);

@@ -9,7 +9,7 @@ use crate::facts::Facts;
 use crate::lemmas;
 use crate::saves;
 use crate::state::{Server, others, subsets};
-use crate::step::{plain, started};
+use crate::step::{normalized, started};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId, Zxid};
@@ -41,7 +41,7 @@ pub fn servers(zab: &Zab<Writes>, facts: &Facts, id: ServerId) -> Vec<Server> {
                     id,
                     disk: disk.clone(),
                     unsaved: saves.clone(),
-                    state: plain(id, state),
+                    state: normalized(id, state),
                 });
             }
         }
@@ -95,7 +95,7 @@ fn following(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Wr
 fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writes>> {
     let epoch = disk.accepted_epoch;
     let mut all = Vec::new();
-    let plain = |stage| Leader {
+    let normalized = |stage| Leader {
         round: Round::default(),
         active: ServerSet::EMPTY,
         serving: false,
@@ -103,7 +103,7 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
         own_lineage: Lineage::default(),
         stage,
     };
-    all.push(plain(Stage::Discovery { highest: epoch }));
+    all.push(normalized(Stage::Discovery { highest: epoch }));
     let last_zxid = disk.history.last_zxid();
     // The ghost state records the proposal only after the leader's own promise is durable.
     let is_saved = epoch == facts.ghost.server_ghost(id).accepted;
@@ -124,12 +124,12 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
                         last_zxid,
                     },
                     own_lineage: disk.known_lineage(),
-                    ..plain(Stage::NewEpoch { epoch, reports })
+                    ..normalized(Stage::NewEpoch { epoch, reports })
                 });
             }
         }
     }
-    let begun = facts.ghost.beginning(epoch);
+    let begun = facts.ghost.epoch_start(epoch);
     if let Some(begun) = begun.filter(|begun| begun.leader == id) {
         for acked in acknowledged(facts, id, epoch, begun.initial) {
             let had = had(facts, id, epoch);
@@ -141,7 +141,7 @@ fn leading(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> Vec<Role<Writ
                     serving: established,
                     own_summary: had,
                     own_lineage: known_history.lineage.clone(),
-                    ..plain(Stage::Broadcast(Broadcast {
+                    ..normalized(Stage::Broadcast(Broadcast {
                         epoch,
                         initial: begun.initial,
                         acked: acked.clone(),

@@ -77,7 +77,7 @@ impl Outcome {
         } = &mut self.server;
         if !state.diverged().is_empty() {
             let (committed, role) = (state.committed(), state.role().clone());
-            *state = plain(*id, State::synthesized(disk, unsaved, committed, role));
+            *state = normalized(*id, State::synthesized(disk, unsaved, committed, role));
         }
     }
 }
@@ -147,7 +147,7 @@ pub fn started(zab: &Zab<Writes>, id: ServerId, disk: Storage<Writes>) -> Option
         unsaved: Vec::new(),
         state,
     };
-    Some(carried_out(zab, server, out, Disks::Slow))
+    Some(execute_commands(zab, server, out, Disks::Slow))
 }
 
 /// The time at which a save becomes durable.
@@ -214,11 +214,11 @@ pub fn taken(
         unsaved,
         state: state.into_owned(),
     };
-    Some(carried_out(zab, server, out, disks))
+    Some(execute_commands(zab, server, out, disks))
 }
 
 /// Executes the actor's send and save commands.
-fn carried_out(
+fn execute_commands(
     zab: &Zab<Writes>,
     mut server: Server,
     mut out: Out<Writes>,
@@ -250,7 +250,7 @@ fn carried_out(
             }
         }
         if saves == 0 {
-            server.state = plain(server.id, server.state);
+            server.state = normalized(server.id, server.state);
             return Outcome { server, sent };
         }
         let mut state = Cow::Owned(server.state);
@@ -262,7 +262,7 @@ fn carried_out(
 /// Normalizes fields that do not affect later steps. A follower that has joined the epoch forgets
 /// the leader's earlier history. A leader whose epoch has started treats all peers as active,
 /// because it responds to all of them.
-pub fn plain(id: ServerId, mut state: State<Writes>) -> State<Writes> {
+pub fn normalized(id: ServerId, mut state: State<Writes>) -> State<Writes> {
     let others = SERVERS.into_iter().filter(|other| *other != id).collect();
     match state.role_mut() {
         Role::Looking(_) => state,

@@ -97,7 +97,7 @@ fn enumeration_contains_the_result_of_every_step() {
 #[test]
 fn stops_when_cancelled() {
     let report = context(Options {
-        is_over: &|| true,
+        is_cancelled: &|| true,
         ..Options::of(Universe {
             epochs: 3,
             max_history: 4,

@@ -415,8 +415,8 @@ impl Scheduler<'_> {
             let (next, _) = self.round(schedule, &ensemble);
             if round <= PRINTED_ROUNDS || rounds < MAX_ROUNDS {
                 let _ = writeln!(text, "round {round}");
-                for words in self.describe_round(schedule, &ensemble) {
-                    let _ = writeln!(text, "    {words}");
+                for describe in self.describe_round(schedule, &ensemble) {
+                    let _ = writeln!(text, "    {describe}");
                 }
                 text.push_str(&changes(&ensemble, &next));
             }

@@ -224,12 +224,12 @@ impl Scheduler<'_> {
 
     /// Describes each step of the next round.
     pub fn describe_round(&self, schedule: Schedule, ensemble: &RoundState) -> Vec<String> {
-        let mut words = Vec::new();
+        let mut describe = Vec::new();
         let inputs = self.inputs(schedule, ensemble);
         for ((id, member), inputs) in (1..).map(ServerId).zip(&ensemble.members).zip(inputs) {
-            self.run_server_round(id, member, inputs, Some(&mut |what| words.push(what)));
+            self.run_server_round(id, member, inputs, Some(&mut |what| describe.push(what)));
         }
-        words
+        describe
     }
 
     /// Runs one round at one server: it starts if required, its saves become durable, it handles
@@ -263,16 +263,16 @@ impl Scheduler<'_> {
             run.input(|| format!("server {id}: a save is durable"), Msg::Saved(1));
         }
         if let Some(links) = inputs.links {
-            let words = || format!("server {id} detects that its reachable peers are {links:?}");
-            run.input(words, Msg::Links(links));
+            let describe = || format!("server {id} detects that its reachable peers are {links:?}");
+            run.input(describe, Msg::Links(links));
         }
         if let Some(leader) = inputs.elected {
-            let words = || format!("server {id} learns that server {leader} is elected");
-            run.input(words, Msg::Elected(leader));
+            let describe = || format!("server {id} learns that server {leader} is elected");
+            run.input(describe, Msg::Elected(leader));
         }
         if inputs.write {
-            let words = || format!("a client sends a write to leader {id}");
-            run.input(words, Msg::Propose(WRITE));
+            let describe = || format!("a client sends a write to leader {id}");
+            run.input(describe, Msg::Propose(WRITE));
         }
         for envelope in member.inbox.iter() {
             run.deliver(envelope);
@@ -395,9 +395,9 @@ struct RoundRunner<'a> {
 }
 
 impl RoundRunner<'_> {
-    fn take(&mut self, words: impl FnOnce() -> String, step: Step) {
+    fn take(&mut self, describe: impl FnOnce() -> String, step: Step) {
         if let Some(log) = &mut self.log {
-            log(words());
+            log(describe());
         }
         self.steps += 1;
         self.timers.follow(&step);
@@ -410,14 +410,14 @@ impl RoundRunner<'_> {
         self.sent.extend(kept);
     }
 
-    fn input(&mut self, words: impl FnOnce() -> String, msg: Msg<Writes>) {
+    fn input(&mut self, describe: impl FnOnce() -> String, msg: Msg<Writes>) {
         let step = self
             .environment
             .handle(self.id, &self.process, |zab, id, state, out| {
                 zab.on_msg(id, state, id, msg, out);
             });
         if let Some((step, _)) = step {
-            self.take(words, step);
+            self.take(describe, step);
         }
     }
 
@@ -430,8 +430,8 @@ impl RoundRunner<'_> {
             });
         if let Some((step, _)) = step {
             let what = || message.to_string();
-            let words = || format!("server {dst} receives {} from server {src}", what());
-            self.take(words, step);
+            let describe = || format!("server {dst} receives {} from server {src}", what());
+            self.take(describe, step);
         }
     }
 

@@ -37,7 +37,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
                 Mutant::StaleEpochAccepted | Mutant::StaleProposalAccepted | Mutant::QueueKept,
             ) => like.with_overlap().with_epochs(2),
             ("zab", Mutant::SnapInParts) => like.with_epochs(1), // Keeps the search short.
-            ("zab", _) if like.is_in_order() => like,
+            ("zab", _) if like.sorts_by_epoch() => like,
             ("zab", _) => like.with_epochs(2),
             _ => return None,
         };

@@ -52,7 +52,7 @@ fn explorer_serves_the_model_title_steps_and_distinct_states() {
     assert!(texts.len() > 1 && texts[0].contains("(state "), "{texts:?}");
     texts.sort();
     texts.dedup();
-    assert_eq!(texts.len(), states.len(), "they differ");
+    assert_eq!(texts.len(), states.len(), "the states must be distinct");
 
     assert!(get(port, "/").contains("What can happen next"));
     let walk: Value = serde_json::from_str(&get(port, "/.walk/0/0")).expect("JSON");

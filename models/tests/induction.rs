@@ -58,11 +58,11 @@ fn server(observer: &Observer, world: &World, id: ServerId) -> Option<Server> {
 /// Returns the phase of a server and whether it serves clients.
 fn stage(server: &Server) -> (&'static str, bool) {
     let stage = match server.state.role() {
-        Role::Looking(_) => "looks for a leader",
+        Role::Looking(_) => "looking",
         Role::Following(follower) if follower.epoch.is_none() => "follows",
         Role::Following(_) => "follows in an epoch",
         Role::Leading(leader) => match leader.stage {
-            Stage::Discovery { .. } => "wants to lead",
+            Stage::Discovery { .. } => "discovery",
             Stage::NewEpoch { .. } => "proposes an epoch",
             Stage::Broadcast(_) => "leads an epoch",
         },
@@ -79,13 +79,13 @@ fn induction_enumerates_every_state_of_random_runs() {
         snapshots: false,
     };
     let bounds = Bounds::new(3, 2, 2, 1);
-    begins_from_everything(universe, bounds);
+    assert_enumerates_runs(universe, bounds);
     let with_snapshots = Universe {
         snapshots: true,
         ..universe
     };
     let snapshots = 1;
-    begins_from_everything(
+    assert_enumerates_runs(
         with_snapshots,
         Bounds {
             snapshots,
@@ -97,10 +97,10 @@ fn induction_enumerates_every_state_of_random_runs() {
         pending_saves: true,
         ..universe
     };
-    begins_from_everything(universe, bounds.with_pending_saves());
+    assert_enumerates_runs(universe, bounds.with_pending_saves());
 }
 
-fn begins_from_everything(universe: Universe, bounds: Bounds) {
+fn assert_enumerates_runs(universe: Universe, bounds: Bounds) {
     let mut observer = Observer::new(universe);
     let environment = zab().unmodified(bounds);
     let (mut servers, mut datagrams) = (HashSet::new(), HashSet::new());

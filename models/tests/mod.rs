@@ -91,7 +91,7 @@ fn a_search_ends_when_it_has_used_its_memory() {
 fn a_counterexample_does_not_depend_on_the_number_of_threads() {
     let mut mutants = mutants::ALL.iter();
     let mutant = mutants.find(|m| m.name == "keep_own_history");
-    let case = &mutant.expect("it is there").case;
+    let case = &mutant.expect("the name is known").case;
     let address = |threads| {
         let environment = case.environment();
         let outcome = explore(&environment, threads);
@@ -335,9 +335,10 @@ fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
         let for_convergence = converge::DEFAULT.iter();
         let mut for_convergence = for_convergence.filter(|(model, _)| *model == case.model);
         assert!(
-            match convergence::IDS.contains(&case.invariant) {
-                true => for_convergence.any(|(_, bounds)| bounds.covers(&case.bounds)),
-                false => spec.bounds.iter().any(|bounds| bounds.covers(&case.bounds)),
+            if convergence::IDS.contains(&case.invariant) {
+                for_convergence.any(|(_, bounds)| bounds.covers(&case.bounds))
+            } else {
+                spec.bounds.iter().any(|bounds| bounds.covers(&case.bounds))
             },
             "{name}: no default bounds of {} cover {}",
             case.model,
@@ -351,7 +352,7 @@ fn a_counterexample_leads_to_a_state_that_breaks_its_invariant() {
     let mutant = mutants::ALL
         .iter()
         .find(|m| m.name == "keep_own_history")
-        .expect("it is there");
+        .expect("the name is known");
     let environment = mutant.case.environment();
     let outcome = explore(&environment, 2);
     let path = outcome.path(&environment, &outcome.discoveries[0]);

@@ -24,7 +24,7 @@ use verification::Mutant;
 use zab::State;
 
 /// Returns the setting with each reduction disabled in turn, and finally with all disabled.
-fn fuller(reduced: Setting) -> [(&'static str, Setting); 4] {
+fn less_reduced_settings(reduced: Setting) -> [(&'static str, Setting); 4] {
     let keeps_obsolete = true;
     let (symmetry, heartbeats) = (false, true);
     [
@@ -73,7 +73,7 @@ struct Verdict {
 const MANY: usize = 100_000;
 
 /// The parameters of a search, except for the reductions.
-struct Question<'a> {
+struct Search<'a> {
     bounds: Bounds,
     variant: Mutant,
     ids: &'a [&'static str],
@@ -83,10 +83,10 @@ struct Question<'a> {
     stop_at_first: bool,
 }
 
-impl Question<'_> {
+impl Search<'_> {
     /// Runs the search and returns its verdict and number of states, or `None` if it exceeds the
     /// limit.
-    fn ask(&self, setting: Setting) -> Option<(Verdict, usize)> {
+    fn run(&self, setting: Setting) -> Option<(Verdict, usize)> {
         let environment = environment(setting, self.bounds, self.variant, self.ids, self.witnesses);
         let limits = Limits {
             stop_at_first: self.stop_at_first,
@@ -105,14 +105,18 @@ impl Question<'_> {
     /// Asserts that all settings give the same verdict. Returns `false` if the unreduced search
     /// exceeds the limit.
     fn compare(&self, what: &str, spec: &Spec) -> bool {
-        let settings = fuller(spec.setting);
+        let settings = less_reduced_settings(spec.setting);
         let (_, none) = settings[settings.len() - 1];
-        let Some((full, states)) = self.ask(none) else {
+        let Some((full, states)) = self.run(none) else {
             return false;
         };
-        let reduced = self.ask(spec.setting).expect("there are fewer states");
+        let reduced = self
+            .run(spec.setting)
+            .expect("a reduced search is within the limit");
         for (name, setting) in &settings[..settings.len() - 1] {
-            let (verdict, _) = self.ask(*setting).expect("there are fewer states");
+            let (verdict, _) = self
+                .run(*setting)
+                .expect("a reduced search is within the limit");
             assert_eq!(verdict, reduced.0, "{what} {name}");
         }
         assert_eq!(full, reduced.0, "{what} without any reduction");
@@ -173,7 +177,7 @@ fn reductions_preserve_verdicts_and_depths() {
     .chain(of_each_kind())
     {
         let spec = catalogue::find(model).expect("it is in the catalogue");
-        let question = Question {
+        let search_case = Search {
             bounds,
             variant: Mutant::Unmodified,
             ids: &spec.invariants(),
@@ -181,13 +185,13 @@ fn reductions_preserve_verdicts_and_depths() {
             stop_at_first: false,
         };
         let what = format!("{model} {bounds}");
-        assert!(question.compare(&what, spec), "{what} is too large");
+        assert!(search_case.compare(&what, spec), "{what} is too large");
     }
 }
 
 /// Returns the ids of the violations and witnesses, without their depths.
-fn found(question: &Question, spec: &Spec) -> Option<BTreeSet<&'static str>> {
-    let (verdict, _) = question.ask(spec.setting)?;
+fn found(search_case: &Search, spec: &Spec) -> Option<BTreeSet<&'static str>> {
+    let (verdict, _) = search_case.run(spec.setting)?;
     Some(verdict.discoveries.into_iter().map(|(id, _)| id).collect())
 }
 
@@ -215,29 +219,30 @@ fn por_preserves_verdicts() {
             ..Bounds::new(2, 1, 1, 0).with_pending_saves()
         },
     ] {
-        let question = |bounds| Question {
+        let search_case = |bounds| Search {
             bounds,
             variant: Mutant::Unmodified,
             ids: &ids,
             witnesses: true,
             stop_at_first: false,
         };
-        let all = found(&question(bounds), spec).expect("they are few");
-        let por = found(&question(bounds.with_por()), spec).expect("there are fewer");
+        let all = found(&search_case(bounds), spec).expect("the search is within the limit");
+        let por = found(&search_case(bounds.with_por()), spec)
+            .expect("a reduced search is within the limit");
         assert_eq!(por, all, "{bounds}");
     }
 }
 
 /// Returns every reachable combination of storage contents and remaining budget, ignoring server
 /// ids.
-fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
+fn storage_contents(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let environment = environment(spec.setting, bounds, Mutant::Unmodified, &[], false);
     let mut memory = SuccessorCache::default();
     Environment::grow_caches(&mut memory);
     let mut next = environment.init_states();
     let mut known: HashSet<u64> = next.iter().map(|world| world.fingerprint).collect();
-    let mut writings = HashSet::new();
+    let mut storage_contents = HashSet::new();
     while !next.is_empty() {
         let mut note = |world: &World| {
             let written = |id| {
@@ -247,7 +252,7 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
             };
             let mut written: Vec<_> = world.ids().map(written).collect();
             written.sort_unstable();
-            writings.insert((written, world.budget.code()));
+            storage_contents.insert((written, world.budget.code()));
         };
         for world in &next {
             note(world);
@@ -265,7 +270,7 @@ fn writings(bounds: Bounds) -> HashSet<(Vec<u64>, u64)> {
             .collect();
         Environment::grow_caches(&mut memory);
     }
-    writings
+    storage_contents
 }
 
 /// This is stronger than equal verdicts: the reduction reaches the same storage contents with the
@@ -280,7 +285,10 @@ fn por_preserves_reachable_storage_contents() {
         Bounds::new(2, 2, 2, 1),
         Bounds::new(2, 1, 1, 1).with_pending_saves(),
     ] {
-        let (all, por) = (writings(bounds), writings(bounds.with_por()));
+        let (all, por) = (
+            storage_contents(bounds),
+            storage_contents(bounds.with_por()),
+        );
         assert!(all.len() > 10, "{bounds}");
         println!("{bounds}: {} of {}", por.len(), all.len());
         assert_eq!(por, all, "{bounds}");
@@ -332,14 +340,14 @@ fn reductions_preserve_counterexample_lengths() {
             invariant,
         } = **case;
         let spec = catalogue::find(model).expect("a case names a model");
-        let question = Question {
+        let search_case = Search {
             bounds,
             variant,
             ids: &[invariant],
             witnesses: true,
             stop_at_first: true,
         };
-        compared += usize::from(question.compare(&format!("{name} {invariant}"), spec));
+        compared += usize::from(search_case.compare(&format!("{name} {invariant}"), spec));
     }
     println!("{compared} of {} were compared", cases.len());
     assert_eq!(

@@ -16,7 +16,7 @@ fn found(count: usize) -> (usize, String) {
     let address = |port: TcpListener| port.local_addr().expect("bound").to_string();
     let hosts = Hosts::new(Vec::from_iter(free).into_iter().map(address).collect());
     let search = |index| {
-        let member = connect(&hosts, index, 0, &mut || Ok(())).expect("they meet");
+        let member = connect(&hosts, index, 0, &mut || Ok(())).expect("the workers connect");
         let limits = Limits {
             workers: Some(Box::leak(Box::new(member))),
             max_states_with_parents: 0, // As check run has it.

@@ -72,7 +72,9 @@ fn all_counterexamples() -> impl Iterator<Item = &'static (&'static str, TraceRe
 
 fn trace_of(name: &str) -> Trace {
     let mut all = of_zab();
-    let (_, case) = all.find(|(known, _)| *known == name).expect("it is there");
+    let (_, case) = all
+        .find(|(known, _)| *known == name)
+        .expect("the name is known");
     let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
     counterexample.expect("the case has a counterexample").trace
 }
@@ -211,7 +213,7 @@ fn replay_error(change: impl FnOnce(&mut Value)) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("trace.json");
     trace_file::save(&file, trace).expect("it can be written");
-    let text = std::fs::read_to_string(&file).expect("it is there");
+    let text = std::fs::read_to_string(&file).expect("the name is known");
     let mut value: Value = serde_json::from_str(&text).expect("it is JSON");
     change(&mut value);
     std::fs::write(&file, value.to_string()).expect("it can be written");
@@ -446,7 +448,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 
 #[test]
 fn vacuous_invariants_fail_only_with_default_bounds() {
-    let spec = catalogue::find("zab").expect("it is there");
+    let spec = catalogue::find("zab").expect("the name is known");
     let runs = vec![spec.unmodified(Bounds::new(3, 1, 0, 0)).run(LIMITS)];
     let vacuous = summary::invariant_results(&runs)
         .into_iter()
@@ -475,7 +477,7 @@ fn vacuous_invariants_fail_only_with_default_bounds() {
 
 #[test]
 fn the_json_of_a_run_has_everything_that_the_tables_have() {
-    let spec = catalogue::find("election").expect("it is there");
+    let spec = catalogue::find("election").expect("the name is known");
     let bounds = Bounds::new(3, 0, 0, 0);
     let runs = vec![spec.unmodified(bounds).run(LIMITS)];
     let report = parsed(&json::runs(
@@ -631,14 +633,14 @@ fn assert_shows_idle_steps(model: impl Checked + Send + 'static) {
 
 #[test]
 fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
-    let zab = catalogue::find("zab").expect("it is there");
+    let zab = catalogue::find("zab").expect("the name is known");
     assert_shows_idle_steps(zab.unmodified(zab.bounds[0]));
     assert_shows_idle_steps(service::unmodified(service::BOUNDS[0]));
 }
 
 #[test]
 fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
-    let zab = catalogue::find("zab").expect("it is there");
+    let zab = catalogue::find("zab").expect("the name is known");
     let model = AnyModel::of(zab.unmodified(zab.bounds[0]));
     let start = model.init_states().remove(0);
     let mut actions = Vec::new();

@@ -86,12 +86,12 @@ impl Unbounded {
         let waits = |id: &ServerId| {
             active_epochs
                 .of(*id)
-                .is_some_and(|led_epoch| !led_epoch.has_begun)
+                .is_some_and(|led_epoch| !led_epoch.has_started)
         };
         let waiting = world
             .ids()
             .find(waits)
-            .filter(|_| self.bounds.is_in_order());
+            .filter(|_| self.bounds.sorts_by_epoch());
         self.other_roles(world, &steps, waiting, actions);
         for step in steps.into_iter().filter(|_| waiting.is_none()) {
             let is_over =
@@ -113,7 +113,7 @@ impl Unbounded {
     ) {
         // In a sorted run, pending saves are flushed or lost before the next epoch starts. A server
         // sends no AckEpoch while it has pending saves.
-        let is_saving = |id| self.bounds.is_in_order() && !world.server(id).unsaved.is_empty();
+        let is_saving = |id| self.bounds.sorts_by_epoch() && !world.server(id).unsaved.is_empty();
         let may_end = waiting.is_none() && !world.ids().any(is_saving);
         let is_crash = |lost: &model::Action| matches!(lost, model::Action::Crash { .. });
         let mut before: SmallVec<[(ServerId, RoleLoss); 8]> = SmallVec::new();
@@ -172,8 +172,8 @@ impl Unbounded {
     fn epoch_starts(&self, memory: &SearchCache, world: &World, actions: &mut Vec<Action>) {
         let latest = quotient::epochs(&memory.parts, world, self.retain()).ilog2();
         // In a sorted run, the new epoch follows the latest epoch or reuses its number.
-        let in_order = self.bounds.is_in_order();
-        let earliest = if in_order {
+        let is_sorted = self.bounds.sorts_by_epoch();
+        let earliest = if is_sorted {
             latest.saturating_sub(1)
         } else {
             0
@@ -189,7 +189,7 @@ impl Unbounded {
                     |id: &ServerId| !is_alone && *id != server && accepted(*id) <= epoch;
                 for first in looking().filter(can_promise).map(Some).chain([None]) {
                     let apart = [false, true].into_iter();
-                    let apart = apart.filter(|apart| !apart || (epoch < latest && !in_order));
+                    let apart = apart.filter(|apart| !apart || (epoch < latest && !is_sorted));
                     actions.extend(apart.map(|apart| Action::BeginEpoch {
                         server,
                         accepted: Epoch(epoch),

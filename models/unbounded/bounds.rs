@@ -126,7 +126,7 @@ impl Bounds {
 
     /// Returns whether the model explores only runs that are sorted by epoch. Every run can be
     /// sorted if no server returns to an earlier epoch, which is true when all servers are voters.
-    pub fn is_in_order(&self) -> bool {
+    pub fn sorts_by_epoch(&self) -> bool {
         self.all_vote() && !self.overlap && !self.unreduced
     }
 

@@ -94,7 +94,7 @@ impl Unbounded {
             let normalize = self.normalize(memory, next);
             return self.canonical(memory, &normalize);
         }
-        if numbering.alive() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
+        if numbering.live_epochs() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
             self.pruned_steps.fetch_add(1, Relaxed);
             return None;
         }
@@ -113,7 +113,7 @@ impl Unbounded {
     /// because a wiped disk loses even the shared transactions.
     pub fn retain(&self) -> Retain {
         Retain {
-            leaders: !self.bounds.is_in_order(),
+            leaders: !self.bounds.sorts_by_epoch(),
             after: if self.bounds.wipes {
                 Zxid::ZERO
             } else {

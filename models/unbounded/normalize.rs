@@ -24,7 +24,7 @@ pub struct LedEpoch {
     /// The current epoch and last zxid of the leader when it proposed the epoch.
     had: StateSummary,
     /// Whether the epoch has started, which means that a quorum has promised it.
-    pub has_begun: bool,
+    pub has_started: bool,
 }
 
 /// The epochs that can still make progress, indexed by leader.
@@ -51,17 +51,18 @@ impl Unbounded {
     /// Returns the active epochs. In a sorted run, only the latest epoch is active, and only until
     /// servers step down to start the next one.
     pub fn active_epochs(&self, world: &World) -> ActiveEpochs {
-        let (in_order, is_between_epochs) = (self.bounds.is_in_order(), is_between_epochs(world));
+        let (is_sorted, is_between_epochs) =
+            (self.bounds.sorts_by_epoch(), is_between_epochs(world));
         let promises = world
             .nodes
             .iter()
             .map(|node| node.process.mark.accepted_epoch);
-        let latest = promises.max().filter(|_| in_order).unwrap_or_default();
-        let goes_on =
-            |led_epoch: &LedEpoch| led_epoch.epoch >= latest && !(in_order && is_between_epochs);
+        let latest = promises.max().filter(|_| is_sorted).unwrap_or_default();
+        let is_active =
+            |led_epoch: &LedEpoch| led_epoch.epoch >= latest && !(is_sorted && is_between_epochs);
         let all = world.nodes.iter().map(|node| led_epoch(&node.process));
         ActiveEpochs {
-            all: all.map(|led_epoch| led_epoch.filter(goes_on)).collect(),
+            all: all.map(|led_epoch| led_epoch.filter(is_active)).collect(),
             latest,
             is_between_epochs,
         }
@@ -134,17 +135,17 @@ impl Unbounded {
             process.state.as_ref().map(State::role),
             Some(Role::Looking(_))
         );
-        let moves_on = active_epochs.is_between_epochs && looks && self.forgets(node.id);
+        let moves_on = active_epochs.is_between_epochs && looks && self.ignores_old_epochs(node.id);
         let inbox = node.inbox.iter().copied();
         let inbox = inbox.filter(|envelope| {
             is_premature(process, envelope)
-                || (!moves_on && self.matters(node, active_epochs, *envelope))
+                || (!moves_on && self.is_relevant(node, active_epochs, *envelope))
         });
         let mut process = process.clone();
         match process.state.as_mut().map(State::role_mut) {
             Some(Role::Following(follower)) => {
                 let led_epoch = active_epochs.of_epoch(follower.leader, follower.epoch);
-                if led_epoch.is_some_and(|led_epoch| led_epoch.has_begun) {
+                if led_epoch.is_some_and(|led_epoch| led_epoch.has_started) {
                     follower.leader_summary = StateSummary::default();
                     follower.promised = true;
                 }
@@ -175,12 +176,12 @@ impl Unbounded {
 
     /// Returns whether a server ignores an epoch once it has promised a later one. A non-voter can
     /// return to an earlier epoch.
-    fn forgets(&self, id: ServerId) -> bool {
+    fn ignores_old_epochs(&self, id: ServerId) -> bool {
         self.environment.always_votes(id) && !self.bounds.unreduced
     }
 
     /// Returns whether a message to `node` can still have a relevant effect.
-    fn matters(
+    fn is_relevant(
         &self,
         node: Interned<Node>,
         active_epochs: &ActiveEpochs,
@@ -191,12 +192,12 @@ impl Unbounded {
             active_epochs.of_epoch(envelope.src, epoch),
             active_epochs.of_epoch(node.id, epoch),
         );
-        if self.bounds.is_in_order() && theirs.or(own).is_none() {
+        if self.bounds.sorts_by_epoch() && theirs.or(own).is_none() {
             return false;
         }
         let is_handled = || {
             let step = self.environment.delivery(node.process, envelope);
-            own.is_some_and(|own| own.has_begun)
+            own.is_some_and(|own| own.has_started)
                 && step.is_none_or(|step| step.after == node.process)
         };
         match &envelope.message {
@@ -218,7 +219,7 @@ impl Unbounded {
             // Before its epoch starts, a report without a promise can only make the leader step
             // down.
             Message::AckEpoch(zab::AckEpoch { promise, .. }) => {
-                own.is_some_and(|own| own.has_begun || *promise) && !is_handled()
+                own.is_some_and(|own| own.has_started || *promise) && !is_handled()
             }
             // The leader sends its response to this Ack unprompted (see `responses.rs`).
             Message::Ack(_) => !is_handled(),
@@ -274,7 +275,7 @@ fn led_epoch(process: &Process) -> Option<LedEpoch> {
         Role::Leading(leader) => Some(LedEpoch {
             epoch: leader.epoch()?,
             had: leader.own_summary,
-            has_begun: matches!(leader.stage, Stage::Broadcast(_)),
+            has_started: matches!(leader.stage, Stage::Broadcast(_)),
         }),
         Role::Looking(_) | Role::Following(_) => None,
     }

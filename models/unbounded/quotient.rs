@@ -115,7 +115,7 @@ impl Numbering {
     }
 
     /// Returns the number of epochs that the state refers to, not counting epoch 0.
-    pub fn alive(self) -> u32 {
+    pub fn live_epochs(self) -> u32 {
         self.epochs.count_ones() - 1
     }
 
@@ -210,9 +210,12 @@ pub fn apart(
     world: &World,
     epoch: Epoch,
 ) -> World {
-    let later = |known: Epoch| match known < epoch {
-        true => known,
-        false => Epoch(known.0 + 1),
+    let later = |known: Epoch| {
+        if known < epoch {
+            known
+        } else {
+            Epoch(known.0 + 1)
+        }
     };
     let to = Renumbering {
         cut: Zxid::ZERO,

@@ -18,14 +18,14 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
     let mut stable_prefix: StablePrefix = whole(&process.disk).cloned().collect();
     let memory = process.state.as_ref().map(State::storage);
     for storage in memory.into_iter().chain(&process.unsaved) {
-        share(&mut stable_prefix, whole(storage));
+        keep_shared(&mut stable_prefix, whole(storage));
     }
     for envelope in &node.inbox {
         match &envelope.message {
-            Message::Sync(zab::SyncStep { step, .. }) => survive(&mut stable_prefix, step),
+            Message::Sync(zab::SyncStep { step, .. }) => keep_surviving(&mut stable_prefix, step),
             Message::AckEpoch(zab::AckEpoch {
                 newer: Some(step), ..
-            }) => survive(&mut stable_prefix, step),
+            }) => keep_surviving(&mut stable_prefix, step),
             Message::NewLeader(zab::NewLeader { last_zxid, .. }) => {
                 end(&mut stable_prefix, *last_zxid)
             }
@@ -46,7 +46,7 @@ pub fn stable_prefix(node: &Node) -> StablePrefix {
         && let Stage::NewEpoch { reports, .. } = &leader.stage
     {
         for step in reports.values().filter_map(|report| report.newer.as_ref()) {
-            survive(&mut stable_prefix, step);
+            keep_surviving(&mut stable_prefix, step);
         }
     }
     stable_prefix
@@ -60,7 +60,7 @@ fn whole(storage: &Storage<Writes>) -> impl Iterator<Item = &Entry<u8>> {
 }
 
 /// Shortens the prefix to the part that it shares with `other`.
-fn share<'a>(stable_prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
+fn keep_shared<'a>(stable_prefix: &mut StablePrefix, other: impl Iterator<Item = &'a Entry<u8>>) {
     let same = other
         .zip(&*stable_prefix)
         .take_while(|(a, b)| a == b)
@@ -73,12 +73,12 @@ fn end(stable_prefix: &mut StablePrefix, last: Zxid) {
 }
 
 /// Shortens the prefix to the part that survives a synchronization step.
-fn survive(stable_prefix: &mut StablePrefix, step: &Difference<Writes>) {
+fn keep_surviving(stable_prefix: &mut StablePrefix, step: &Difference<Writes>) {
     match step {
         Difference::Diff { after, .. } => end(stable_prefix, *after),
         Difference::Trunc { to, .. } => end(stable_prefix, *to),
         Difference::Snap { snapshot, entries } => {
-            share(stable_prefix, snapshot.state.iter().chain(entries));
+            keep_shared(stable_prefix, snapshot.state.iter().chain(entries));
         }
     }
 }

@@ -28,8 +28,8 @@ impl Unbounded {
                 let waits = self
                     .active_epochs(world)
                     .of(by.src)
-                    .is_some_and(|led_epoch| !led_epoch.has_begun);
-                if waits && self.bounds.is_in_order() {
+                    .is_some_and(|led_epoch| !led_epoch.has_started);
+                if waits && self.bounds.sorts_by_epoch() {
                     self.promise_received(memory, &looking, by.src, by.dst)
                 } else {
                     self.joined(memory, &looking, by)

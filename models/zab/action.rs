@@ -136,7 +136,7 @@ impl CrashOutcome {
     }
 
     /// Returns whether the outcome fits in one byte of [`OutageOutcome`].
-    pub(super) fn has_digits(&self) -> bool {
+    pub(super) fn fits_in_a_byte(&self) -> bool {
         self.kept <= 14 && self.torn <= 15
     }
 

@@ -342,7 +342,7 @@ impl Bounds {
 
 impl Bounds {
     /// Returns the name and value of each optional budget that is not 0.
-    fn more(&self) -> impl Iterator<Item = (&'static str, u8)> {
+    fn optional_budgets(&self) -> impl Iterator<Item = (&'static str, u8)> {
         [
             ("observers", self.observers),
             ("outages", self.outages),
@@ -445,9 +445,9 @@ impl Bounds {
             crashes,
             ..
         } = self;
-        let more = self.more_flags();
+        let optional_budgets = self.more_flags();
         format!(
-            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{more}"
+            "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{optional_budgets}"
         )
     }
 
@@ -455,7 +455,7 @@ impl Bounds {
     /// preceded by a space.
     pub fn more_flags(&self) -> String {
         let mut flags = String::new();
-        for (name, value) in self.more() {
+        for (name, value) in self.optional_budgets() {
             flags.push_str(&format!(" --{} {value}", name.replace(' ', "-")));
         }
         if self.max_counter != u32::MAX {
@@ -490,7 +490,7 @@ impl fmt::Display for Bounds {
             ..
         } = self;
         write!(f, "({servers},{writes},{timeouts},{crashes})")?;
-        for (name, value) in self.more() {
+        for (name, value) in self.optional_budgets() {
             write!(f, " {name} {value}")?;
         }
         if self.max_counter != u32::MAX {

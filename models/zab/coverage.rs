@@ -49,18 +49,18 @@ named! {
         Inform => "Inform",
         Reject => "Reject",
         Saved => "saved",
-        Write => "client's write",
+        Write => "client write",
         Snapshot => "snapshot",
         Elected => "elected",
         Links => "links",
         Heartbeat => "heartbeat",
         Finalize => "finalize",
         Establish => "establish",
-        Silence => "peer silent",
+        Silence => "peer timeout",
         Crash => "crash",
         DiskError => "disk error",
         Wipe => "disk wiped",
-        Alone => "ran alone",
+        Alone => "standalone",
     }
 }
 

@@ -111,7 +111,7 @@ pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
                 Stage::Broadcast(ours) if ours.established => {
                     format!("LEADS epoch {}", ours.epoch)
                 }
-                Stage::Broadcast(ours) => format!("begins epoch {}", ours.epoch),
+                Stage::Broadcast(ours) => format!("starts epoch {}", ours.epoch),
             };
             (LaneRole::Leads, words)
         }

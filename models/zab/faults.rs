@@ -134,7 +134,7 @@ pub fn random_outage(
         let process = world.server(server);
         if process.state.is_some() {
             let all = CrashOutcome::all(model.zab.mutant(), process.get());
-            let all: Vec<_> = all.filter(CrashOutcome::has_digits).collect();
+            let all: Vec<_> = all.filter(CrashOutcome::fits_in_a_byte).collect();
             outage = outage.with(server, all[pick(all.len())]);
         }
     }

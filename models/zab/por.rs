@@ -26,7 +26,9 @@ impl Timing {
                 match envelope.message {
                     _ if before == after => true,
                     Message::Commit(_) => before.follows(),
-                    Message::FollowerInfo(_) => has_begun(state) && has_begun(after.state.as_ref()),
+                    Message::FollowerInfo(_) => {
+                        has_started(state) && has_started(after.state.as_ref())
+                    }
                     _ => false,
                 }
             }
@@ -48,7 +50,7 @@ fn role(process: &Process) -> Option<&Role<Writes>> {
 }
 
 /// Returns whether a server leads an epoch that a quorum has promised.
-fn has_begun(state: Option<&State<Writes>>) -> bool {
+fn has_started(state: Option<&State<Writes>>) -> bool {
     matches!(state.map(State::role), Some(Role::Leading(leader)) if matches!(leader.stage, zab::Stage::Broadcast(_)))
 }
 
@@ -92,7 +94,10 @@ impl Environment {
         let mut outages = Vec::new();
         faults::outage_actions(self, world, &mut outages);
         for outage in outages {
-            macro_step.pass(self.successor(memory, world, outage), MacroStep::settle);
+            macro_step.pass(
+                self.successor(memory, world, outage),
+                MacroStep::take_early_steps,
+            );
         }
     }
 }
@@ -131,7 +136,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
 
     /// Continues with `on` from an intermediate state. If that state violates an invariant, ends
     /// the macro step there instead.
-    fn leave(&mut self, on: impl FnOnce(&mut Self)) {
+    fn continue_if_safe(&mut self, on: impl FnOnce(&mut Self)) {
         let cache = &self.memory.intermediate;
         if self.model.satisfies_invariants(cache, self.world()) {
             on(self);
@@ -148,7 +153,9 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
             Timing::Late if self.world().nodes.len() > 1 => {
                 self.pass(self.after(step), |on| on.take_role(step.server))
             }
-            Timing::Early | Timing::Late | Timing::Any => self.pass(self.after(step), Self::settle),
+            Timing::Early | Timing::Late | Timing::Any => {
+                self.pass(self.after(step), Self::take_early_steps)
+            }
         }
     }
 
@@ -156,11 +163,11 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     fn take_role(&mut self, server: ServerId) {
         if role(self.world().server(server).get()).is_none() {
             return match self.after_action(Action::Restart(server)) {
-                None => self.settle(), // The server cannot start from this disk.
-                up => self.leave(|on| on.pass(up, |on| on.take_role(server))),
+                None => self.take_early_steps(), // The server cannot start from this disk.
+                up => self.continue_if_safe(|on| on.pass(up, |on| on.take_role(server))),
             };
         }
-        self.leave(|on| {
+        self.continue_if_safe(|on| {
             for leader in on.world().ids() {
                 let step = on
                     .model
@@ -171,7 +178,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     }
 
     /// Takes early steps until none is left.
-    fn settle(&mut self) {
+    fn take_early_steps(&mut self) {
         let all = self
             .world()
             .ids()
@@ -181,7 +188,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
         let all = all.filter_map(|step| self.after(step));
         match all.min_by(|one, other| hash(one).cmp(&hash(other))) {
             None => (self.end)(&self.path),
-            next => self.leave(|on| on.pass(next, Self::settle)),
+            next => self.continue_if_safe(|on| on.pass(next, Self::take_early_steps)),
         }
     }
 

@@ -186,7 +186,7 @@ impl Environment {
 }
 
 /// Returns a copy of the state with its fingerprint computed.
-fn sealed(world: &World) -> World {
+fn with_fingerprint(world: &World) -> World {
     World {
         fingerprint: HashSums::of(world).seal(world.budget),
         ..world.clone()
@@ -222,7 +222,7 @@ impl Expand for Environment {
         if self.bounds.por {
             for (parent, world) in worlds.iter().enumerate() {
                 self.each_macro_step(memory, world, |path| {
-                    found.extend(path.last().map(sealed).map(|state| Successor {
+                    found.extend(path.last().map(with_fingerprint).map(|state| Successor {
                         hash: engine::fingerprint(&state.fingerprint),
                         parent,
                         state,
@@ -304,7 +304,7 @@ impl Expand for Environment {
     fn step_sequences(&self, world: &World) -> Option<Vec<Vec<World>>> {
         self.bounds.por.then(|| {
             let mut all = Vec::new();
-            let add = |path: &[World]| all.push(path.iter().map(sealed).collect());
+            let add = |path: &[World]| all.push(path.iter().map(with_fingerprint).collect());
             self.each_macro_step(&SuccessorCache::default(), world, add);
             all
         })

@@ -113,7 +113,7 @@ impl Environment {
             state: Some(state.into_owned()),
         };
         let mut step = Step::of(process);
-        self.carry_out(id, &mut step, out);
+        self.execute_commands(id, &mut step, out);
         Some((step, has_effect))
     }
 
@@ -126,7 +126,7 @@ impl Environment {
     }
 
     /// Executes the actor's commands. Sends and saves take effect, and timer commands are recorded.
-    fn carry_out(&self, id: ServerId, step: &mut Step, mut out: Out<Writes>) {
+    fn execute_commands(&self, id: ServerId, step: &mut Step, mut out: Out<Writes>) {
         loop {
             let mut durable = 0;
             for command in std::mem::take(&mut out) {
@@ -195,7 +195,7 @@ impl Environment {
             unsaved: Vec::new(),
             state: Some(state),
         });
-        self.carry_out(id, &mut step, out);
+        self.execute_commands(id, &mut step, out);
         self.check_timers(id, None, &[], &step);
         Some(step)
     }
@@ -251,7 +251,7 @@ impl Environment {
             Action::Finalize(server) => self.timer(process, server, &[Timer::Finalize]),
             Action::Heartbeat(server) => self.timer(process, server, &[Timer::Heartbeat]),
             Action::Timeout(server) => {
-                let timers = silence(process.state.as_ref()?);
+                let timers = timeout_timers(process.state.as_ref()?);
                 self.timer(process, server, &timers)
             }
             Action::PeerTimeout { server, peer } => {
@@ -303,7 +303,7 @@ impl Environment {
                 let links = Msg::Links(links.servers());
                 return Some(self.zab.handle(id, &mut after, id, links, &mut out));
             }
-            Action::Timeout(_) => silence(state),
+            Action::Timeout(_) => timeout_timers(state),
             Action::PeerTimeout { peer, .. } => [Timer::Peer(peer)].into_iter().collect(),
             _ => return None,
         };
@@ -416,7 +416,7 @@ fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> b
 }
 
 /// Returns the timers that fire when a server receives no messages for a long time.
-fn silence(state: &State<Writes>) -> SmallVec<[Timer; 4]> {
+fn timeout_timers(state: &State<Writes>) -> SmallVec<[Timer; 4]> {
     match state.role() {
         Role::Looking(_) => SmallVec::new(),
         Role::Following(follower) => smallvec::smallvec![Timer::Peer(follower.leader)],

@@ -38,7 +38,7 @@ impl Live<'_> {
                 let Some(nodes) = self.after(&world, action) else {
                     continue;
                 };
-                let (nodes, is_progress) = self.with_small_numbers(cache, &nodes);
+                let (nodes, is_progress) = self.renumber(cache, &nodes);
                 let is_within = !faults || self.is_within_bounds(cache, &nodes);
                 let step = Step {
                     to: LiveState::Held { faults, nodes },
@@ -66,11 +66,11 @@ impl Live<'_> {
             .iter()
             .chain(malformed_votes)
             .filter(|envelope| self.changes(world, **envelope));
-        let class = |envelope| self.of_link(envelope).filter(|_| !faults);
+        let class = |envelope| self.message_class(envelope).filter(|_| !faults);
         let mut all: Possible = deliverable
             .map(|envelope| (Action::Deliver(*envelope), class(envelope)))
             .collect();
-        let own = |server, kind| self.of_server(server, kind).filter(|_| !faults);
+        let own = |server, kind| self.local_class(server, kind).filter(|_| !faults);
         let mut steps = Vec::new();
         self.model.environment.actions_of_servers(world, &mut steps);
         for step in &steps {
@@ -138,13 +138,13 @@ impl Live<'_> {
         }
         let to = LiveState::Held {
             faults: false,
-            nodes: self.with_small_numbers(cache, &nodes).0,
+            nodes: self.renumber(cache, &nodes).0,
         };
         Transition::unfair(Event::End { down }, to)
     }
 
     /// Returns the current leader (server 1 if there is none) and the server that is down.
-    pub fn order_of(&self, nodes: &Nodes) -> Target {
+    pub fn target_of(&self, nodes: &Nodes) -> Target {
         let down = nodes.iter().find(|node| node.process.state.is_none());
         let leads =
             |node: &&Interned<Node>| node.process.state.as_ref().is_some_and(State::is_leading);
@@ -154,16 +154,16 @@ impl Live<'_> {
 
     fn is_within_bounds(&self, cache: &LiveCache, nodes: &Nodes) -> bool {
         let parts = &cache.memory.parts;
-        let alive = || quotient::epochs(parts, &self.world(nodes), super::PROMISES).ilog2();
+        let live_epochs = || quotient::epochs(parts, &self.world(nodes), super::PROMISES).ilog2();
         self.model
             .bounds
             .epochs
-            .is_none_or(|most| alive() <= most.into())
+            .is_none_or(|most| live_epochs() <= most.into())
     }
 
     /// Renumbers epochs and rounds by their order, and clears fields that no later step reads. Also
     /// returns whether a delivered transaction was trimmed.
-    fn with_small_numbers(&self, cache: &LiveCache, nodes: &Nodes) -> (Nodes, bool) {
+    fn renumber(&self, cache: &LiveCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = || {
             nodes
                 .iter()

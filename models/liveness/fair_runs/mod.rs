@@ -166,13 +166,13 @@ impl<'a> Live<'a> {
     }
 
     /// Returns the expected leader and the faulty server, or `None` if the faults have not ended.
-    pub fn order(&self, live_state: &LiveState) -> Option<Target> {
+    pub fn target(&self, live_state: &LiveState) -> Option<Target> {
         match live_state {
             LiveState::Suffix { leader, faulty, .. } => Some((*leader, *faulty)),
             LiveState::Held {
                 faults: false,
                 nodes,
-            } => Some(self.order_of(nodes)),
+            } => Some(self.target_of(nodes)),
             LiveState::Faults(_) | LiveState::Elected { .. } | LiveState::Held { .. } => None,
         }
     }

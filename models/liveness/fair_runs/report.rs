@@ -37,7 +37,7 @@ pub struct Report {
     pub is_complete: bool,
     pub elapsed: Duration,
     /// The violated property and a counterexample, if one was found.
-    pub against: Option<(&'static str, Run)>,
+    pub violation: Option<(&'static str, Run)>,
 }
 
 /// Checks both liveness properties from every state of the model, within `limits`.
@@ -70,14 +70,14 @@ pub fn check(model: &Unbounded, limits: Limits) -> Report {
         components: 0,
         is_complete: outcome.end == End::Complete && explored.is_complete(),
         elapsed: Duration::ZERO,
-        against: None,
+        violation: None,
     };
-    if let Some((property, number)) = live.question(&explored, &mut report.components) {
+    if let Some((property, number)) = live.first_violation(&explored, &mut report.components) {
         let nodes = explored.states[number as usize].nodes();
         let world = worlds.iter().map(|(_, world)| world);
         let world = world.clone().find(|world| world.nodes == *nodes);
         let world = world.expect("a lasso starts in a state of the model");
-        report.against = build_trace(model, &outcome, world, limits)
+        report.violation = build_trace(model, &outcome, world, limits)
             .or_else(|| unreachable!("{property} is violated only when servers are renamed"));
     }
     report.elapsed = started.elapsed();
@@ -103,10 +103,10 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
     let faults = explored
         .states
         .iter()
-        .filter(|live_state| live.order(live_state).is_none());
+        .filter(|live_state| live.target(live_state).is_none());
     let faults = faults.count();
-    let results = live.against(&explored);
-    let against = results.iter().find_map(|(property, lasso, _)| {
+    let results = live.find_violations(&explored);
+    let violation = results.iter().find_map(|(property, lasso, _)| {
         Some((
             *property,
             live.build_trace(&path, &explored, lasso.as_ref()?, property),
@@ -119,7 +119,7 @@ fn with_elections(model: &Unbounded, limits: Limits) -> Report {
         components: results.iter().map(|(.., count)| count).sum(),
         is_complete: explored.is_complete(),
         elapsed: started.elapsed(),
-        against,
+        violation,
     }
 }
 
@@ -136,7 +136,7 @@ fn build_trace(
     let live = Live::new(model, false);
     let explored = live.explore([last].into_iter(), limits);
     let (property, lasso, _) = live
-        .against(&explored)
+        .find_violations(&explored)
         .into_iter()
         .find(|(_, lasso, _)| lasso.is_some())?;
     let run = live.build_trace(&path, &explored, &lasso?, property);
@@ -167,33 +167,33 @@ impl Live<'_> {
 
     /// Returns, for each property, its id, a violating lasso if one exists, and the number of
     /// components examined.
-    pub fn against(
+    pub fn find_violations(
         &self,
         explored: &Explored<LiveState>,
     ) -> [(&'static str, Option<fair::Lasso>, usize); 2] {
         let holds = |ask: &dyn Fn(Target, &Nodes) -> bool| -> Vec<bool> {
             let states = explored.states.iter();
             let asked = states.map(|live_state| {
-                let order = self.order(live_state);
+                let order = self.target(live_state);
                 order.is_none_or(|order| ask(order, live_state.nodes()))
             });
             asked.collect()
         };
         let serves = holds(&|order, nodes| self.is_converged(order, nodes));
-        let done = holds(&|order, nodes| self.is_done(order, nodes));
+        let done = holds(&|order, nodes| self.is_caught_up(order, nodes));
         let ask = |wish| explored.graph.against(&explored.first, wish);
-        let (idle, components) = ask(LivenessGoal::EventuallyAlways(&serves));
+        let (lagging, components) = ask(LivenessGoal::EventuallyAlways(&serves));
         let (late, others) = ask(LivenessGoal::InfinitelyOften(&done));
-        [(SERVES, idle, components), (DELIVERS, late, others)]
+        [(SERVES, lagging, components), (DELIVERS, late, others)]
     }
 
     /// Returns the first violated property and the number of the state in which its lasso starts.
-    fn question(
+    fn first_violation(
         &self,
         explored: &Explored<LiveState>,
         components: &mut usize,
     ) -> Option<(&'static str, u32)> {
-        for (property, lasso, count) in self.against(explored) {
+        for (property, lasso, count) in self.find_violations(explored) {
             *components += count;
             if let Some(lasso) = lasso {
                 return Some((property, lasso.first));

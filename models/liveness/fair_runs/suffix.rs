@@ -27,21 +27,21 @@ impl Live<'_> {
         let world = self.world(nodes);
         let (leader, faulty) = order;
         let repeated = self.repeated(&world);
-        let is_relied_on = |id: ServerId| Some(id) != faulty;
+        let is_healthy = |id: ServerId| Some(id) != faulty;
         let mut all: SmallVec<[(Action, Option<Class>); 16]> = SmallVec::new();
         for envelope in &repeated {
             let Envelope { src, dst, .. } = envelope.get();
             if self.changes(&world, *envelope) {
-                let fair = is_relied_on(*src) && is_relied_on(*dst);
-                let class = fair.then(|| self.of_link(envelope)).flatten();
+                let fair = is_healthy(*src) && is_healthy(*dst);
+                let class = fair.then(|| self.message_class(envelope)).flatten();
                 all.push((Action::Deliver(*envelope), class));
             }
         }
         for server in world.ids() {
             let process = world.server(server);
             let own = |kind| {
-                self.of_server(server, kind)
-                    .filter(|_| is_relied_on(server))
+                self.local_class(server, kind)
+                    .filter(|_| is_healthy(server))
             };
             if let Some(Role::Looking(_)) = role(&world, server) {
                 all.push((Action::Elect { server, leader }, own(LocalClass::Elected)));
@@ -58,11 +58,11 @@ impl Live<'_> {
         }
         // Timeouts are longer than the delay of any other fair step.
         let is_quiescent = all.iter().all(|(_, class)| class.is_none());
-        for server in world.ids().filter(|id| is_relied_on(*id)) {
+        for server in world.ids().filter(|id| is_healthy(*id)) {
             if self.steps_down(cache, &world, (server, faulty), &repeated, is_quiescent) {
                 // A timer keeps running while other servers start and abandon attempts, so it is
                 // strongly fair.
-                let class = self.of_server(server, LocalClass::StepsDown);
+                let class = self.local_class(server, LocalClass::StepsDown);
                 all.push((Action::Timeout(server), class.map(Class::strong)));
             }
         }
@@ -100,7 +100,7 @@ impl Live<'_> {
 
     /// Returns the fairness class of a message. There is one class per sender, recipient and
     /// message type.
-    pub fn of_link(&self, envelope: &Envelope) -> Option<Class> {
+    pub fn message_class(&self, envelope: &Envelope) -> Option<Class> {
         let Envelope { src, dst, message } = envelope;
         let others = self.model.environment.size() - 1;
         let link = (src.0 - 1) * others + dst.0 - 1 - u8::from(dst > src);
@@ -108,7 +108,7 @@ impl Live<'_> {
     }
 
     /// Returns the fairness class of a local step of a server.
-    pub fn of_server(&self, server: ServerId, own: LocalClass) -> Option<Class> {
+    pub fn local_class(&self, server: ServerId, own: LocalClass) -> Option<Class> {
         let size = self.model.environment.size();
         let links = size * (size - 1) * KINDS;
         Class::new(links + 3 * (server.0 - 1) + own as u8)
@@ -287,18 +287,18 @@ impl Live<'_> {
     }
 
     /// Describes which healthy servers do not serve or have not delivered all transactions.
-    pub fn idle(&self, (leader, faulty): Target, nodes: &Nodes) -> String {
+    pub fn describe_lagging(&self, (leader, faulty): Target, nodes: &Nodes) -> String {
         let world = self.world(nodes);
         let asked = || world.ids().filter(|id| Some(*id) != faulty);
         let state = |id: ServerId| world.server(id).get().process.state.as_ref();
         let serves = |id: &ServerId| state(*id).is_some_and(State::serving);
-        let idle: Vec<_> = asked().filter(|id| !serves(id)).collect();
+        let lagging: Vec<_> = asked().filter(|id| !serves(id)).collect();
         let last = state(leader).map(|state| state.storage().history.last_zxid());
         let late = asked().filter(|id| state(*id).map(State::committed) != last);
-        let (which, does) = if idle.is_empty() {
+        let (which, does) = if lagging.is_empty() {
             (late.collect(), "not deliver all writes")
         } else {
-            (idle, "not serve")
+            (lagging, "not serve")
         };
         let names: Vec<_> = which.iter().map(|id| format!("server {id}")).collect();
         match names.len() {
@@ -310,7 +310,7 @@ impl Live<'_> {
 
     /// Returns whether the ensemble has converged and every healthy server has delivered the
     /// leader's whole history.
-    pub fn is_done(&self, order: Target, nodes: &Nodes) -> bool {
+    pub fn is_caught_up(&self, order: Target, nodes: &Nodes) -> bool {
         let (leader, faulty) = order;
         let world = self.world(nodes);
         let state = |id| world.server(id).get().process.state.as_ref();

@@ -47,7 +47,7 @@ where
 fn unmodified_protocol_is_live() {
     let report = report(Mutant::Unmodified, None);
     assert!(report.is_complete);
-    assert!(report.against.is_none());
+    assert!(report.violation.is_none());
     assert_eq!(report.faults, 1_082);
 }
 
@@ -61,7 +61,7 @@ fn catches_mutants_that_are_not_live() {
         Mutant::HalfIsQuorum,
     ] {
         let report = report(variant, Some(300));
-        let (property, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
+        let (property, run) = report.violation.unwrap_or_else(|| panic!("{variant:?}"));
         assert_eq!(property, SERVES, "{variant:?}");
         let why = run
             .trace
@@ -89,7 +89,7 @@ fn with_elections(variant: Mutant, max_states: Option<usize>) -> Report {
 fn unmodified_protocol_is_live_with_the_real_election() {
     let report = with_elections(Mutant::Unmodified, None);
     assert!(report.is_complete);
-    assert!(report.against.is_none());
+    assert!(report.violation.is_none());
     assert_eq!(report.faults, 119_410);
 }
 
@@ -103,7 +103,7 @@ fn catches_elections_that_never_end() {
         (Mutant::AnyNotificationSupports, true),
     ] {
         let report = with_elections(variant, Some(150_000));
-        let (_, run) = report.against.unwrap_or_else(|| panic!("{variant:?}"));
+        let (_, run) = report.violation.unwrap_or_else(|| panic!("{variant:?}"));
         let why = run
             .trace
             .explanation
@@ -124,8 +124,8 @@ fn renaming_servers_changes_no_verdict() {
         let asked = [true, false].map(|renames| {
             let live = Live::new(&model, renames);
             let explored = live.explore(worlds.iter().take(200), LIMITS);
-            let against = live.against(&explored);
-            let found = against.map(|(_, lasso, _)| lasso.is_none());
+            let violation = live.find_violations(&explored);
+            let found = violation.map(|(_, lasso, _)| lasso.is_none());
             (found, explored.states.len())
         });
         let [(renamed, few), (plain, many)] = asked;

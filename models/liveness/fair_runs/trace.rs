@@ -69,14 +69,14 @@ impl Live<'_> {
             "forever: ",
         );
         let live_state = &explored.states[prefix_end as usize];
-        let idle = self
-            .order(live_state)
-            .map(|order| self.idle(order, live_state.nodes()));
-        let idle = idle.unwrap_or_default();
+        let lagging = self
+            .target(live_state)
+            .map(|order| self.describe_lagging(order, live_state.nodes()));
+        let lagging = lagging.unwrap_or_default();
         let explanation = match builder.steps.len() {
-            last if last < begins => format!("no fair step is enabled, and {idle}"),
-            last if last == begins => format!("step {last} repeats forever; before it, {idle}"),
-            last => format!("steps {begins} to {last} repeat forever; before them, {idle}"),
+            last if last < begins => format!("no fair step is enabled, and {lagging}"),
+            last if last == begins => format!("step {last} repeats forever; before it, {lagging}"),
+            last => format!("steps {begins} to {last} repeat forever; before them, {lagging}"),
         };
         let about = model.info();
         let mut diagram = model.environment.diagram(&builder.path);

@@ -153,7 +153,7 @@ fn epoch_starts(run: &Run) -> Vec<EpochStart> {
         let Message::AckEpoch(zab::AckEpoch { epoch, .. }) = by.message else {
             return None;
         };
-        let begins = |at: usize| has_begun(&run[at].1, leader, epoch);
+        let begins = |at: usize| has_started(&run[at].1, leader, epoch);
         if begins(at - 1) || !begins(at) {
             return None;
         }
@@ -179,7 +179,7 @@ fn epoch_starts(run: &Run) -> Vec<EpochStart> {
     begun.collect()
 }
 
-fn has_begun(world: &World, server: ServerId, epoch: Epoch) -> bool {
+fn has_started(world: &World, server: ServerId, epoch: Epoch) -> bool {
     matches!(role(world, server), Some(Role::Leading(leader))
         if leader.epoch() == Some(epoch) && matches!(leader.stage, Stage::Broadcast(_)))
 }
@@ -270,7 +270,7 @@ impl Shadow<'_> {
                             }
                         }
                     } else if let Some(led) = follows(after, server)
-                        && has_begun(&self.world, led.0, led.1)
+                        && has_started(&self.world, led.0, led.1)
                     {
                         self.join(server, led);
                     }
@@ -299,12 +299,12 @@ impl Shadow<'_> {
             lineage: disk.known_lineage(),
             ..disk.clone()
         };
-        let matters = |envelope: &Interned<Envelope>| match envelope.message {
+        let is_relevant = |envelope: &Interned<Envelope>| match envelope.message {
             Message::FollowerInfo(_) | Message::NewEpoch(_) | Message::AckEpoch(_) => false,
             Message::Sync(zab::SyncStep { epoch, .. })
             | Message::NewLeader(zab::NewLeader { epoch, .. }) => epoch <= accepted,
             // Ignore an Ack for an epoch with the same number and a different leader.
-            Message::Ack(zab::Ack { epoch, .. }) => has_begun(&self.world, id, epoch),
+            Message::Ack(zab::Ack { epoch, .. }) => has_started(&self.world, id, epoch),
             _ => true,
         };
         let is_there =
@@ -314,7 +314,7 @@ impl Shadow<'_> {
             && theirs
                 .inbox
                 .iter()
-                .filter(|envelope| matters(envelope))
+                .filter(|envelope| is_relevant(envelope))
                 .all(is_there)
     }
 }
