@@ -310,7 +310,7 @@ impl Cli {
                 }
                 Ok(results.finish())
             }
-            Some(Command::Explain { journals, page }) => journal::explain(&journals, &page),
+            Some(Command::Explain { journals, page }) => Ok(journal::explain(&journals, &page)?),
             Some(Command::Compare { json, limits }) => compare::run(limits.get(), json),
             Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
                 .map(|()| true)
@@ -435,6 +435,6 @@ fn replay(
         _ if port.is_some() => {
             Err("--explore applies only to trace files, not to journals".to_owned())
         }
-        _ => journal::run(paths, &window.unwrap_or_default(), files),
+        _ => Ok(journal::run(paths, &window.unwrap_or_default(), files)?),
     }
 }

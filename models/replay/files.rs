@@ -1,6 +1,6 @@
-//! `check replay`: takes the steps of a file again, in the code of today.
+//! `check replay FILE...`: replays saved traces against the current code.
 //!
-//! How the steps are compared is in `models/explore/retrace.rs`.
+//! The `explore` crate compares each replayed step with the recorded one.
 
 use console::outln;
 use explore::exploration::Exploration;
@@ -9,11 +9,15 @@ use explore::trace::{Trace, TraceReport};
 use explore::trace_file;
 use std::path::{Path, PathBuf};
 
-/// Finds the model that a file is of.
+/// A function that creates the model for which a trace was recorded.
 pub type Open = fn(&Trace) -> Result<Box<dyn Exploration>, String>;
 
-/// Replays each path and prints what it tells; with `port`, the explorer is opened on the last one.
-/// `Ok(false)` if an invariant is broken.
+/// Replays and prints each trace. If `port` is given, opens the explorer on the last one. Returns
+/// `Ok(false)` if a trace violates an invariant.
+///
+/// # Errors
+/// Returns a message for the user if a trace cannot be replayed, an output file cannot be written
+/// or the explorer cannot start.
 pub fn run(
     paths: &[PathBuf],
     open: Open,
@@ -23,36 +27,39 @@ pub fn run(
     let mut holds = true;
     let mut last = None;
     for path in paths {
-        let (exploration, told) = file(path, open)?;
-        told.print();
-        outln!("{}: {}", path.display(), verdict(&told.trace));
-        holds &= told.trace.invariant.is_none();
-        last = Some((exploration, told));
+        let (exploration, report) = file(path, open)?;
+        report.print();
+        outln!("{}: {}", path.display(), verdict(&report.trace));
+        holds &= report.trace.invariant.is_none();
+        last = Some((exploration, report));
     }
-    output.write(last.as_ref().map(|(_, told)| told))?;
-    if let (Some(port), Some((exploration, told))) = (port, last) {
-        let address = &told.address;
+    output.write(last.as_ref().map(|(_, report)| report))?;
+    if let (Some(port), Some((exploration, report))) = (port, last) {
+        let address = &report.address;
         outln!("\nThe last state is at http://localhost:{port}/#/steps/{address}");
         exploration.serve(port)?;
     }
     Ok(holds)
 }
 
-/// Takes the steps of a file again.
+/// Replays one trace file, and returns its model and its report.
+///
+/// # Errors
+/// Returns a message that names the file if it cannot be read or does not match the current code.
 pub fn file(path: &Path, open: Open) -> Result<(Box<dyn Exploration>, TraceReport), String> {
     let trace = trace_file::load(path)?;
     let in_file = |error| format!("{}: {error}", path.display());
     let exploration = open(&trace).map_err(in_file)?;
-    let told = exploration
+    let report = exploration
         .replay(&trace)
         .map_err(|error| in_file(error.to_string()))?;
-    Ok((exploration, told))
+    Ok((exploration, report))
 }
 
 fn verdict(trace: &Trace) -> String {
     let steps = trace.steps.len();
     match &trace.invariant {
-        Some(invariant) => format!("{invariant} is violated after {steps} steps, as the file says"),
-        None => format!("{steps} steps, as the file says"),
+        Some(invariant) => format!("{invariant} is violated after {steps} steps, as recorded"),
+        None => format!("{steps} steps, as recorded"),
     }
 }

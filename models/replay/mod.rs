@@ -1,6 +1,5 @@
-//! What has happened once, taken again in the code of today: saved counterexamples, and journals of real servers.
-//!
-//! May use: `zab`, `explore`, `search`, `display`.
+//! Replays recorded runs against the current code: saved counterexamples, and journals of real
+//! servers.
 
 pub mod files;
 pub mod journal;

@@ -54,7 +54,6 @@ use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 
 /// A step of the service model. Clients are identified by their index in the scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// `client` connects to `server` and restores its watches.
     Connect { client: usize, server: ServerId },

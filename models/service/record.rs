@@ -106,8 +106,8 @@ impl RequestLog {
 
     /// Returns the requests that may have had an effect, with their slots.
     pub fn sent_requests(&self) -> impl Iterator<Item = (usize, &Request)> {
-        let places = self.requests.iter().enumerate();
-        places.filter_map(|(slot, request)| Some((slot, request.as_ref()?)))
+        let slots = self.requests.iter().enumerate();
+        slots.filter_map(|(slot, request)| Some((slot, request.as_ref()?)))
     }
 
     /// Returns whether some order of the requests explains every result and respects real-time

@@ -102,7 +102,7 @@ impl ChainDigests {
 enum Action<'a> {
     Send(u64, &'a PeerMsg),
     SendHistory(u64, Epoch, Outline),
-    Answer(u64, &'a ClientOutput),
+    ToClient(u64, &'a ClientOutput),
     SetTimer(Timer, Duration, Duration),
     CancelTimer(Timer),
     Save(Epoch, Epoch, Zxid, Zxid, Zxid),
@@ -145,8 +145,8 @@ impl<'a> Action<'a> {
                 })) => Self::SendHistory(number(*to), *epoch, Outline::of(step)),
                 message => Self::Send(number(*to), message),
             },
-            Command::Send(to, Msg::ToClient(output)) => Self::Answer(number(*to), output),
-            Command::Send(_, Msg::Warning(_) | Msg::Reaction(_)) => return None, // Only logged.
+            Command::Send(to, Msg::ToClient(output)) => Self::ToClient(number(*to), output),
+            Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None, // Only logged.
             Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_)) => {
                 return None;
             } // These are inputs, which the actor never sends.

@@ -229,7 +229,7 @@ impl<S: Io> EventLoop<S> {
                 Command::Send(_, Msg::Warning(warning)) => {
                     tracing::warn!(detail = %warning.detail, "{}", warning.message)
                 }
-                Command::Send(_, Msg::Reaction(outcome)) => {
+                Command::Send(_, Msg::Outcome(outcome)) => {
                     self.io.on_step_outcome(outcome);
                     self.state_logger.on_step_outcome(outcome, input);
                 }

@@ -78,7 +78,7 @@ impl Clock {
     /// `last_stamp` is the last timestamp on disk.
     pub fn start(&mut self, tree: &Tree, recovered: Zxid, last_stamp: Option<i64>) {
         (self.recovered, self.last_stamp) = (recovered, last_stamp);
-        for (path, node) in mortals(tree) {
+        for (path, node) in expiring_znodes(tree) {
             self.record_change(path, &node, self.before_start(&node));
         }
     }
@@ -86,7 +86,7 @@ impl Clock {
     /// Updates the idle times after a snapshot has replaced the tree.
     pub fn restore(&mut self, tree: &Tree) {
         let before = std::mem::take(&mut self.unchanged);
-        for (path, node) in mortals(tree) {
+        for (path, node) in expiring_znodes(tree) {
             match before.get(path) {
                 Some(since) if since.mzxid == node.mzxid => {
                     self.unchanged.insert(path.into(), *since);
@@ -140,14 +140,7 @@ impl Clock {
             TxnBody::Multi(bodies) => bodies
                 .iter()
                 .for_each(|body| self.track_changes(body, tree)),
-            TxnBody::Reconfigure { .. }
-            | TxnBody::Activate
-            | TxnBody::SetAcl { .. }
-            | TxnBody::Check { .. }
-            | TxnBody::CreateSession { .. }
-            | TxnBody::CloseSession { .. }
-            | TxnBody::Error(_)
-            | TxnBody::FailedMulti(_) => {}
+            _ => {}
         }
     }
 
@@ -160,7 +153,7 @@ impl Clock {
     }
 }
 
-fn mortals(tree: &Tree) -> impl Iterator<Item = (&str, Node<'_>)> {
+fn expiring_znodes(tree: &Tree) -> impl Iterator<Item = (&str, Node<'_>)> {
     tree.containers_and_ttl_znodes()
         .filter_map(|path| Some((path, tree.node(path)?)))
 }

@@ -135,9 +135,7 @@ impl Service {
 
     /// Handles a learner's report that its tree differs from the leader's.
     pub(crate) fn on_digest_mismatch(&mut self, from: ServerId, zxid: Zxid) {
-        if let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        {
+        if let Some(leading) = self.leader_state_mut() {
             leading.on_digest_mismatch(from, zxid);
         }
     }

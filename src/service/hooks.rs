@@ -10,12 +10,12 @@
 use crate::leader::{LeaderState, Receipt};
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::forward::Forward;
-use crate::watches::Watches;
 use crate::{Env, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
+use watches::Watches;
 use znode::{ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
 
 /// A condition in the service that a mutant can override.

@@ -34,7 +34,6 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
-pub mod watches;
 
 mod keeper;
 
@@ -43,6 +42,7 @@ pub use crate::requests::long_read::LongRead;
 pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
 pub use replica::{Replica, ZooKeeper};
 pub use stats::Stats;
+pub use watches;
 
 use crate::clock::{Clock, Time};
 use crate::digest::Digests;
@@ -55,7 +55,6 @@ use crate::requests::forward::{Forward, Outbox, StreamId};
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
-use crate::watches::Watches;
 use members::Members;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
@@ -63,6 +62,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
 use types::{Epoch, ServerId, Zxid};
+use watches::Watches;
 use zab::{History, Snapshot, mutant};
 use znode::acl::Schemes;
 use znode::{SessionId, Tree, Txn};
@@ -343,8 +343,19 @@ impl Service {
 
     /// On the leader, returns the zxid of the last proposed transaction.
     pub fn proposed(&self) -> Option<Zxid> {
+        self.leader_state().map(LeaderState::proposed)
+    }
+
+    fn leader_state(&self) -> Option<&LeaderState> {
         match &self.period.as_ref()?.role {
-            ServingRole::Leader(leading) => Some(leading.proposed()),
+            ServingRole::Leader(leading) => Some(leading),
+            ServingRole::Learner { .. } => None,
+        }
+    }
+
+    fn leader_state_mut(&mut self) -> Option<&mut LeaderState> {
+        match &mut self.period.as_mut()?.role {
+            ServingRole::Leader(leading) => Some(leading),
             ServingRole::Learner { .. } => None,
         }
     }
@@ -464,18 +475,14 @@ impl Service {
 
     /// Records that all transactions up to `saved` are durable on this server.
     pub fn on_saved(&mut self, saved: Zxid) {
-        if let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        {
+        if let Some(leading) = self.leader_state_mut() {
             leading.on_saved(saved);
         }
     }
 
     /// On the leader, records a transaction that Zab proposed by itself.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
-        if let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        {
+        if let Some(leading) = self.leader_state_mut() {
             leading.record_proposal(zxid, txn);
         }
     }
@@ -532,9 +539,7 @@ impl Service {
 
     /// Handles writes that another server has forwarded.
     fn on_forward(&mut self, env: &mut Env, from: ServerId, message: Forward) {
-        let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        else {
+        let Some(leading) = self.leader_state_mut() else {
             return; // The sender will learn about the current leader through Zab.
         };
         let stream = message.stream;
@@ -571,9 +576,7 @@ impl Service {
     /// On the leader, records that these sessions were active on another server `ticks_ago` session
     /// ticks ago.
     pub fn on_touch(&mut self, sessions: Vec<SessionId>, ticks_ago: u32) {
-        if let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        {
+        if let Some(leading) = self.leader_state_mut() {
             for session in sessions {
                 leading.expiry.touch(session, ticks_ago);
             }
@@ -618,20 +621,16 @@ impl Service {
                 leading.on_tick(env.config, &self.clock, &self.tree)
             }
             Some(ServingRole::Learner { leader, .. }) => {
-                let again = before
-                    .into_iter()
-                    .filter(|session| !touched.contains(session));
+                let again = before.into_iter().filter(|s| !touched.contains(s));
                 let again: Vec<SessionId> = again.collect();
                 for (ticks_ago, sessions) in [(0, touched.into_iter().collect()), (1, again)] {
                     for sessions in sessions.chunks(MAX_TOUCHED_SESSIONS) {
                         let sessions = sessions.to_vec();
-                        env.send_to_peer(
-                            *leader,
-                            PeerMsg::Touch {
-                                sessions,
-                                ticks_ago,
-                            },
-                        );
+                        let touch = PeerMsg::Touch {
+                            sessions,
+                            ticks_ago,
+                        };
+                        env.send_to_peer(*leader, touch);
                     }
                 }
             }

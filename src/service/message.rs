@@ -33,7 +33,7 @@ pub enum Msg {
     /// To the runtime: a warning to log.
     Warning(Warning),
     /// To the runtime, for logging: Zab ignored the input or returned to leader election.
-    Reaction(StepOutcome),
+    Outcome(StepOutcome),
     /// To a client connection. The recipient's actor id is the connection's.
     ToClient(ClientOutput),
 }

@@ -137,17 +137,7 @@ pub fn servers(
 fn listed(body: &TxnBody) -> Option<Members> {
     match body {
         TxnBody::Reconfigure { data } => read(data),
-        TxnBody::Create { .. }
-        | TxnBody::Delete { .. }
-        | TxnBody::SetData { .. }
-        | TxnBody::Activate
-        | TxnBody::SetAcl { .. }
-        | TxnBody::Check { .. }
-        | TxnBody::CreateSession { .. }
-        | TxnBody::CloseSession { .. }
-        | TxnBody::Error(_)
-        | TxnBody::Multi(_)
-        | TxnBody::FailedMulti(_) => None,
+        _ => None,
     }
 }
 

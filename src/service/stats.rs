@@ -1,11 +1,11 @@
 //! Statistics that a server reports through four-letter commands and metrics.
 
 use crate::sessions::connection::SessionStage;
-use crate::watches::Watches;
 use crate::{Service, ServingRole};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use types::{ServerId, Zxid};
+use watches::Watches;
 use znode::SessionId;
 
 /// The current statistics of one server.
@@ -102,10 +102,8 @@ impl Service {
     /// Returns the number of sessions whose owner or timeout this leader tracks, or 0 on other
     /// servers.
     pub fn tracked_sessions(&self) -> usize {
-        match self.period.as_ref().map(|period| &period.role) {
-            Some(ServingRole::Leader(leading)) => leading.tracked_sessions(),
-            Some(ServingRole::Learner { .. }) | None => 0,
-        }
+        self.leader_state()
+            .map_or(0, |leading| leading.tracked_sessions())
     }
 
     /// Returns the number of watches on this server.
@@ -125,10 +123,7 @@ impl Service {
         synced_learners: Vec<ServerId>,
         synced_followers: usize,
     ) -> Stats {
-        let waiting_proposals = match self.period.as_ref().map(|period| &period.role) {
-            Some(ServingRole::Leader(leading)) => leading.waiting(),
-            Some(ServingRole::Learner { .. }) | None => 0,
-        };
+        let waiting_proposals = self.leader_state().map_or(0, |leading| leading.waiting());
         Stats {
             mode,
             applied: self.applied,
@@ -149,13 +144,12 @@ impl Service {
 
     /// Returns the statistics of each client connection, ordered by id.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionStats> + '_ {
-        self.connections
-            .iter()
-            .map(|(&id, connection)| ConnectionStats {
-                id,
-                address: connection.address,
-                session: (connection.stage == SessionStage::Open).then_some(connection.session),
-                outstanding: connection.pending.len(),
-            })
+        let connections = self.connections.iter();
+        connections.map(|(&id, connection)| ConnectionStats {
+            id,
+            address: connection.address,
+            session: (connection.stage == SessionStage::Open).then_some(connection.session),
+            outstanding: connection.pending.len(),
+        })
     }
 }

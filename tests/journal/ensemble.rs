@@ -1,4 +1,4 @@
-//! Real servers with journals, and a client that writes and replaces members.
+//! Starts real servers that write journals, and sends them writes and reconfigurations.
 
 use jute::{
     ConnectRequest, CreateMode, Reconfiguration, Reply, Request, Response, decode_connect_response,
@@ -15,26 +15,27 @@ use tempfile::TempDir;
 use types::Zxid;
 use znode::{Acl, AuthId, Perms, SessionId};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Real servers, 1 and so on; killed when the test is done with them.
+/// Server processes with the ids 1 and up. Dropping the ensemble kills them.
 pub struct Ensemble {
     pub dir: TempDir,
     ports: Vec<u16>,
-    /// Their `server.N` lines.
+    /// The `server.N` line of each server.
     lines: Vec<String>,
     processes: Vec<Option<Child>>,
 }
 
 impl Ensemble {
-    /// Three members.
+    /// Starts three members. `more` is appended to their zoo.cfg.
     pub fn start(more: &str) -> Self {
-        Self::with_guests(3, 0, more)
+        Self::with_non_members(3, 0, more)
     }
 
-    /// Some members, and then servers that know them, and that they do not know.
-    pub fn with_guests(members: usize, guests: usize, more: &str) -> Self {
-        let count = members + guests;
+    /// Starts `members` servers, and `non_members` servers that know the members but are not listed
+    /// in their configuration.
+    pub fn with_non_members(members: usize, non_members: usize, more: &str) -> Self {
+        let count = members + non_members;
         let dir = tempfile::tempdir().unwrap();
         let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let line = |(index, client): (usize, &u16)| {
@@ -68,7 +69,7 @@ impl Ensemble {
         ensemble
     }
 
-    /// Where a server has its journal.
+    /// Returns the journal directory of a server.
     pub fn journal(&self, server: usize) -> PathBuf {
         self.dir.path().join(server.to_string()).join("journal")
     }
@@ -95,34 +96,34 @@ impl Ensemble {
         self.processes[server - 1] = Some(process);
     }
 
-    /// Kills a server by SIGKILL.
+    /// Kills a server with SIGKILL.
     pub fn kill(&mut self, server: usize) {
         let mut process = self.processes[server - 1].take().unwrap();
         process.kill().unwrap();
         process.wait().unwrap();
     }
 
-    /// What a server answers to a four-letter word.
-    pub fn word(&self, server: usize, word: &str) -> String {
-        self.try_word(server, word).unwrap()
+    /// Sends a four-letter command to a server and returns its response.
+    pub fn command(&self, server: usize, command: &str) -> String {
+        self.try_command(server, command).unwrap()
     }
 
-    fn try_word(&self, server: usize, word: &str) -> io::Result<String> {
+    fn try_command(&self, server: usize, command: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports[server - 1]))?;
-        stream.set_read_timeout(Some(LIMIT))?;
-        stream.write_all(word.as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(command.as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     }
 
-    /// The servers that serve clients, with what they say of themselves.
+    /// Returns the servers that serve clients, with their modes.
     fn modes(&self) -> Vec<(usize, String)> {
         let all = 1..=self.processes.len();
         let running = all.filter(|server| self.processes[server - 1].is_some());
         let mode = |server: usize| {
-            let answer = self.try_word(server, "srvr").ok()?;
-            let mode = answer
+            let response = self.try_command(server, "srvr").ok()?;
+            let mode = response
                 .lines()
                 .find_map(|line| line.strip_prefix("Mode: "))?;
             Some((server, mode.to_owned()))
@@ -130,7 +131,7 @@ impl Ensemble {
         running.filter_map(mode).collect()
     }
 
-    /// Waits until so many servers serve clients, one of them as the leader; returns that one.
+    /// Waits until `count` servers serve clients and one of them leads. Returns the leader.
     pub fn wait_for(&self, count: usize) -> usize {
         let start = Instant::now();
         loop {
@@ -139,12 +140,12 @@ impl Ensemble {
             if let Some((leader, _)) = leader.filter(|_| modes.len() == count) {
                 return *leader;
             }
-            assert!(start.elapsed() < LIMIT, "{modes:?}\n{}", self.logs());
+            assert!(start.elapsed() < TIMEOUT, "{modes:?}\n{}", self.logs());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// What the servers have logged.
+    /// Returns the logs of all servers.
     fn logs(&self) -> String {
         let log = |server: usize| {
             let path = self.dir.path().join(server.to_string()).join("log");
@@ -153,7 +154,7 @@ impl Ensemble {
         (1..=self.processes.len()).map(log).collect()
     }
 
-    /// Writes so many znodes through a server, some of them at the same time.
+    /// Creates `count` znodes through a server, with up to 16 requests in flight.
     pub fn write(&self, server: usize, prefix: &str, count: usize) {
         let mut client = Client::connect(self.ports[server - 1]);
         let paths: Vec<_> = (0..count).map(|i| format!("/{prefix}-{i}")).collect();
@@ -167,7 +168,7 @@ impl Ensemble {
         }
     }
 
-    /// Replaces members by a request to a server; returns the list that it answers.
+    /// Sends a reconfiguration to a server and returns the new membership.
     pub fn reconfigure(&self, server: usize, joining: &[usize], leaving: &str) -> String {
         let mut client = Client::connect(self.ports[server - 1]);
         let superuser = Request::Auth {
@@ -175,7 +176,7 @@ impl Ensemble {
             auth: b"super:test".to_vec().into(),
         };
         let lines: Vec<_> = joining.iter().map(|id| &*self.lines[id - 1]).collect();
-        let asked = Request::Reconfig(Reconfiguration {
+        let request = Request::Reconfig(Reconfiguration {
             joining: lines.join(","),
             leaving: leaving.to_owned(),
             members: String::new(),
@@ -183,8 +184,8 @@ impl Ensemble {
         });
         client.send(&superuser);
         assert_eq!(client.receive(&superuser).result, Ok(Response::Empty));
-        client.send(&asked);
-        match client.receive(&asked).result {
+        client.send(&request);
+        match client.receive(&request).result {
             Ok(Response::Data(data, _)) => String::from_utf8(data.to_vec()).unwrap(),
             other => panic!("{other:?}"),
         }
@@ -203,7 +204,7 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for process in self.processes.iter_mut().flatten() {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
@@ -219,7 +220,7 @@ struct Client {
 impl Client {
     fn connect(port: u16) -> Self {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,

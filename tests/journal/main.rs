@@ -1,6 +1,6 @@
-//! Journals of real servers, replayed by `check replay`.
+//! Tests that `check replay` and `check explain` process the journals of real servers.
 //!
-//! Spec: `spec/6-server.md`, "Journal".
+//! Spec: `spec/6-server.md`.
 
 mod ensemble;
 
@@ -17,7 +17,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use zab::Message;
 
-/// What `check replay` prints, and whether it is content.
+/// Runs `check replay`, and returns whether it succeeded and its output.
 fn replay(dirs: &[PathBuf], options: &[&str]) -> (bool, String) {
     let output = Command::new(support::program("check"))
         .arg("replay")
@@ -29,7 +29,7 @@ fn replay(dirs: &[PathBuf], options: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8(text).unwrap())
 }
 
-/// The number before a word of a text.
+/// Returns the number that precedes `word` in `text`.
 fn number_before(text: &str, word: &str) -> u64 {
     let before = text.split(word).next().unwrap();
     before
@@ -40,7 +40,7 @@ fn number_before(text: &str, word: &str) -> u64 {
         .unwrap()
 }
 
-/// Copies a journal, to be tampered with.
+/// Copies a journal directory, so that a test can modify it.
 fn copy(journal: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(journal).unwrap() {
@@ -50,7 +50,7 @@ fn copy(journal: &Path, to: &Path) -> PathBuf {
     to.to_owned()
 }
 
-/// Where the records of a file are; the first is record 1.
+/// Returns the byte ranges of the records in a journal file, without the header.
 fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut offset = MAGIC.len() + 4;
@@ -66,14 +66,14 @@ fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Makes the checksum of a frame right again.
-fn digests(bytes: &mut [u8], frame: Range<usize>) {
+/// Recomputes the checksum of a frame.
+fn fix_checksum(bytes: &mut [u8], frame: Range<usize>) {
     let content = frame.start + FRAME_HEADER_BYTES..frame.end;
     let checksum = simd_adler32::adler32(&&bytes[content.clone()]).to_be_bytes();
     bytes[content.start - 4..content.start].copy_from_slice(&checksum);
 }
 
-/// Makes the digests of the inputs right again, from the first record on.
+/// Recomputes the input digests of all records.
 fn forge_inputs(bytes: &mut [u8]) {
     let mut before = ChainDigests::default();
     for frame in records(bytes) {
@@ -82,12 +82,13 @@ fn forge_inputs(bytes: &mut [u8]) {
         before = before.after_input(record.at, record.bytes);
         let inputs = before.inputs.to_be_bytes();
         bytes[content + 8..content + 16].copy_from_slice(&inputs);
-        digests(bytes, frame);
+        fix_checksum(bytes, frame);
     }
 }
 
-/// The first record of a file that holds a proposal with a znode in it, and where the name is.
-fn a_proposal(bytes: &[u8]) -> (usize, Range<usize>, usize) {
+/// Finds the first record that proposes a new znode. Returns its number, its byte range and the
+/// offset of the znode's name.
+fn find_proposal(bytes: &[u8]) -> (usize, Range<usize>, usize) {
     let of_proposal = |(_, frame): &(usize, Range<usize>)| {
         let record = read_record(&bytes[frame.start + FRAME_HEADER_BYTES..frame.end]).unwrap();
         let is_proposal = matches!(
@@ -101,8 +102,8 @@ fn a_proposal(bytes: &[u8]) -> (usize, Range<usize>, usize) {
         .enumerate()
         .find(of_proposal)
         .expect("a follower was sent a proposal");
-    let place = frame.start + find(&bytes[frame.clone()], b"/first-").unwrap() + 1;
-    (index + 1, frame, place)
+    let location = frame.start + find(&bytes[frame.clone()], b"/first-").unwrap() + 1;
+    (index + 1, frame, location)
 }
 
 fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
@@ -110,7 +111,7 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 #[test]
-fn the_journals_of_a_run_with_a_killed_leader_replay_and_every_invariant_holds() {
+fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
     let mut ensemble = Ensemble::start("snapCount=100\n");
     let first = ensemble.wait_for(3);
     let follower = first % 3 + 1;
@@ -133,26 +134,27 @@ fn the_journals_of_a_run_with_a_killed_leader_replay_and_every_invariant_holds()
     let verdicts = text.matches(" holds ").count() + text.matches(" vacuous ").count();
     assert_eq!(verdicts, 26, "{text}");
     assert_eq!(number_before(&text, " restarts"), 1, "{text}");
-    // The sessions are transactions, too.
+    // Creating a session is a transaction too.
     assert!(
         number_before(&text, " transactions committed") >= 363,
         "{text}"
     );
     assert!(number_before(&text, " elections won") >= 2, "{text}");
 
-    what_has_happened_is_told(&ensemble, first, second);
-    it_is_exported(&ensemble, &dirs);
-    a_missing_journal_is_named(&dirs, first);
-    a_torn_tail_is_cut_and_noted(&ensemble, &dirs, first);
-    damage_is_refused_with_its_place(&ensemble, &dirs, follower);
-    a_changed_input_is_refused_with_its_place(&ensemble, &dirs, follower);
-    a_missing_record_is_refused_with_its_place(&ensemble, &dirs, follower);
-    a_forged_input_is_refused_for_what_the_actor_does(&ensemble, &dirs, follower);
-    what_was_durable_and_is_not_found_is_told(&ensemble, &dirs, first);
+    explain_reports_the_failover(&ensemble, first, second);
+    trace_is_exported(&ensemble, &dirs);
+    missing_journal_is_reported(&dirs, first);
+    torn_record_is_dropped(&ensemble, &dirs, first);
+    corrupt_record_is_rejected(&ensemble, &dirs, follower);
+    modified_input_is_rejected(&ensemble, &dirs, follower);
+    missing_record_is_rejected(&ensemble, &dirs, follower);
+    forged_input_makes_the_replay_diverge(&ensemble, &dirs, follower);
+    lost_durable_state_is_reported(&ensemble, &dirs, first);
 }
 
-/// `check explain` finds the journals, says who was gone and who took over, and puts that on a page.
-fn what_has_happened_is_told(ensemble: &Ensemble, first: usize, second: usize) {
+/// `check explain` finds the journals, and reports the crash and the new leader in its output and
+/// its page.
+fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize) {
     let page = ensemble.dir.path().join("incident.html");
     let mut check = Command::new(support::program("check"));
     check.arg("explain").arg(ensemble.dir.path());
@@ -160,35 +162,35 @@ fn what_has_happened_is_told(ensemble: &Ensemble, first: usize, second: usize) {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}");
     let page = fs::read_to_string(page).unwrap();
-    for told in [
-        format!("server {first} is gone"),
-        format!("server {second} leads, in epoch"),
-        " nobody has led".to_owned(),
-        "did 360 writes".to_owned(),
+    for expected in [
+        format!("server {first} is down"),
+        format!("server {second} becomes the leader of epoch"),
+        " without a leader".to_owned(),
+        "made 360 writes".to_owned(),
         "PASSED: ".to_owned(),
     ] {
-        // The text breaks its lines.
+        // The output is wrapped.
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains(told.trim()), "{told}: {text}");
-        assert!(page.contains(&told), "{told}: {page}");
+        assert!(text.contains(expected.trim()), "{expected}: {text}");
+        assert!(page.contains(&expected), "{expected}: {page}");
     }
     assert!(page.contains("committed_survives") && page.contains("<svg id='lanes'"));
-    // Nothing that clients have written, and nothing from elsewhere.
+    // The page contains no client data, scripts or external resources.
     for absent in ["first-", "<script", "src="] {
         assert!(!page.contains(absent), "{absent}: {page}");
     }
 }
 
-/// What lets members be replaced, by the superuser `super:test`.
-const REPLACEABLE: &str = "reconfigEnabled=true\nsnapCount=50\n\
+/// Configuration that enables reconfiguration for the superuser `super:test`.
+const RECONFIG_ENABLED: &str = "reconfigEnabled=true\nsnapCount=50\n\
     zookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
 #[test]
-fn members_are_replaced_while_clients_write_and_the_journals_replay() {
-    let mut ensemble = Ensemble::with_guests(3, 1, REPLACEABLE);
+fn journals_of_a_run_with_reconfigurations_replay_without_violations() {
+    let mut ensemble = Ensemble::with_non_members(3, 1, RECONFIG_ENABLED);
     let first = ensemble.wait_for(4);
-    ensemble.write(4, "guest", 60);
-    // The guest takes the place of the leader.
+    ensemble.write(4, "non-member", 60);
+    // Server 4 joins, and the leader leaves.
     let list = ensemble.reconfigure(4, &[4], &first.to_string());
     assert!(
         list.contains("server.4=") && !list.contains(&format!("server.{first}=")),
@@ -196,20 +198,20 @@ fn members_are_replaced_while_clients_write_and_the_journals_replay() {
     );
     let second = wait_for_other(&ensemble, first);
     ensemble.write(first, "replaced", 60);
-    let quorum = ensemble.word(second, "quor");
+    let quorum = ensemble.command(second, "quor");
     assert!(quorum.contains("Role: LEADING\nQuorum: yes\n"), "{quorum}");
     for server in (1..=4).filter(|server| *server != second) {
         let line = format!("Server {server}: has acknowledged 0x");
         assert!(quorum.contains(&line), "{quorum}");
     }
-    // Neither who has left nor one of three is needed.
+    // The ensemble works without the removed server and one of its three voters.
     let third = (1..=4)
         .find(|server| ![first, second].contains(server))
         .unwrap();
     ensemble.kill(first);
     ensemble.kill(third);
     ensemble.write(ensemble.wait_for(2), "fewer", 60);
-    // The files still say what they said.
+    // The configuration files still list the original members.
     ensemble.restart(first);
     ensemble.restart(third);
     ensemble.wait_for(4);
@@ -235,7 +237,7 @@ fn members_are_replaced_while_clients_write_and_the_journals_replay() {
     }
 }
 
-/// Waits until somebody else leads.
+/// Waits until a server other than `leader` leads, and returns it.
 fn wait_for_other(ensemble: &Ensemble, leader: usize) -> usize {
     let start = Instant::now();
     loop {
@@ -245,13 +247,13 @@ fn wait_for_other(ensemble: &Ensemble, leader: usize) -> usize {
         }
         assert!(
             start.elapsed() < Duration::from_secs(60),
-            "{leader} leads on"
+            "server {leader} is still the leader"
         );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn it_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
+fn trace_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
     let (json, svg) = (
         ensemble.dir.path().join("run.json"),
         ensemble.dir.path().join("run.svg"),
@@ -265,18 +267,18 @@ fn it_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
     let trace: serde_json::Value = serde_json::from_slice(&fs::read(&json).unwrap()).unwrap();
     assert_eq!(trace["servers"], serde_json::json!([1, 2, 3]));
     let steps = trace["steps"].as_array().unwrap();
-    let sentences: Vec<_> = steps
+    let descriptions: Vec<_> = steps
         .iter()
-        .map(|s| s["sentence"].as_str().unwrap())
+        .map(|s| s["description"].as_str().unwrap())
         .collect();
-    for words in [
+    for expected in [
         "starts with epochs 0/0",
         "receives NewEpoch(1",
         "receives Ack(epoch 1",
     ] {
         assert!(
-            sentences.iter().any(|s| s.contains(words)),
-            "{words}: {sentences:?}"
+            descriptions.iter().any(|s| s.contains(expected)),
+            "{expected}: {descriptions:?}"
         );
     }
     let numbers: Vec<_> = steps
@@ -298,19 +300,20 @@ fn it_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
     assert!(svg.starts_with("<svg") && svg.contains("NewEpoch(1") && svg.contains("server 3"));
 }
 
-fn a_missing_journal_is_named(dirs: &[PathBuf], missing: usize) {
+fn missing_journal_is_reported(dirs: &[PathBuf], missing: usize) {
     let given: Vec<_> = (1..=3).filter(|server| *server != missing).collect();
     let given: Vec<_> = given
         .iter()
         .map(|server| dirs[server - 1].clone())
         .collect();
     let (passed, text) = replay(&given, &[]);
-    let note = format!("messages of server {missing}, whose journal was not given");
+    let note = format!("messages from server {missing}, whose journal was not given");
     assert!(passed && text.contains(&note), "{text}");
     assert!(text.contains("needs all voters"), "{text}");
 }
 
-/// The journals with one of them replaced by a copy in which the first file is changed.
+/// Replaces one server's journal with a copy whose first file is modified. Returns the directories
+/// and that file.
 fn tampered(
     ensemble: &Ensemble,
     dirs: &[PathBuf],
@@ -328,7 +331,7 @@ fn tampered(
     (dirs, file)
 }
 
-fn a_torn_tail_is_cut_and_noted(ensemble: &Ensemble, dirs: &[PathBuf], killed: usize) {
+fn torn_record_is_dropped(ensemble: &Ensemble, dirs: &[PathBuf], killed: usize) {
     let (dirs, file) = tampered(ensemble, dirs, killed, "torn", |bytes| {
         let last = records(bytes).pop().unwrap();
         bytes.truncate(last.end - 3);
@@ -336,61 +339,54 @@ fn a_torn_tail_is_cut_and_noted(ensemble: &Ensemble, dirs: &[PathBuf], killed: u
     let (passed, text) = replay(&dirs, &[]);
     let note = format!("note: {}: record ", file.display());
     assert!(
-        passed && text.contains(&note) && text.contains("cut, for"),
+        passed && text.contains(&note) && text.contains("dropped a torn record"),
         "{text}"
     );
 }
 
-fn damage_is_refused_with_its_place(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+fn corrupt_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
     let mut offset = 0;
-    let (dirs, file) = tampered(ensemble, dirs, server, "damaged", |bytes| {
+    let (dirs, file) = tampered(ensemble, dirs, server, "corrupt", |bytes| {
         let frame = records(bytes).swap_remove(16);
         offset = frame.start;
         bytes[frame.end - 1] ^= 1;
     });
     let (passed, text) = replay(&dirs, &[]);
-    let place = format!(
-        "{}: record 17 at offset {offset} is damaged",
+    let location = format!(
+        "{}: record 17 at offset {offset} is corrupt",
         file.display()
     );
-    assert!(!passed && text.contains(&place), "{place}: {text}");
+    assert!(!passed && text.contains(&location), "{location}: {text}");
 }
 
-fn a_changed_input_is_refused_with_its_place(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
-    let mut place = String::new();
+fn modified_input_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+    let mut location = String::new();
     let (dirs, file) = tampered(ensemble, dirs, server, "changed", |bytes| {
-        let (number, frame, name) = a_proposal(bytes);
-        place = format!("record {number} at offset {}", frame.start);
+        let (number, frame, name) = find_proposal(bytes);
+        location = format!("record {number} at offset {}", frame.start);
         bytes[name] ^= 1;
-        digests(bytes, frame);
+        fix_checksum(bytes, frame);
     });
     let (passed, text) = replay(&dirs, &[]);
-    let place = format!("{}: {place}: this input is not the one", file.display());
-    assert!(!passed && text.contains(&place), "{place}: {text}");
+    let location = format!("{}: {location}: this input was modified", file.display());
+    assert!(!passed && text.contains(&location), "{location}: {text}");
 }
 
-fn a_missing_record_is_refused_with_its_place(
-    ensemble: &Ensemble,
-    dirs: &[PathBuf],
-    server: usize,
-) {
-    let mut place = String::new();
+fn missing_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+    let mut location = String::new();
     let (dirs, file) = tampered(ensemble, dirs, server, "missing", |bytes| {
-        let (number, frame, _) = a_proposal(bytes);
-        place = format!("record {number} at offset {}", frame.start);
+        let (number, frame, _) = find_proposal(bytes);
+        location = format!("record {number} at offset {}", frame.start);
         bytes.drain(frame);
     });
     let (passed, text) = replay(&dirs, &[]);
-    let place = format!("{}: {place}: this input is not the one", file.display());
-    assert!(!passed && text.contains(&place), "{place}: {text}");
+    let location = format!("{}: {location}: this input was modified", file.display());
+    assert!(!passed && text.contains(&location), "{location}: {text}");
 }
 
-/// Who mends the digests of the inputs, too, is found out by what the actor does, in that step or in a later one.
-fn a_forged_input_is_refused_for_what_the_actor_does(
-    ensemble: &Ensemble,
-    dirs: &[PathBuf],
-    server: usize,
-) {
+/// If the input digests are recomputed too, the actor's outputs reveal the change, in that step or
+/// a later one.
+fn forged_input_makes_the_replay_diverge(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
     let (dirs, file) = tampered(ensemble, dirs, server, "forged", |bytes| {
         let records = records(bytes);
         let is_save = |frame: &Range<usize>| {
@@ -403,27 +399,23 @@ fn a_forged_input_is_refused_for_what_the_actor_does(
             .expect("a save was durable");
         let frame = records[index].clone();
         bytes[frame.end - 1] = 0; // Saved(0)
-        digests(bytes, frame);
+        fix_checksum(bytes, frame);
         forge_inputs(bytes);
     });
     let (passed, text) = replay(&dirs, &[]);
-    let place = format!("{}: record ", file.display());
-    let said = text
-        .split_once(&place)
-        .map(|(_, said)| said)
+    let location = format!("{}: record ", file.display());
+    let message = text
+        .split_once(&location)
+        .map(|(_, message)| message)
         .unwrap_or_default();
     assert!(
-        !passed && said.contains(": the actor does not do what it did: it "),
-        "{place}: {text}"
+        !passed && message.contains(": the replay diverges from the recorded run: "),
+        "{location}: {text}"
     );
 }
 
-/// The storage of the second start put back to that of the first.
-fn what_was_durable_and_is_not_found_is_told(
-    ensemble: &Ensemble,
-    dirs: &[PathBuf],
-    restarted: usize,
-) {
+/// Replaces a server's second journal file with one that starts from an empty disk.
+fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restarted: usize) {
     let mut dirs = dirs.to_vec();
     let copied = copy(&dirs[restarted - 1], &ensemble.dir.path().join("lost"));
     let second = copied.join("journal.00000002");
@@ -432,7 +424,7 @@ fn what_was_durable_and_is_not_found_is_told(
         panic!("a header");
     };
     let header = read_header(content).unwrap();
-    // A server that starts with an empty disk, and nothing after that.
+    // The new file has a single record: a start with an empty disk.
     let (replica, mut state, mut out) = (header.replica(), None, stateright::actor::Out::new());
     let mut file = Vec::new();
     journal::push_start(&mut file, &header);
@@ -445,6 +437,7 @@ fn what_was_durable_and_is_not_found_is_told(
     dirs[restarted - 1] = copied;
     let (passed, text) = replay(&dirs, &[]);
     assert!(!passed && text.contains("FAILED"), "{text}");
-    let line = format!("LOST: server {restarted}: accepted epoch 1 was durable, 0 is found");
+    let line =
+        format!("LOST: server {restarted}: accepted epoch 1 was durable, but 0 was recovered");
     assert!(text.contains(&line), "{text}");
 }

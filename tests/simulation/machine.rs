@@ -69,6 +69,8 @@ pub struct Settings {
     pub compresses: bool,
     /// The highest zxid counter in an epoch.
     pub max_counter: u32,
+    /// Overrides the number of transactions that a server retains before its snapshot.
+    pub retain: Option<usize>,
     /// The bug to inject into the protocol, if any.
     pub variant: Mutant,
 }
@@ -85,6 +87,7 @@ impl Settings {
         logs_apart: false,
         compresses: false,
         max_counter: u32::MAX,
+        retain: None,
         variant: Mutant::Unmodified,
     };
 
@@ -101,6 +104,7 @@ impl Settings {
             max_counter: [u32::MAX, u32::MAX, 1000, 50][rng.below(4) as usize],
             logs_apart: rng.below(3) == 0,
             compresses: false,
+            retain: None,
             variant: options.variant,
         };
         Self {
@@ -305,6 +309,7 @@ impl Machine {
         let entropy = [rng.next_u64() as u8; SECRET_BYTES];
         let (mut zab, service) = server::runtime::actor_configs(&config, entropy, rng.next_u64());
         zab.max_counter = self.settings.max_counter;
+        zab.retain = self.settings.retain.unwrap_or(zab.retain);
         let replica = Replica::new(self.settings.variant.actor(zab), service);
         let storage = Storage {
             incarnation: rng.next_u64().max(1),

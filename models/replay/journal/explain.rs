@@ -1,28 +1,28 @@
-//! The states of real servers in words.
+//! Describes the state of a replayed server in one line.
 
 use service::ZooKeeper;
 use types::ServerId;
 use zab::{State, Storage};
 
-/// One server in a line.
+/// Describes a server's role, epochs and history. `state` is `None` while the server is down.
 pub fn line(id: ServerId, state: Option<&State<ZooKeeper>>, disk: &Storage<ZooKeeper>) -> String {
     let Some(state) = state else {
         return format!("s{id} down; {}", stored(disk));
     };
     let role = state.role();
-    let (said, durable) = (stored(state.storage()), stored(disk));
-    let on_disk = if said == durable {
+    let (current, durable) = (stored(state.storage()), stored(disk));
+    let on_disk = if current == durable {
         String::new()
     } else {
         format!("; on disk {durable}")
     };
     format!(
-        "s{id} {role}; {said}; committed {}{on_disk}",
+        "s{id} {role}; {current}; committed {}{on_disk}",
         state.committed()
     )
 }
 
-/// Epochs (current/accepted) and history, in short.
+/// Summarizes the epochs (current/accepted) and the history.
 fn stored(storage: &Storage<ZooKeeper>) -> String {
     let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
     let (history, last) = (&storage.history, storage.history.last_zxid());

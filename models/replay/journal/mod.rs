@@ -1,20 +1,23 @@
-//! `check replay DIR...`: the journals of an ensemble, run through the same actors.
+//! `check replay DIR...` and `check explain`: replay the journals of an ensemble through the
+//! production actors.
 //!
-//! Spec: `spec/6-server.md`, "Journal". The journals are merged into one order in which every message is
-//! received after it was sent; where that leaves a choice, the clocks of the servers decide. After each
-//! step the invariants are asked. What it must never do: say that a run holds of which it has not seen all
-//! that it was given.
+//! The journals are merged into one order in which every message is sent before it is received. The
+//! servers' clocks break ties. The protocol's invariants are evaluated during the replay, and the
+//! report lists any part of the run that the journals do not cover.
+//!
+//! Spec: `spec/6-server.md`.
 
+mod error;
 mod explain;
-mod narrator;
 mod observer;
 mod page;
 mod read;
+mod recorder;
 mod recovery;
 mod server;
-mod story;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod trace;
 mod window;
 
@@ -23,12 +26,13 @@ use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::svg::Mark;
+pub use error::Error;
 use explore::output::OutputFiles;
-use narrator::Narrator;
 use observer::Observer;
 use page::Page;
 use read::JournalRecord;
-use server::{Letter, Server};
+use recorder::Recorder;
+use server::{MessageId, Server};
 use service::Input;
 use service::replica::Timer;
 use service::{Msg, PeerMsg, Replica};
@@ -37,28 +41,30 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use story::Told;
+use timeline::StepInfo;
 use trace::{Received, Trace};
 use types::ServerId;
 use zab::{Difference, ElectionReason, Entry, Message, State, StepOutcome};
 use znode::Txn;
 
-/// Which part of a run is written or drawn.
+/// The range of steps to save or draw.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct Window {
-    /// The first step of journals to write or draw [default: the first of the run]
+    /// First journal step to save or draw [default: the first step]
     #[arg(long, value_name = "STEP")]
     from: Option<u64>,
-    /// The last step of journals to write or draw [default: the last of the run]
+    /// Last journal step to save or draw [default: the last step]
     #[arg(long, value_name = "STEP")]
     to: Option<u64>,
 }
 
-/// Replays journals, one directory a server, and prints what was found. `Ok(false)` if an invariant is violated.
+/// Replays the journals in `dirs`, one directory per server, and prints a report. Returns
+/// `Ok(false)` if an invariant is violated or durable data was lost.
 ///
 /// # Errors
-/// If a journal cannot be read, was changed, or is not of the same ensemble; says where.
-pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bool, String> {
+/// Fails if a journal is unreadable, modified or from a different ensemble, or if an output file
+/// cannot be written.
+pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bool, Error> {
     let mut run = Run::open(dirs, wanted(window, output))?;
     while run.step()? {}
     run.observer.finish(run.steps);
@@ -69,7 +75,7 @@ pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bo
         && let Some(last) = trace.draw(file)?
     {
         run.notes.push(format!(
-            "{}: ends with step {last}; the rest found no room: give --from and --to",
+            "{}: the diagram is limited and ends at step {last}; select other steps with --from and --to",
             file.display()
         ));
     }
@@ -79,70 +85,68 @@ pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bo
     Ok(conclusion.is_passed())
 }
 
-/// Replays journals, and tells what has happened: the events here, and all of it as a page for the browser. `Ok(false)` if an invariant is
-/// violated.
+/// Replays the journals, prints a timeline of events and writes it to `file` as a web page. Returns
+/// the same result as [`run`].
 ///
 /// # Errors
-/// As those of [`run`]; or if the page cannot be written.
-pub fn explain(dirs: &[PathBuf], file: &Path) -> Result<bool, String> {
+/// Fails in the same cases as [`run`], or if the page cannot be written.
+pub fn explain(dirs: &[PathBuf], file: &Path) -> Result<bool, Error> {
     let mut run = Run::open(dirs, None)?;
-    run.narrator = Some(Narrator::default());
+    run.recorder = Some(Recorder::default());
     while run.step()? {}
     run.observer.finish(run.steps);
-    let mut narrator = run.narrator.take().unwrap_or_default();
-    narrator.story.finish();
+    let mut recorder = run.recorder.take().unwrap_or_default();
+    recorder.timeline.finish();
     let conclusion = run.conclusion();
     let page = Page {
-        story: &narrator.story,
-        searches: &narrator.searches,
+        timeline: &recorder.timeline,
+        leaderless: &recorder.leaderless,
         conclusion: conclusion.to_string(),
         holds: conclusion.is_passed(),
         report: run.report(),
     };
     trace::write(file, &page.html())?;
-    narrator.story.lines().for_each(|line| outln!("{line}"));
-    outln!("\n{}", wrapped("", 0, &narrator.story.summary()));
-    outln!("The same as a page, with diagrams: {}", file.display());
+    recorder.timeline.lines().for_each(|line| outln!("{line}"));
+    outln!("\n{}", wrapped("", 0, &recorder.timeline.summary()));
+    outln!("Wrote this timeline with diagrams to {}", file.display());
     conclusion.print();
     Ok(conclusion.is_passed())
 }
 
-/// A run of an ensemble that is replayed.
+/// The replay of an ensemble's journals.
 struct Run {
     servers: BTreeMap<ServerId, Server>,
     observer: Observer,
-    /// `None` if nobody wants it.
+    /// The steps that are kept for output, or `None` if no output needs them.
     trace: Option<Trace>,
-    /// `None` if nobody wants to hear the story.
-    narrator: Option<Narrator>,
-    /// Which messages were sent, and in which step first.
-    sent: HashMap<Letter, u64>,
-    /// How many messages each server has received that no journal knows to have been sent, by the sender.
+    /// The timeline, which only `check explain` records.
+    recorder: Option<Recorder>,
+    /// The step in which each message was first sent.
+    sent: HashMap<MessageId, u64>,
+    /// The number of received messages that no journal shows as sent, by sender and recipient.
     unsent: BTreeMap<(ServerId, ServerId), u64>,
     steps: u64,
     notes: Vec<String>,
 }
 
 impl Run {
-    fn open(dirs: &[PathBuf], wanted: Option<RangeInclusive<u64>>) -> Result<Self, String> {
+    fn open(dirs: &[PathBuf], wanted: Option<RangeInclusive<u64>>) -> Result<Self, Error> {
         let mut servers = BTreeMap::new();
         let journals = dirs.iter().flat_map(|dir| read::find(dir));
         for dir in &journals.collect::<Vec<_>>() {
             let server = Server::open(dir)?;
             let id = server.id();
             if servers.insert(id, server).is_some() {
-                return Err(format!(
-                    "{}: a journal of server {id} was given before; give one directory a server",
-                    dir.display()
-                ));
+                let dir = dir.clone();
+                return Err(Error::DuplicateServer { dir, server: id });
             }
         }
         let Some(first) = servers.values().next() else {
-            return Err("give the journals: one directory a server".to_owned());
+            return Err(Error::NoDirectories);
         };
         let zab = first.replica.zab().clone();
         for server in servers.values() {
-            is_same_ensemble(first, server)?;
+            check_same_ensemble(first, server)?;
         }
         let disks = servers
             .iter()
@@ -150,7 +154,7 @@ impl Run {
         Ok(Self {
             observer: Observer::new(zab, disks.collect()),
             trace: wanted.map(|steps| Trace::new(servers.keys().copied(), steps)),
-            narrator: None,
+            recorder: None,
             servers,
             sent: HashMap::new(),
             unsent: BTreeMap::new(),
@@ -159,58 +163,59 @@ impl Run {
         })
     }
 
-    /// The server whose turn it is: of those that wait for no message, the one whose input came first.
-    /// If all wait, the one that has waited longest gets a message that nobody seems to have sent.
-    fn whose_turn(&self) -> Option<(ServerId, Option<Letter>)> {
+    /// Selects the server with the earliest next input, among those that do not wait for an unsent
+    /// message. If all servers wait, the earliest one receives its message anyway.
+    fn next_server(&self) -> Option<(ServerId, Option<MessageId>)> {
         let waiting = self.servers.iter().filter_map(|(id, server)| {
             let at = server.next.as_ref()?.at;
-            let letter = server.letter;
-            let comes = letter
-                .is_none_or(|letter| self.sent.contains_key(&letter) || self.is_over(letter.from));
-            Some((!comes, at, *id, letter))
+            let message_id = server.message_id;
+            let comes = message_id.is_none_or(|message_id| {
+                self.sent.contains_key(&message_id) || self.has_ended(message_id.from)
+            });
+            Some((!comes, at, *id, message_id))
         });
-        let turn = waiting.min_by_key(|(waits, at, id, _)| (*waits, *at, *id));
-        turn.map(|(_, _, id, letter)| (id, letter))
+        let next = waiting.min_by_key(|(waits, at, id, _)| (*waits, *at, *id));
+        next.map(|(_, _, id, message_id)| (id, message_id))
     }
 
-    /// Whether nothing more is known of a server. It may have gone on: journals are copied one after the other, and a power failure takes
-    /// their ends.
-    fn is_over(&self, server: ServerId) -> bool {
+    /// Returns whether the server's journal has ended. The server may have kept running: journals
+    /// are copied at different times, and a power failure loses their last records.
+    fn has_ended(&self, server: ServerId) -> bool {
         let known = self.servers.get(&server);
         known.is_none_or(|server| server.next.is_none())
     }
 
     /// Replays one step. Returns whether there was one.
-    fn step(&mut self) -> Result<bool, String> {
-        let Some((id, letter)) = self.whose_turn() else {
+    fn step(&mut self) -> Result<bool, Error> {
+        let Some((id, message_id)) = self.next_server() else {
             return Ok(false);
         };
-        let is_over = letter.is_some_and(|letter| self.is_over(letter.from));
+        let has_ended = message_id.is_some_and(|message_id| self.has_ended(message_id.from));
         let server = self.servers.get_mut(&id).expect("a server of this run");
         let Some(record) = server.next.take() else {
             return Ok(false);
         };
         self.steps += 1;
         if let Input::Start(_) = &record.input {
-            // It was down for a while; how long, no journal tells.
+            // The server was down before this start, for an unknown time.
             let down = observer::StepEffects::down(id, &server.disk);
             self.observer.on_step(self.steps, &down);
         }
-        let sent_in = letter.and_then(|letter| self.sent.get(&letter).copied());
-        if let Some(letter) = letter.filter(|_| sent_in.is_none()) {
-            *self.unsent.entry((letter.from, id)).or_default() += 1;
+        let sent_in = message_id.and_then(|message_id| self.sent.get(&message_id).copied());
+        if let Some(message_id) = message_id.filter(|_| sent_in.is_none()) {
+            *self.unsent.entry((message_id.from, id)).or_default() += 1;
             if let Input::Peer(_, message) = &record.input
-                && is_over
+                && has_ended
             {
-                self.observer.lose(letter.from);
+                self.observer.lose(message_id.from);
                 self.observer.propose_given(entries(message).iter());
             }
         }
         let number = self.steps;
         let is_wanted = self.trace.as_ref().is_some_and(|t| t.wants(number));
-        let told = is_wanted.then(|| tell(number, id, &record, sent_in));
-        if let Some((trace, letter)) = self.trace.as_mut().zip(letter) {
-            trace.arrived(letter);
+        let info = is_wanted.then(|| begin_step(number, id, &record, sent_in));
+        if let Some((trace, message_id)) = self.trace.as_mut().zip(message_id) {
+            trace.arrived(message_id);
         }
         let at = record.at;
         let links = match &record.input {
@@ -218,14 +223,14 @@ impl Run {
             _ => None,
         };
         let (ends, out) = server.step(record)?;
-        let letters: Vec<_> = letters(id, &out).collect();
-        for (letter, _) in &letters {
-            self.sent.entry(*letter).or_insert(number);
+        let outgoing: Vec<_> = outgoing(id, &out).collect();
+        for (message_id, _) in &outgoing {
+            self.sent.entry(*message_id).or_insert(number);
         }
-        let of_zab = letters
+        let of_zab = outgoing
             .iter()
-            .filter_map(|(letter, message)| match *message {
-                PeerMsg::Zab(message) => Some((letter.to, message)),
+            .filter_map(|(message_id, message)| match *message {
+                PeerMsg::Zab(message) => Some((message_id.to, message)),
                 _ => None,
             });
         let sent: Vec<_> = of_zab.collect();
@@ -243,29 +248,29 @@ impl Run {
                 .observer
                 .on_step(number, &observer::StepEffects::down(id, disk));
         }
-        if let Some((trace, mut step)) = self.trace.as_mut().zip(told.filter(|_| is_new)) {
+        if let Some((trace, mut step)) = self.trace.as_mut().zip(info.filter(|_| is_new)) {
             if ends {
-                step.sentence.push_str("; its journal ends here");
+                step.description.push_str("; its journal ends here");
                 step.mark = Mark::Fault;
             }
-            step.broken = self.observer.broken_by(self.steps).collect();
+            step.broken = self.observer.violated_by(self.steps).collect();
             let servers = self.observer.servers.iter();
-            let line = |(id, server): (&ServerId, &observer::Watched)| {
+            let line = |(id, server): (&ServerId, &observer::ObservedServer)| {
                 explain::line(*id, server.state.as_ref(), &server.disk)
             };
             step.lines = servers.clone().map(line).collect();
-            let stand = |(_, server): (_, &observer::Watched)| {
+            let lane_state = |(_, server): (_, &observer::ObservedServer)| {
                 diagram::role_label(server.state.as_ref().map(State::role))
             };
-            step.states = servers.map(stand).collect();
+            step.states = servers.map(lane_state).collect();
             trace.push(step);
-            for (letter, message) in letters {
-                trace.sent(letter, message);
+            for (message_id, message) in outgoing {
+                trace.sent(message_id, message);
             }
         }
-        if let Some(narrator) = &mut self.narrator {
+        if let Some(recorder) = &mut self.recorder {
             let server = &self.servers[&id];
-            let told = Told {
+            let info = StepInfo {
                 step: number,
                 at,
                 server: id,
@@ -274,17 +279,18 @@ impl Run {
                 links,
                 next: server.next.as_ref().map(|next| next.at),
             };
-            narrator.on_step(&told, &mut self.trace, self.servers.keys().copied());
+            recorder.on_step(&info, &mut self.trace, self.servers.keys().copied());
         }
         Ok(true)
     }
 
-    /// What was found, but for the conclusion. `holds` and `vacuous` mean what they do in `check run`.
+    /// Formats the report without the conclusion. "holds" and "vacuous" have the same meaning as in
+    /// `check run`.
     fn report(&self) -> String {
         let header = ["invariant", "verdict", "witness", "seen first"];
         let mut table = display::table::table_of(&header);
         for verdict in &self.observer.verdicts {
-            let says = match (verdict.broken, verdict.unasked, verdict.witnessed) {
+            let result = match (verdict.broken, verdict.unasked, verdict.witnessed) {
                 (Some(step), ..) => format!("VIOLATED in step {step}"),
                 (None, Some(why), _) => why.to_owned(),
                 (None, None, Some(_)) => "holds".to_owned(),
@@ -293,18 +299,18 @@ impl Run {
             let seen = verdict.witnessed.map(|step| format!("in step {step}"));
             let seen = seen.unwrap_or_else(|| "never".to_owned());
             let (id, witness) = (verdict.invariant.id, verdict.invariant.witness_id);
-            table.add_row([id, &says, witness, &seen]);
+            table.add_row([id, &result, witness, &seen]);
         }
         let Observer {
             elections,
             states,
-            asked,
+            evaluated,
             window,
             ..
         } = &self.observer;
         let epochs = window.record.leaders.iter();
         let epochs: Vec<_> = epochs.map(|(epoch, _)| epoch.to_string()).collect();
-        let figures = format!(
+        let totals = format!(
             "{} servers, {} steps, {} restarts; {elections} elections won, epochs led: {}; {} transactions committed",
             self.servers.len(),
             self.steps,
@@ -313,15 +319,15 @@ impl Run {
             window.committed(),
         );
         let extent = format!(
-            "The invariants were evaluated in {asked} of {states} states that could change their values, with the last {} \
-             to {} transactions and the others that matter (spec/6-server.md, \"Journal\").",
-            window::KEPT,
-            2 * window::KEPT,
+            "The invariants were evaluated in {evaluated} of the {states} states that could affect them, on the last {} \
+             to {} transactions and selected older ones (see spec/6-server.md).",
+            window::WINDOW_TXNS,
+            2 * window::WINDOW_TXNS,
         );
         let mut text = format!(
             "{}\n\nvacuous: this run has no state that tests the invariant (its witness was never seen)\n\n{}\n{}\n",
             table.trim_fmt(),
-            wrapped("", 0, &figures),
+            wrapped("", 0, &totals),
             wrapped("", 0, &extent),
         );
         let mut note = |note: &str| {
@@ -332,13 +338,13 @@ impl Run {
         of_journals.chain(&self.notes).for_each(|text| note(text));
         for ((from, to), count) in &self.unsent {
             let why = if self.servers.contains_key(from) {
-                "whose journal does not say that it sent them: is a part of it missing, or was it \
-                     copied before the others?"
+                "but its journal does not show that they were sent; it may be incomplete, or copied \
+                 before the others"
             } else {
                 "whose journal was not given"
             };
             note(&format!(
-                "server {to} has received {count} messages of server {from}, {why}"
+                "server {to} received {count} messages from server {from}, {why}"
             ));
         }
         text
@@ -358,65 +364,68 @@ impl Run {
         let problems: Vec<_> = lost.chain(broken).collect();
         if !problems.is_empty() {
             let reason = problems.join(", ");
-            let remedy = "--save and --svg with --from and --to show the steps";
-            return Conclusion::new(Verdict::Failed, reason).with_totals(remedy.to_owned());
+            let hint = "to inspect the steps, use --save or --svg with --from and --to";
+            return Conclusion::new(Verdict::Failed, reason).with_totals(hint.to_owned());
         }
         let restarts = self.restarts();
         let found = match restarts {
             0 => String::new(),
-            1 => ", the restart found what was durable before".to_owned(),
-            _ => format!(", all {restarts} restarts found what was durable before"),
+            1 => ", and the restart recovered all durable data".to_owned(),
+            _ => format!(", and all {restarts} restarts recovered all durable data"),
         };
-        let reason = format!("the actors do what they did, no invariant is violated{found}");
+        let reason = format!("the replay matches the journals, no invariant is violated{found}");
         Conclusion::new(Verdict::Passed, reason)
     }
 }
 
-/// Why a server looks for a leader from now on, if it does.
+/// Returns the reason why a step started an election, if it did.
 fn why(out: &Out<Replica>) -> Option<ElectionReason> {
     out.iter().find_map(|command| match command {
-        Command::Send(_, Msg::Reaction(StepOutcome::StartedElection(why))) => Some(*why),
+        Command::Send(_, Msg::Outcome(StepOutcome::StartedElection(why))) => Some(*why),
         _ => None,
     })
 }
 
-/// The messages to other servers that a step sends.
-fn letters(from: ServerId, out: &Out<Replica>) -> impl Iterator<Item = (Letter, &PeerMsg)> {
+/// Returns the messages that a step sends to other servers.
+fn outgoing(from: ServerId, out: &Out<Replica>) -> impl Iterator<Item = (MessageId, &PeerMsg)> {
     out.iter().filter_map(move |command| match command {
         Command::Send(to, Msg::Peer(message)) => {
             let to = ServerId::from_actor(*to)?;
-            Some((Letter::new(from, to, message), message))
+            Some((MessageId::new(from, to, message), message))
         }
         _ => None,
     })
 }
 
-/// Refuses journals of different ensembles.
-fn is_same_ensemble(a: &Server, b: &Server) -> Result<(), String> {
+/// Rejects journals from different ensembles.
+fn check_same_ensemble(a: &Server, b: &Server) -> Result<(), Error> {
     let (one, other) = (&a.replica.zab().config, &b.replica.zab().config);
-    // Where members are replaced, who joins has another file than those who were there before.
+    // With reconfiguration, a joining server has a different configuration than the original members.
     let replaced = a.replica.config().reconfig || b.replica.config().reconfig;
     if replaced || one.membership == other.membership {
         return Ok(());
     }
-    Err(format!(
-        "servers {} and {} are not of the same ensemble: {:?} and {:?}",
-        a.id(),
-        b.id(),
-        one.membership,
-        other.membership
-    ))
+    Err(Error::DifferentEnsembles {
+        first: a.id(),
+        second: b.id(),
+        memberships: format!("{:?} and {:?}", one.membership, other.membership),
+    })
 }
 
-/// The steps that are to be written or drawn, if any are.
+/// Returns the range of steps to save or draw, or `None` if no output was requested.
 fn wanted(window: &Window, output: &OutputFiles) -> Option<RangeInclusive<u64>> {
     output
         .are_wanted()
         .then(|| window.from.unwrap_or(1)..=window.to.unwrap_or(u64::MAX))
 }
 
-/// A step as far as it is known before it is taken.
-fn tell(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>) -> trace::Step {
+/// Builds the part of a trace step that is known before the step runs.
+fn begin_step(
+    number: u64,
+    server: ServerId,
+    record: &JournalRecord,
+    sent: Option<u64>,
+) -> trace::Step {
     let received = match &record.input {
         Input::Peer(from, message) => Some(Received {
             from: from.0,
@@ -434,7 +443,7 @@ fn tell(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>
         number,
         at: record.at,
         server: server.0,
-        sentence: record.input.describe(server),
+        description: record.input.describe(server),
         received,
         lines: Vec::new(),
         broken: Vec::new(),
@@ -460,7 +469,7 @@ fn mark(input: &Input) -> Mark {
     }
 }
 
-/// The transactions that a message brings.
+/// Returns the transactions that a message contains.
 fn entries(message: &PeerMsg) -> Vec<Entry<Arc<Txn>>> {
     let PeerMsg::Zab(message) = message else {
         return Vec::new();

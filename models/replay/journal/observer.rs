@@ -1,10 +1,11 @@
-//! An all-knowing observer of a real run, who asks the invariants.
+//! Evaluates the protocol's invariants on a replayed run.
 //!
-//! Spec: `spec/invariants.toml`. The record is kept and the ensemble is made up as `judge.rs` does for the
-//! models; what the invariants are shown of long histories is in `window.rs`. What it must never do: judge
-//! by what a server says of itself where its journal shows what it did.
+//! The observer maintains the same ghost record as the protocol models. It derives it from the
+//! replayed states and messages. Long histories are abridged first, as described in `window.rs`.
+//!
+//! Spec: `spec/invariants.toml`.
 
-use super::window::{Seen, Window};
+use super::window::{Abridged, Window};
 use service::ZooKeeper;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +16,22 @@ use verification::prelude::*;
 use zab::{DurableMark, Entry, Message, Payload, Role, State, Storage, Zab};
 use znode::Txn;
 
-/// Up to so many transactions in the longest history that is shown, the invariants are asked in every
-/// state that is new to them; with more, more seldom, for what they do grows with the square.
-const AT_EVERY_STEP: usize = 64;
+/// The invariants are evaluated in every relevant state while the abridged histories have about
+/// this many transactions or fewer. Beyond that they are evaluated less often, because their cost
+/// is quadratic.
+const FULL_CHECK_TXNS: usize = 64;
 
-/// A server as the observer sees it.
-pub struct Watched {
-    /// What is durable.
+/// A server's real state, and the abridged form that the invariants see.
+pub struct ObservedServer {
+    /// The durable state.
     pub disk: Storage<ZooKeeper>,
-    /// `None` while it is down.
+    /// The volatile state, or `None` while the server is down.
     pub state: Option<State<ZooKeeper>>,
-    seen_disk: Storage<Seen>,
-    seen: Option<State<Seen>>,
+    seen_disk: Storage<Abridged>,
+    seen: Option<State<Abridged>>,
 }
 
-/// What one step of a server has brought about.
+/// The result of one step of a server.
 pub struct StepEffects<'a> {
     pub server: ServerId,
     /// `None` if the server is down now.
@@ -39,7 +41,7 @@ pub struct StepEffects<'a> {
 }
 
 impl<'a> StepEffects<'a> {
-    /// A server that is down from now on.
+    /// Returns the result of a server going down.
     pub fn down(server: ServerId, disk: &'a Storage<ZooKeeper>) -> Self {
         Self {
             server,
@@ -50,38 +52,39 @@ impl<'a> StepEffects<'a> {
     }
 }
 
-/// What the invariants have said so far.
+/// The results for one invariant so far.
 pub struct Finding {
-    pub invariant: Invariant<Seen>,
-    /// The step that broke it.
+    pub invariant: Invariant<Abridged>,
+    /// The step that violated the invariant.
     pub broken: Option<u64>,
-    /// The step that brought its witness.
+    /// The first step that reached its witness.
     pub witnessed: Option<u64>,
-    /// Why it is not asked.
+    /// The reason why the invariant is not evaluated, if it is skipped.
     pub unasked: Option<&'static str>,
 }
 
-/// The observer.
+/// Tracks the state of all servers and evaluates the invariants.
 pub struct Observer {
-    /// The actor that the servers are, as the invariants see it and as it is.
-    seen_zab: Zab<Seen>,
+    /// The protocol actor with the abridged payload. `zab` is the one with the real payload.
+    seen_zab: Zab<Abridged>,
     zab: Zab<ZooKeeper>,
     pub window: Window,
-    pub servers: BTreeMap<ServerId, Watched>,
-    /// Those that went on after the end of their journals: what is on their disks is not known.
+    pub servers: BTreeMap<ServerId, ObservedServer>,
+    /// The servers that kept running after their journals ended, so that their disks are unknown.
     lost: ServerSet,
     pub verdicts: Vec<Finding>,
-    /// States that were new to the invariants, and how many of them they were asked about.
+    /// The number of states that could affect an invariant.
     pub states: u64,
-    pub asked: u64,
-    /// New states since the invariants were asked.
+    /// The number of those states in which the invariants were evaluated.
+    pub evaluated: u64,
+    /// The number of those states since the last evaluation.
     unasked: u64,
-    /// How often a server began to lead.
+    /// The number of times that a server became leader.
     pub elections: u64,
 }
 
 impl Observer {
-    /// An observer of servers that are still down, with what is on their disks.
+    /// Creates an observer for servers that are down and have the given disks.
     pub fn new(zab: Zab<ZooKeeper>, disks: BTreeMap<ServerId, Storage<ZooKeeper>>) -> Self {
         let mut window = Window::default();
         disks.values().for_each(|disk| window.give(&disk.history));
@@ -102,7 +105,7 @@ impl Observer {
             .iter()
             .all(|voter| disks.contains_key(&voter));
         let watch = |(id, disk): (ServerId, Storage<ZooKeeper>)| {
-            let watched = Watched {
+            let watched = ObservedServer {
                 seen_disk: disk.with_history(window.view(&disk.history)),
                 disk,
                 state: None,
@@ -111,7 +114,7 @@ impl Observer {
             (id, watched)
         };
         let servers = disks.into_iter().map(watch).collect();
-        let verdict = |invariant: Invariant<Seen>| Finding {
+        let verdict = |invariant: Invariant<Abridged>| Finding {
             unasked: (!all_vote && needs_all_voters(&invariant)).then_some(NEEDS_ALL_VOTERS),
             invariant,
             broken: None,
@@ -125,26 +128,27 @@ impl Observer {
             lost: ServerSet::default(),
             verdicts: invariants::all().into_iter().map(verdict).collect(),
             states: 0,
-            asked: 0,
+            evaluated: 0,
             unasked: 0,
             elections: 0,
         }
     }
 
-    /// Takes transactions that came from a server without a journal as proposed.
+    /// Records transactions from a server without a journal as proposed.
     pub fn propose_given<'a>(&mut self, entries: impl Iterator<Item = &'a Entry<Arc<Txn>>>) {
         self.window.propose_given(entries);
     }
 
-    /// A server has gone on after the end of its journal: from now on it is as one that has none.
+    /// Excludes a server that kept running after its journal ended. From now on, it is treated like
+    /// a server without a journal.
     pub fn lose(&mut self, server: ServerId) {
         if self.servers.contains_key(&server) && self.lost.insert(server) {
-            self.ask_no_quorum();
+            self.skip_quorum_invariants();
         }
     }
 
-    /// Takes note of a step, and asks the invariants if they can see a difference. Returns whether they
-    /// can. `number` is that of the step.
+    /// Records step `number`, and evaluates the invariants if that is due. Returns whether the step
+    /// changed anything that the invariants can see.
     pub fn on_step(&mut self, number: u64, step: &StepEffects<'_>) -> bool {
         let StepEffects {
             server,
@@ -169,7 +173,8 @@ impl Observer {
             || end(&before.disk) != end(disk);
         if !is_new {
             let state = state.cloned();
-            self.servers.insert(server, Watched { state, ..before });
+            self.servers
+                .insert(server, ObservedServer { state, ..before });
             return false;
         }
         let seen_disk = if end(&before.disk) == end(disk) {
@@ -193,7 +198,7 @@ impl Observer {
             let history = &state.storage().history;
             self.window.compare(history, delivered, state.committed());
         }
-        let watched = Watched {
+        let watched = ObservedServer {
             disk: disk.clone(),
             state: state.cloned(),
             seen_disk,
@@ -206,12 +211,12 @@ impl Observer {
         }
         self.look_for_voters(delivered);
         self.states += 1;
-        self.ask_if_due(number);
+        self.evaluate_if_due(number);
         true
     }
 
-    /// Stops asking what needs the disks of all voters if a membership was delivered, after the first `known`
-    /// transactions, that has others.
+    /// Skips the invariants that need every voter's disk, if a membership delivered after the first
+    /// `known` transactions has a voter without a journal.
     fn look_for_voters(&mut self, known: usize) {
         let unknown = |voters: &ServerSet| voters.iter().any(|v| !self.servers.contains_key(&v));
         let lacks_some = self
@@ -219,12 +224,12 @@ impl Observer {
             .proposed_after(known)
             .any(|membership| unknown(&membership.voters));
         if lacks_some {
-            self.ask_no_quorum();
+            self.skip_quorum_invariants();
         }
     }
 
-    /// Stops asking what needs the disks of all voters.
-    fn ask_no_quorum(&mut self) {
+    /// Skips the invariants that need every voter's disk.
+    fn skip_quorum_invariants(&mut self) {
         for verdict in &mut self.verdicts {
             if needs_all_voters(&verdict.invariant) && verdict.broken.is_none() {
                 verdict.unasked = Some(NEEDS_ALL_VOTERS);
@@ -232,10 +237,10 @@ impl Observer {
         }
     }
 
-    /// Shows every history through the window as it is now.
+    /// Abridges every history again, after the window has moved.
     fn view_all(&mut self) {
         for watched in self.servers.values_mut() {
-            let Watched { disk, state, .. } = &*watched;
+            let ObservedServer { disk, state, .. } = &*watched;
             let view = |storage: &Storage<ZooKeeper>| self.window.view(&storage.history);
             let seen = state.as_ref();
             let seen = seen.map(|state| state.with_history(view(state.storage())));
@@ -243,30 +248,30 @@ impl Observer {
         }
     }
 
-    fn ask_if_due(&mut self, number: u64) {
-        let entries = |watched: &Watched| match &watched.seen {
+    fn evaluate_if_due(&mut self, number: u64) {
+        let entries = |watched: &ObservedServer| match &watched.seen {
             Some(seen) => seen.storage().history.entries().len(),
             None => watched.seen_disk.history.entries().len(),
         };
         let longest = self.servers.values().map(entries).max().unwrap_or(0);
         self.unasked += 1;
-        if self.unasked >= ((longest / AT_EVERY_STEP) as u64).pow(2) {
-            self.ask(number);
+        if self.unasked >= ((longest / FULL_CHECK_TXNS) as u64).pow(2) {
+            self.evaluate(number);
         }
     }
 
-    /// Asks about the last state, unless that has been done.
+    /// Evaluates the invariants in the final state, unless that has been done.
     pub fn finish(&mut self, number: u64) {
         if self.unasked > 0 {
-            self.ask(number);
+            self.evaluate(number);
         }
     }
 
-    /// Asks the invariants about the present state.
-    fn ask(&mut self, number: u64) {
+    /// Evaluates the invariants in the current state.
+    fn evaluate(&mut self, number: u64) {
         self.unasked = 0;
-        self.asked += 1;
-        let servers: Vec<Server<'_, Seen>> = self
+        self.evaluated += 1;
+        let servers: Vec<Server<'_, Abridged>> = self
             .servers
             .iter()
             .filter(|(id, _)| !self.lost.contains(**id))
@@ -292,8 +297,8 @@ impl Observer {
         }
     }
 
-    /// The invariants that this step broke.
-    pub fn broken_by(&self, number: u64) -> impl Iterator<Item = &'static str> {
+    /// Returns the invariants that step `number` violated.
+    pub fn violated_by(&self, number: u64) -> impl Iterator<Item = &'static str> {
         let broken = self
             .verdicts
             .iter()
@@ -304,12 +309,12 @@ impl Observer {
 
 const NEEDS_ALL_VOTERS: &str = "needs all voters";
 
-/// Whether an invariant is about what the disks of a quorum hold.
-fn needs_all_voters(invariant: &Invariant<Seen>) -> bool {
+/// Returns whether an invariant depends on the disks of a quorum.
+fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
     ["committed_survives", "reconfigured_by_both"].contains(&invariant.id)
 }
 
-/// A history by its ends: while these stay, it stays.
+/// Returns the bounds of a stored history. The history changes only if they do.
 fn end(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
     let history = &storage.history;
     (
@@ -321,7 +326,7 @@ fn end(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
 
 type Outline = ((DurableMark, Zxid, Zxid), DurableMark, Zxid, usize);
 
-/// All that the invariants see of a state, but for the role.
+/// Returns everything that the invariants can see of a state, except its role.
 fn outline(state: Option<&State<ZooKeeper>>) -> Option<Outline> {
     state.map(|state| {
         (

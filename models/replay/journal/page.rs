@@ -1,50 +1,55 @@
-//! The story of a run as one page, which needs nothing beside it and can be passed on.
+//! Renders the timeline of a run as a self-contained web page.
 //!
-//! Spec: `spec/6-server.md`, "Journal". What it must never do: run a script, or load anything from elsewhere.
+//! The page has no scripts and loads no other resources, so it is safe to share.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::story::{Event, Part, Story, Stretch, lasted};
+use super::timeline::{Event, Interval, Status, Timeline, format_duration};
 use super::trace::clock;
 use display::svg::escape;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use types::ServerId;
 
-/// The page up to its first sentence.
+/// The start of the page, up to its heading.
 const HEAD: &str = include_str!("page.html");
-/// The drawing, in its own units: its width, that of the names, and the height of a server.
+/// The width of the chart, in SVG units.
 const WIDTH: f64 = 1000.0;
-const NAMES: f64 = 70.0;
-const LANE: f64 = 26.0;
-/// A time this long, in nanoseconds, between two events is drawn as long as it is; much longer ones hardly longer.
-const SHORT: f64 = 50e6;
-/// So far from each other stand the times below the drawing.
-const TICKS: f64 = 80.0;
+/// The width of the column of server names.
+const NAMES_WIDTH: f64 = 70.0;
+/// The height of one server's lane.
+const LANE_HEIGHT: f64 = 26.0;
+/// The time axis is linear for intervals shorter than this, and logarithmic for longer ones.
+const LINEAR_NS: f64 = 50e6;
+/// The minimum distance between two labels on the time axis.
+const LABEL_SPACING: f64 = 80.0;
 
-/// A time in which nobody led, step by step.
-pub struct Search {
+/// A period without a leader. Times are in nanoseconds since the Unix epoch.
+pub struct LeaderlessPeriod {
     pub from: u64,
     pub to: u64,
     pub steps: (u64, u64),
-    /// A sequence diagram.
+    /// The sequence diagram of the period, as SVG.
     pub diagram: String,
 }
 
-/// What the page is made of.
+/// The content of the page.
 pub struct Page<'a> {
-    pub story: &'a Story,
-    pub searches: &'a [Search],
-    /// What the checker has come to, and whether everything holds.
+    pub timeline: &'a Timeline,
+    pub leaderless: &'a [LeaderlessPeriod],
+    /// The checker's conclusion.
     pub conclusion: String,
+    /// Whether all checks passed.
     pub holds: bool,
-    /// Its report.
+    /// The checker's full report.
     pub report: String,
 }
 
 impl Page<'_> {
-    /// The page.
+    /// Renders the page.
     pub fn html(&self) -> String {
         let Self {
-            story,
+            timeline,
             conclusion,
             report,
             ..
@@ -58,23 +63,26 @@ impl Page<'_> {
         let mut put = |text: String| page.push_str(&text);
         put(format!(
             "<p>{}</p>\n<p class='{class}'>{}</p>\n",
-            escape(&story.summary()),
+            escape(&timeline.summary()),
             escape(conclusion)
         ));
         put(format!(
             "<div class='wide'>{}</div>\n{}",
-            lanes(story),
+            lanes(timeline),
             legend()
         ));
-        put("<h2>Event by event</h2>\n<ol>\n".to_owned());
-        story.events.iter().map(item).for_each(&mut put);
+        put("<h2>Events</h2>\n<ol>\n".to_owned());
+        timeline.events.iter().map(item).for_each(&mut put);
         put("</ol>\n".to_owned());
-        if !self.searches.is_empty() {
-            put("<h2>While nobody led, step by step</h2>\n".to_owned());
+        if !self.leaderless.is_empty() {
+            put("<h2>Periods without a leader</h2>\n".to_owned());
         }
-        self.searches.iter().map(search).for_each(&mut put);
+        self.leaderless
+            .iter()
+            .map(leaderless_period)
+            .for_each(&mut put);
         put(format!(
-            "<h2>What was checked</h2>\n<details><summary>The invariants of the protocol, asked after each step</summary>\n\
+            "<h2>Checks</h2>\n<details><summary>Protocol invariants evaluated during the replay</summary>\n\
              <pre>{}</pre></details>\n</html>\n",
             escape(report)
         ));
@@ -83,95 +91,99 @@ impl Page<'_> {
 }
 
 fn item(event: &Event) -> String {
-    let Event { step, weight, .. } = event;
+    let Event { step, impact, .. } = event;
     let (time, text) = (clock(event.at), escape(&event.text));
     format!(
-        "<li class='{weight:?}'><time>{time}</time><span>{text}</span><small>step {step}</small></li>\n"
+        "<li class='{impact:?}'><time>{time}</time><span>{text}</span><small>step {step}</small></li>\n"
     )
 }
 
-fn search(search: &Search) -> String {
-    let Search {
+fn leaderless_period(leaderless_period: &LeaderlessPeriod) -> String {
+    let LeaderlessPeriod {
         from,
         to,
         steps: (first, last),
         diagram,
-    } = search;
-    let (since, time) = (clock(*from), lasted(*from, *to));
+    } = leaderless_period;
+    let (since, time) = (clock(*from), format_duration(*from, *to));
     format!(
-        "<details><summary>From {since} on, for {time}: steps {first} to {last}</summary><div class='wide'>{diagram}</div></details>\n"
+        "<details><summary>{since}, for {time}: steps {first} to {last}</summary><div class='wide'>{diagram}</div></details>\n"
     )
 }
 
 fn legend() -> String {
     let parts = [
-        (Part::Leading, "leads"),
-        (Part::Following, "follows and serves clients"),
-        (Part::Joining, "is brought up to date"),
-        (Part::Looking, "looks for a leader"),
-        (Part::Hung, "does nothing"),
-        (Part::Down, "is gone"),
+        (Status::Leading, "leader"),
+        (Status::Following, "follower, serving clients"),
+        (Status::Joining, "synchronizing"),
+        (Status::Looking, "electing a leader"),
+        (Status::Paused, "paused"),
+        (Status::Down, "down"),
     ];
-    let part = |(part, words): (Part, &str)| {
+    let status = |(status, label): (Status, &str)| {
         format!(
-            "<span><svg width='12' height='12'><rect class='{part:?}' width='12' height='12'/></svg>{words}</span>"
+            "<span><svg width='12' height='12'><rect class='{status:?}' width='12' height='12'/></svg>{label}</span>"
         )
     };
-    let parts: String = parts.into_iter().map(part).collect();
+    let parts: String = parts.into_iter().map(status).collect();
     format!(
-        "<p class='legend quiet'>{parts}<span>Red: nobody leads.</span>\
-         <span>Times without events are drawn shorter than they were.</span></p>\n"
+        "<p class='legend quiet'>{parts}<span>Red: no leader.</span>\
+         <span>Periods without events are compressed.</span></p>\n"
     )
 }
 
-/// Where each time is in the drawing.
+/// Maps times to horizontal positions in the chart.
 struct Scale {
-    /// Times at which something changes, and their places.
-    places: Vec<(u64, f64)>,
+    /// The times at which something changes, with their positions.
+    positions: Vec<(u64, f64)>,
 }
 
 impl Scale {
-    fn of(story: &Story) -> Self {
-        let events = story.events.iter().map(|event| event.at);
-        let changes = story
-            .past
+    fn of(timeline: &Timeline) -> Self {
+        let events = timeline.events.iter().map(|event| event.at);
+        let changes = timeline
+            .intervals
             .iter()
-            .flat_map(|stretch| [stretch.from, stretch.to]);
+            .flat_map(|interval| [interval.from, interval.to]);
         let times: BTreeSet<u64> = events.chain(changes).collect();
-        let mut place = 0.0;
+        let mut position = 0.0;
         let mut before = None;
-        let places = times.into_iter().map(|time| {
+        let positions = times.into_iter().map(|time| {
             let since = before
                 .replace(time)
                 .map_or(0.0, |before| (time - before) as f64);
-            place += (since / SHORT).ln_1p();
-            (time, place)
+            position += (since / LINEAR_NS).ln_1p();
+            (time, position)
         });
-        let mut places: Vec<_> = places.collect();
-        let all = places
+        let mut positions: Vec<_> = positions.collect();
+        let all = positions
             .last()
-            .map_or(1.0, |(_, place)| place.max(f64::MIN_POSITIVE));
-        for (_, place) in &mut places {
-            *place = NAMES + *place / all * (WIDTH - NAMES);
+            .map_or(1.0, |(_, position)| position.max(f64::MIN_POSITIVE));
+        for (_, position) in &mut positions {
+            *position = NAMES_WIDTH + *position / all * (WIDTH - NAMES_WIDTH);
         }
-        Self { places }
+        Self { positions }
     }
 
-    /// Only for times that the story names.
-    fn place(&self, time: u64) -> f64 {
-        let index = self.places.partition_point(|(known, _)| *known < time);
-        let (_, place) = self.places[index.min(self.places.len() - 1)];
-        place
+    /// Returns the position of a time that occurs in the timeline.
+    fn position(&self, time: u64) -> f64 {
+        let index = self.positions.partition_point(|(known, _)| *known < time);
+        let (_, position) = self.positions[index.min(self.positions.len() - 1)];
+        position
     }
 }
 
-/// A row a server, with its parts over the time.
-fn lanes(story: &Story) -> String {
-    let scale = Scale::of(story);
-    let servers: BTreeSet<ServerId> = story.past.iter().map(|stretch| stretch.server).collect();
-    let height = LANE * servers.len() as f64;
+/// Draws one lane per server, which shows its status over time.
+fn lanes(timeline: &Timeline) -> String {
+    let scale = Scale::of(timeline);
+    let servers: BTreeSet<ServerId> = timeline
+        .intervals
+        .iter()
+        .map(|interval| interval.server)
+        .collect();
+    let height = LANE_HEIGHT * servers.len() as f64;
     let mut drawing = format!(
-        "<svg id='lanes' viewBox='0 0 {WIDTH} {}' role='img' aria-label='The part of each server over the time'>",
+        "<svg id='lanes' viewBox='0 0 {WIDTH} {}' role='img' aria-label='Status of each server over time'>",
         height + 20.0
     );
     let mut put = |x: f64, end: f64, y: f64, height: f64, class: &str, title: &str| {
@@ -181,36 +193,36 @@ fn lanes(story: &Story) -> String {
             "<rect class='{class}' x='{x:.1}' y='{y}' width='{width:.1}' height='{height}'><title>{title}</title></rect>"
         );
     };
-    for Stretch {
+    for Interval {
         server,
-        part,
+        status,
         from,
         to,
-    } in &story.past
+    } in &timeline.intervals
     {
         let lane = servers
             .iter()
             .position(|known| known == server)
             .unwrap_or(0);
         let title = format!(
-            "server {server}: {part:?} from {} to {}",
+            "server {server}: {status:?} from {} to {}",
             clock(*from),
             clock(*to)
         );
         put(
-            scale.place(*from),
-            scale.place(*to),
-            LANE * lane as f64 + 3.0,
-            LANE - 6.0,
-            &format!("{part:?}"),
+            scale.position(*from),
+            scale.position(*to),
+            LANE_HEIGHT * lane as f64 + 3.0,
+            LANE_HEIGHT - 6.0,
+            &format!("{status:?}"),
             &title,
         );
     }
-    for (from, to) in &story.gaps {
-        let title = format!("nobody leads for {}", lasted(*from, *to));
+    for (from, to) in &timeline.gaps {
+        let title = format!("no leader for {}", format_duration(*from, *to));
         put(
-            scale.place(*from),
-            scale.place(*to),
+            scale.position(*from),
+            scale.position(*to),
             0.0,
             height,
             "gap",
@@ -218,19 +230,19 @@ fn lanes(story: &Story) -> String {
         );
     }
     for (lane, server) in servers.iter().enumerate() {
-        let y = LANE * lane as f64 + 17.0;
+        let y = LANE_HEIGHT * lane as f64 + 17.0;
         let _ = write!(drawing, "<text x='0' y='{y}'>server {server}</text>");
     }
-    let mut free = NAMES;
-    for (time, place) in &scale.places {
-        if *place >= free && *place <= WIDTH - TICKS {
+    let mut free = NAMES_WIDTH;
+    for (time, position) in &scale.positions {
+        if *position >= free && *position <= WIDTH - LABEL_SPACING {
             let _ = write!(
                 drawing,
-                "<text class='tick' x='{place:.1}' y='{}'>{}</text>",
+                "<text class='tick' x='{position:.1}' y='{}'>{}</text>",
                 height + 14.0,
                 clock(*time)
             );
-            free = place + TICKS;
+            free = position + LABEL_SPACING;
         }
     }
     drawing + "</svg>"

@@ -1,8 +1,11 @@
-//! Reading the journal of one server: its files in order, record by record.
+//! Reads one server's journal files in order, record by record.
 //!
-//! Spec: `spec/6-server.md`, "Journal". What it must never do: panic on what a file holds, or pass over a
-//! record that is not what was written. Only the last record of a file may be torn: it is cut, and noted.
+//! A corrupt record is an error and is never skipped. Only the last record of a file may be torn.
+//! It is then dropped with a note.
+//!
+//! Spec: `spec/6-server.md`.
 
+use super::error::Error;
 use journal::{
     self, ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record,
 };
@@ -16,32 +19,32 @@ use std::rc::Rc;
 use types::ServerId;
 use zab::History;
 
-/// Where a record is.
+/// The location of a record.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Location {
     file: Rc<Path>,
-    /// From 1.
+    /// The number of the record in its file, starting at 1.
     record: u64,
-    /// In bytes.
+    /// The offset in bytes.
     offset: usize,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (file, record, offset) = (self.file.display(), self.record, self.offset);
         write!(f, "{file}: record {record} at offset {offset}")
     }
 }
 
-/// An input that the server was given.
+/// A recorded input of the server.
 pub struct JournalRecord {
-    pub place: Place,
-    /// Nanoseconds since the Unix epoch, by the clock of the server.
+    pub location: Location,
+    /// The time on the server's clock, in nanoseconds since the Unix epoch.
     pub at: u64,
     pub input: Input,
-    /// The digests after the input, as the journal has been read; the actions' are those before it.
+    /// The digests that include this input, but not yet the outputs of this step.
     pub before: ChainDigests,
-    /// The digests after the step, as the journal says.
+    /// The recorded digests, which include the outputs of this step.
     pub after: ChainDigests,
     /// Whether the file ends with this record.
     pub is_last: bool,
@@ -52,7 +55,7 @@ pub struct Journal {
     pub header: Header,
     waiting: VecDeque<PathBuf>,
     file: File,
-    /// What was odd and did no harm.
+    /// Harmless irregularities, for the report.
     pub notes: Vec<String>,
 }
 
@@ -60,13 +63,14 @@ pub struct Journal {
 struct File {
     path: Rc<Path>,
     bytes: Vec<u8>,
-    /// Where the next frame begins.
+    /// The offset of the next frame.
     offset: usize,
     record: u64,
     digests: ChainDigests,
 }
 
-/// The folders that hold journals: this one, or else those in it and one below. If there are none, this one.
+/// Returns the directories that contain journals, searching `dir` and two levels below it. Returns
+/// `dir` itself if there are none.
 pub fn find(dir: &Path) -> Vec<PathBuf> {
     let found = find_within(dir, 2);
     if found.is_empty() {
@@ -91,15 +95,18 @@ fn find_within(dir: &Path, levels: u32) -> Vec<PathBuf> {
     found.collect()
 }
 
-/// The number of a file of a journal.
+/// Parses the sequence number from the name of a journal file.
 fn number(name: &OsStr) -> Option<u64> {
     name.to_str()?.strip_prefix("journal.")?.parse().ok()
 }
 
 impl Journal {
     /// Opens the journal that a server has written to `dir`.
-    pub fn open(dir: &Path) -> Result<Self, String> {
-        let cannot = |error| format!("cannot read {}: {error}", dir.display());
+    pub fn open(dir: &Path) -> Result<Self, Error> {
+        let cannot = |source| Error::Read {
+            path: dir.to_owned(),
+            source,
+        };
         let mut files = Vec::new();
         for entry in fs::read_dir(dir).map_err(cannot)? {
             let entry = entry.map_err(cannot)?;
@@ -112,10 +119,7 @@ impl Journal {
         let mut notes = Vec::new();
         loop {
             let Some(path) = waiting.pop_front() else {
-                return Err(format!(
-                    "{} holds no journal (journal.NNNNNNNN); give what a server had as --journal",
-                    dir.display()
-                ));
+                return Err(Error::NoJournal(dir.to_owned()));
             };
             if let Some((file, header)) = File::open(path, &mut notes)? {
                 return Ok(Self {
@@ -128,13 +132,14 @@ impl Journal {
         }
     }
 
-    /// The server whose journal it is.
+    /// Returns the id of the server that wrote the journal.
     pub fn server(&self) -> ServerId {
         self.header.server()
     }
 
-    /// The next record; `None` at the end. Before a Start the header may have changed.
-    pub fn next(&mut self) -> Result<Option<JournalRecord>, String> {
+    /// Returns the next record, or `None` at the end. The header can change when the record is a
+    /// Start.
+    pub fn next(&mut self) -> Result<Option<JournalRecord>, Error> {
         loop {
             if let Some(record) = self.file.next(&mut self.notes)? {
                 return Ok(Some(record));
@@ -146,62 +151,51 @@ impl Journal {
                 continue;
             };
             if header.server() != self.server() {
-                return Err(format!(
-                    "{}: this is of server {}, and the files before it of server {}; a directory holds the \
-                     journal of one server",
-                    file.path.display(),
-                    header.server(),
-                    self.server()
-                ));
+                return Err(Error::MixedServers {
+                    path: file.path.to_path_buf(),
+                    found: header.server(),
+                    expected: self.server(),
+                });
             }
             (self.file, self.header) = (file, header);
         }
     }
 }
 
-fn is_sound(history: &History<ZooKeeper>) -> bool {
+fn is_valid(history: &History<ZooKeeper>) -> bool {
     let (entries, snapshot) = (history.entries().clone(), history.snapshot().clone());
     History::<ZooKeeper>::from_parts(history.start(), entries, snapshot).is_some()
 }
 
 impl File {
-    /// Opens a file; `None` if its writer was interrupted before there was anything in it.
-    fn open(path: PathBuf, notes: &mut Vec<String>) -> Result<Option<(Self, Header)>, String> {
+    /// Opens a file. Returns `None` if its writer was interrupted before completing the header.
+    fn open(path: PathBuf, notes: &mut Vec<String>) -> Result<Option<(Self, Header)>, Error> {
         let name = path.display();
-        let bytes = fs::read(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+        let bytes = fs::read(&path).map_err(|source| Error::Read {
+            path: path.clone(),
+            source,
+        })?;
         let mut start = MAGIC.to_vec();
         start.extend(VERSION.to_be_bytes());
         let length = bytes.len().min(start.len());
         if bytes[..length.min(MAGIC.len())] != start[..length.min(MAGIC.len())] {
-            return Err(format!("{name}: this is no journal"));
+            return Err(Error::NotAJournal(path));
         }
         if bytes[..length] != start[..length] {
-            return Err(format!(
-                "{name}: the journal has a format that this program does not know; take the version that \
-                 wrote it"
-            ));
+            return Err(Error::UnsupportedVersion(path));
         }
+        let location = format!("{name}: the header at offset {}", start.len());
         let (content, rest) = match bytes.get(start.len()..).map(read_frame) {
             Some(Frame::Complete { content, rest }) => (content, rest),
             None | Some(Frame::Torn) => {
                 notes.push(format!(
-                    "{name}: nothing was written before its server ended"
+                    "{name}: the server stopped before it wrote the header"
                 ));
                 return Ok(None);
             }
-            Some(Frame::Corrupt(problem)) => {
-                return Err(format!(
-                    "{name}: damaged at offset {}: {problem}",
-                    start.len()
-                ));
-            }
+            Some(Frame::Corrupt(problem)) => return Err(Error::corrupt(location, problem)),
         };
-        let header = read_header(content).map_err(|error| {
-            format!(
-                "{name}: the header at offset {} makes no sense: {error}",
-                start.len()
-            )
-        })?;
+        let header = read_header(content).map_err(|error| Error::corrupt(location, error))?;
         let offset = bytes.len() - rest.len();
         let file = Self {
             path: path.into(),
@@ -213,13 +207,13 @@ impl File {
         Ok(Some((file, header)))
     }
 
-    fn next(&mut self, notes: &mut Vec<String>) -> Result<Option<JournalRecord>, String> {
+    fn next(&mut self, notes: &mut Vec<String>) -> Result<Option<JournalRecord>, Error> {
         let bytes = &self.bytes[self.offset..];
         if bytes.is_empty() {
             return Ok(None);
         }
         self.record += 1;
-        let place = Place {
+        let location = Location {
             file: Rc::clone(&self.path),
             record: self.record,
             offset: self.offset,
@@ -228,43 +222,45 @@ impl File {
             Frame::Complete { content, rest } => (content, rest),
             Frame::Torn => {
                 notes.push(format!(
-                    "{place}: cut, for its server was interrupted while it was written"
+                    "{location}: dropped a torn record, which the server did not finish writing"
                 ));
                 self.offset = self.bytes.len();
                 return Ok(None);
             }
-            Frame::Corrupt(problem) => return Err(format!("{place} is damaged: {problem}")),
+            Frame::Corrupt(problem) => return Err(Error::corrupt(location, problem)),
         };
         let journal::Record {
             at,
             digests,
             bytes,
             input,
-        } = read_record(content).map_err(|error| format!("{place} makes no sense: {error}"))?;
+        } = read_record(content).map_err(|error| Error::corrupt(&location, error))?;
         let before = self.digests.after_input(at, bytes);
         if before.inputs != digests.inputs {
-            return Err(format!(
-                "{place}: this input is not the one that was recorded here, or a record before it is \
-                 missing: the digest of the inputs is {:016x} now, and the journal says {:016x}",
-                before.inputs, digests.inputs
-            ));
+            return Err(Error::InputMismatch {
+                location: location.to_string(),
+                actual: before.inputs,
+                recorded: digests.inputs,
+            });
         }
         if matches!(input, Input::Start(_)) != (self.record == 1) {
-            return Err(format!(
-                "{place}: a server starts once in a file, and first of all"
+            return Err(Error::corrupt(
+                location,
+                "exactly the first record of a file must be a start",
             ));
         }
         if let Input::Start(storage) = &input
-            && !is_sound(&storage.history)
+            && !is_valid(&storage.history)
         {
-            return Err(format!(
-                "{place}: the history with which the server starts is out of order"
+            return Err(Error::corrupt(
+                location,
+                "the initial history is out of order",
             ));
         }
         self.digests = digests;
         self.offset = self.bytes.len() - rest.len();
         Ok(Some(JournalRecord {
-            place,
+            location,
             at,
             input,
             before,

@@ -1,14 +1,16 @@
-//! Whether what a server starts with is what it had: nothing that was durable may be lost.
+//! Checks that a restarted server recovered everything that was durable.
 //!
-//! Spec: `spec/6-server.md`, "Storage". A server that was killed finds on its disk what was durable, or
-//! some of the saves that were pending, in order, or what lies on the way from one of them to the next.
+//! After a crash, the disk holds the last durable state, the state after one of the pending saves,
+//! or an intermediate state between two consecutive saves.
+//!
+//! Spec: `spec/6-server.md`.
 
 use service::ZooKeeper;
 use types::Zxid;
 use zab::{Entry, History, Storage};
 
-/// Says what is missing from `found`, if anything is. `had` are the storages that the disk may hold: what
-/// was durable, then each save that was pending, oldest first.
+/// Describes how the recovered storage `found` is invalid, if it is. `had` lists the last durable
+/// storage and then each pending save, oldest first.
 pub fn lost(had: &[&Storage<ZooKeeper>], found: &Storage<ZooKeeper>) -> Option<String> {
     let (durable, newest) = (had.first()?, had.last()?);
     let epochs = [
@@ -28,35 +30,42 @@ pub fn lost(had: &[&Storage<ZooKeeper>], found: &Storage<ZooKeeper>) -> Option<S
     for (name, least, epoch, most) in epochs {
         if epoch < least {
             return Some(format!(
-                "{name} epoch {least} was durable, {epoch} is found"
+                "{name} epoch {least} was durable, but {epoch} was recovered"
             ));
         }
         if epoch > most {
             return Some(format!(
-                "{name} epoch {epoch} is found, {most} was the last to be saved"
+                "{name} epoch {epoch} was recovered, but the last saved one was {most}"
             ));
         }
     }
     let steps = had.windows(2).map(|pair| (pair[0], pair[1]));
     let possible = steps
         .chain([(*durable, *durable)])
-        .any(|(a, b)| on_the_way(&a.history, &b.history, &found.history));
+        .any(|(a, b)| is_intermediate(&a.history, &b.history, &found.history));
     let (end, last) = (found.history.last_zxid(), durable.history.last_zxid());
-    (!possible).then(|| format!("the history up to {last} was durable, one up to {end} is found"))
+    (!possible).then(|| {
+        format!("the history up to {last} was durable, but the recovered one ends at {end}")
+    })
 }
 
-/// Whether a disk that goes from `a` to `b` can hold `found`: transactions go from the end of `a` down to
-/// where the two part, and then those of `b` come; or `b` replaces `a` at once by its snapshot.
-fn on_the_way(a: &History<ZooKeeper>, b: &History<ZooKeeper>, found: &History<ZooKeeper>) -> bool {
+/// Returns whether a disk can hold `found` while it changes from `a` to `b`. Either `a` is
+/// truncated to the last common transaction and the rest of `b` is appended, or the snapshot of `b`
+/// replaces `a` atomically.
+fn is_intermediate(
+    a: &History<ZooKeeper>,
+    b: &History<ZooKeeper>,
+    found: &History<ZooKeeper>,
+) -> bool {
     let end = found.last_zxid();
-    let parts = parting(a, b);
+    let parts = last_common(a, b);
     let in_a = end >= parts.unwrap_or(a.last_zxid()) && begins_with(a, found);
     let in_b = end >= parts.unwrap_or(b.snapshot().zxid) && begins_with(b, found);
     in_a || in_b
 }
 
-/// The last transaction that two histories share; `None` if there is none that is known.
-fn parting(a: &History<ZooKeeper>, b: &History<ZooKeeper>) -> Option<Zxid> {
+/// Returns the last transaction that two histories have in common, if one is known.
+fn last_common(a: &History<ZooKeeper>, b: &History<ZooKeeper>) -> Option<Zxid> {
     if b.contains(a.last_zxid()) {
         return Some(a.last_zxid());
     }
@@ -64,7 +73,8 @@ fn parting(a: &History<ZooKeeper>, b: &History<ZooKeeper>) -> Option<Zxid> {
     last.chain([b.start()]).find(|zxid| a.contains(*zxid))
 }
 
-/// Whether `found` is `whole` up to some transaction, as far as both are known as transactions.
+/// Returns whether `found` is a prefix of `whole`. Only the transactions that both retain are
+/// compared.
 fn begins_with(whole: &History<ZooKeeper>, found: &History<ZooKeeper>) -> bool {
     let known = whole.start().max(found.start());
     let end = found.last_zxid();
@@ -105,10 +115,10 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_finds_what_was_durable_or_some_of_what_was_pending() {
+    fn restart_recovers_the_durable_state_or_a_prefix_of_the_pending_saves() {
         let durable = storage(1, &[(1, 1), (1, 2)]);
         let pending = storage(1, &[(1, 1), (1, 2), (1, 3), (1, 4)]);
-        for (found, sound) in [
+        for (found, valid) in [
             (&durable, true),
             (&storage(1, &[(1, 1), (1, 2), (1, 3)]), true),
             (&pending, true),
@@ -124,7 +134,7 @@ mod tests {
         ] {
             assert_eq!(
                 lost(&[&durable, &pending], found).is_none(),
-                sound,
+                valid,
                 "{found:?}"
             );
         }
@@ -132,22 +142,22 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_in_the_midst_of_a_truncation_finds_no_less_than_both_have() {
+    fn restart_during_a_truncation_recovers_at_least_the_common_prefix() {
         let long = storage(1, &[(1, 1), (1, 2), (1, 3)]);
         let other = storage(1, &[(1, 1), (2, 1), (2, 2)]);
-        for (found, sound) in [
+        for (found, valid) in [
             (storage(1, &[(1, 1), (1, 2)]), true),
             (storage(1, &[(1, 1)]), true),
             (storage(1, &[(1, 1), (2, 1)]), true),
             (storage(1, &[(1, 1), (1, 2), (2, 1)]), false),
             (storage(1, &[]), false),
         ] {
-            assert_eq!(lost(&[&long, &other], &found).is_none(), sound, "{found:?}");
+            assert_eq!(lost(&[&long, &other], &found).is_none(), valid, "{found:?}");
         }
     }
 
     #[test]
-    fn a_restart_in_the_midst_of_a_replacement_finds_the_old_or_the_new_history() {
+    fn restart_during_a_snapshot_install_recovers_the_old_or_the_new_history() {
         let old = storage(1, &[(1, 1), (1, 2)]);
         let mut new = storage(1, &[]);
         let snapshot = |counter| Snapshot {

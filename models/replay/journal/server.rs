@@ -1,7 +1,8 @@
-//! One server of a replay: its journal, the actor, and its disk as far as the journal tells.
+//! Replays one server: feeds its journal to the actor and tracks its disk.
 //!
-//! What it must never do: go on when the actor does something else than it did.
+//! The replay stops as soon as the actor's outputs differ from the recorded ones.
 
+use super::error::Error;
 use super::read::{Journal, JournalRecord};
 use super::recovery;
 use journal::digest;
@@ -13,36 +14,36 @@ use std::path::Path;
 use types::ServerId;
 use zab::Storage;
 
-/// A server that is replayed.
+/// A server that is being replayed.
 pub struct Server {
     pub journal: Journal,
     pub replica: Replica,
-    /// The next input; `None` at the end of the journal.
+    /// The next input, or `None` at the end of the journal.
     pub next: Option<JournalRecord>,
-    /// The message that the next input is, if it is one.
-    pub letter: Option<Letter>,
-    /// `None` while it is down.
+    /// The id of the next input, if it is a message from another server.
+    pub message_id: Option<MessageId>,
+    /// The actor's state, or `None` while the server is down.
     pub state: Option<State>,
-    /// What is durable.
+    /// The durable state.
     pub disk: Storage<ZooKeeper>,
     /// Saves that are not known to be durable, oldest first.
     pending: Vec<Storage<ZooKeeper>>,
-    /// How often it started.
+    /// The number of times that the server has started.
     pub starts: u64,
-    /// What it had lost when it started, as a sentence.
+    /// A description of the first restart that lost durable data, if any.
     pub lost: Option<String>,
     scratch: Vec<u8>,
 }
 
-/// A message between servers, by its digest.
+/// Identifies a message between servers by its sender, recipient and digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Letter {
+pub struct MessageId {
     pub from: ServerId,
     pub to: ServerId,
     digest: u64,
 }
 
-impl Letter {
+impl MessageId {
     pub fn new(from: ServerId, to: ServerId, message: &PeerMsg) -> Self {
         let bytes = postcard::to_stdvec(message).expect("a message can be encoded");
         let digest = digest(0, &bytes);
@@ -51,8 +52,8 @@ impl Letter {
 }
 
 impl Server {
-    /// A server that is still down.
-    pub fn open(dir: &Path) -> Result<Self, String> {
+    /// Opens the journal in `dir`. The server is down until its first step.
+    pub fn open(dir: &Path) -> Result<Self, Error> {
         let mut journal = Journal::open(dir)?;
         let next = journal.next()?;
         let Some(JournalRecord {
@@ -60,17 +61,14 @@ impl Server {
             ..
         }) = &next
         else {
-            return Err(format!(
-                "{}: the journal ends before its server starts",
-                dir.display()
-            ));
+            return Err(Error::NoRecords(dir.to_owned()));
         };
         Ok(Self {
             replica: journal.header.replica(),
             disk: (**storage).clone(),
             journal,
             next,
-            letter: None,
+            message_id: None,
             state: None,
             pending: Vec::new(),
             starts: 0,
@@ -83,9 +81,9 @@ impl Server {
         self.journal.server()
     }
 
-    /// Gives the actor its next input, and compares what it does with what it did. Returns whether the
-    /// server ends with this step, and what the actor did.
-    pub fn step(&mut self, record: JournalRecord) -> Result<(bool, Out<Replica>), String> {
+    /// Runs the next input and compares the actor's outputs with the recorded digest. Returns
+    /// whether this is the last step of the process, and the outputs.
+    pub fn step(&mut self, record: JournalRecord) -> Result<(bool, Out<Replica>), Error> {
         match &record.input {
             Input::Start(storage) => self.on_start(storage),
             Input::Saved(count) => {
@@ -102,19 +100,15 @@ impl Server {
         }
         let mut out = Out::new();
         record.input.run(&self.replica, &mut self.state, &mut out);
-        let seal = record.before.after_actions(&out, &mut self.scratch);
-        if seal != record.after {
-            return Err(format!(
-                "{}: the actor does not do what it did: it {} (digest {:016x}, the journal says {:016x}). \
-                 Either the journal was changed, or it was written by another version: it says {}, this \
-                 is {}",
-                record.place,
-                in_words(&out),
-                seal.actions,
-                record.after.actions,
-                self.journal.header.program,
-                env!("CARGO_PKG_VERSION"),
-            ));
+        let digests = record.before.after_actions(&out, &mut self.scratch);
+        if digests != record.after {
+            return Err(Error::Diverged {
+                location: record.location.to_string(),
+                outputs: describe_outputs(&out),
+                actual: digests.actions,
+                recorded: record.after.actions,
+                writer: self.journal.header.program.clone(),
+            });
         }
         for command in out.iter() {
             if let Command::Save(storage) = command {
@@ -122,8 +116,8 @@ impl Server {
             }
         }
         self.next = self.journal.next()?;
-        self.letter = match self.next.as_ref().map(|next| &next.input) {
-            Some(Input::Peer(from, message)) => Some(Letter::new(*from, self.id(), message)),
+        self.message_id = match self.next.as_ref().map(|next| &next.input) {
+            Some(Input::Peer(from, message)) => Some(MessageId::new(*from, self.id(), message)),
             Some(
                 Input::Start(_)
                 | Input::Saved(_)
@@ -152,15 +146,15 @@ impl Server {
     }
 }
 
-/// What the actor does, in words.
-fn in_words(out: &Out<Replica>) -> String {
+/// Describes the actor's outputs.
+fn describe_outputs(out: &Out<Replica>) -> String {
     let actions = out.iter().map(|command| match command {
         Command::Send(to, Msg::Peer(message)) => {
             format!("sends {message} to server {}", usize::from(*to))
         }
-        Command::Send(_, Msg::ToClient(output)) => format!("tells a client {output:?}"),
-        Command::Send(_, Msg::Warning(words)) => format!("warns: {words}"),
-        Command::Send(_, Msg::Reaction(reaction)) => reaction.to_string(),
+        Command::Send(_, Msg::ToClient(output)) => format!("sends {output:?} to a client"),
+        Command::Send(_, Msg::Warning(label)) => format!("warns: {label}"),
+        Command::Send(_, Msg::Outcome(outcome)) => outcome.to_string(),
         Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_)) => {
             "sends an input".to_owned()
         }

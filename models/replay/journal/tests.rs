@@ -1,7 +1,7 @@
-//! That what is left out of a long run is not lost on the invariants.
+//! Tests that abridging a long history does not hide violations.
 
 use super::observer::{Observer, StepEffects};
-use super::window::KEPT;
+use super::window::WINDOW_TXNS;
 use service::ZooKeeper;
 use stateright::actor::{Actor, Out};
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use znode::{SessionId, Tree, Txn, TxnBody};
 
 const FIRST: ServerId = ServerId(1);
 const SECOND: ServerId = ServerId(2);
-/// Long enough to leave most of it out.
-const LENGTH: u32 = 10 * KEPT as u32;
+/// A history length at which most transactions are omitted.
+const LENGTH: u32 = 10 * WINDOW_TXNS as u32;
 
 fn zxid(counter: u32) -> Zxid {
     Zxid::new(Epoch(1), counter)
@@ -35,7 +35,7 @@ fn entry(counter: u32, cxid: i32) -> Entry<Arc<Txn>> {
     }
 }
 
-/// A history that is committed to the end.
+/// Returns a storage whose whole history is committed.
 fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<ZooKeeper> {
     let mut storage = Storage {
         accepted_epoch: Epoch(1),
@@ -51,7 +51,7 @@ fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<ZooKeepe
     storage
 }
 
-/// An observer of two servers; lets one of them have this history at once.
+/// Lets one of two servers restart with `disk`, and reports that to the observer.
 fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storage<ZooKeeper>) {
     let zab = Zab::new(zab::Config::new(Membership::majority(
         [1, 2].map(ServerId).into_iter().collect(),
@@ -71,8 +71,9 @@ fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storag
     }
 }
 
-/// What falls when the first server has delivered everything, step by step, and then the second has this.
-fn falls(second: impl Iterator<Item = Entry<Arc<Txn>>>) -> Vec<&'static str> {
+/// Lets the first server deliver every transaction, and then restarts the second with the history
+/// `second`. Returns the invariants that this violates.
+fn violations(second: impl Iterator<Item = Entry<Arc<Txn>>>) -> Vec<&'static str> {
     let zab = Zab::new(zab::Config::new(Membership::majority(
         [1, 2].map(ServerId).into_iter().collect(),
     )));
@@ -89,10 +90,10 @@ fn falls(second: impl Iterator<Item = Entry<Arc<Txn>>>) -> Vec<&'static str> {
         observe(&mut observer, length.into(), FIRST, &disk);
     }
     assert_eq!(observer.window.committed(), LENGTH as usize);
-    assert!(observer.window.record.delivered.len() < 2 * KEPT);
+    assert!(observer.window.record.delivered.len() < 2 * WINDOW_TXNS);
     let number = u64::from(LENGTH) + 1;
     observe(&mut observer, number, SECOND, &committed(second));
-    observer.broken_by(number).collect()
+    observer.violated_by(number).collect()
 }
 
 fn all() -> impl Iterator<Item = Entry<Arc<Txn>>> {
@@ -100,13 +101,13 @@ fn all() -> impl Iterator<Item = Entry<Arc<Txn>>> {
 }
 
 #[test]
-fn who_delivers_the_same_later_breaks_nothing() {
-    assert_eq!(falls(all()), Vec::<&str>::new());
-    assert_eq!(falls(all().take(5)), Vec::<&str>::new());
+fn delivering_the_same_transactions_later_violates_nothing() {
+    assert_eq!(violations(all()), Vec::<&str>::new());
+    assert_eq!(violations(all().take(5)), Vec::<&str>::new());
 }
 
 #[test]
-fn a_transaction_that_differs_far_in_the_past_breaks_the_order_of_deliveries() {
+fn different_old_transaction_violates_the_delivery_order() {
     let other = all().map(|known| {
         if known.zxid == zxid(7) {
             entry(7, 1)
@@ -114,7 +115,7 @@ fn a_transaction_that_differs_far_in_the_past_breaks_the_order_of_deliveries() {
             known
         }
     });
-    let broken = falls(other);
+    let broken = violations(other);
     for id in [
         "prefix_consistency",
         "integrity",
@@ -127,21 +128,21 @@ fn a_transaction_that_differs_far_in_the_past_breaks_the_order_of_deliveries() {
 }
 
 #[test]
-fn a_transaction_that_is_missing_far_in_the_past_breaks_the_order_of_deliveries() {
-    let broken = falls(all().filter(|known| known.zxid != zxid(7)));
+fn missing_old_transaction_violates_the_delivery_order() {
+    let broken = violations(all().filter(|known| known.zxid != zxid(7)));
     for id in ["prefix_consistency", "local_primary_order"] {
         assert!(broken.contains(&id), "{id}: {broken:?}");
     }
 }
 
 #[test]
-fn a_transaction_that_nobody_proposed_breaks_integrity() {
-    let broken = falls(all().chain([entry(LENGTH + 1, 0)]));
+fn unproposed_transaction_violates_integrity() {
+    let broken = violations(all().chain([entry(LENGTH + 1, 0)]));
     assert!(broken.contains(&"integrity"), "{broken:?}");
 }
 
 #[test]
-fn a_server_that_went_on_after_the_end_of_its_journal_breaks_nothing_by_what_it_lacks() {
+fn server_that_outlives_its_journal_causes_no_false_violation() {
     let zab = Zab::new(zab::Config::new(Membership::majority(
         [1, 2].map(ServerId).into_iter().collect(),
     )));
@@ -158,8 +159,9 @@ fn a_server_that_went_on_after_the_end_of_its_journal_breaks_nothing_by_what_it_
             FIRST,
             &committed([entry(1, 0)].into_iter()),
         );
-        // One of two has it: no quorum, as far as the journals go.
-        let survives = !observer.broken_by(1).any(|id| id == "committed_survives");
+        // According to the journals, only one of two servers has the transaction, which is not a
+        // quorum.
+        let survives = !observer.violated_by(1).any(|id| id == "committed_survives");
         assert_eq!(survives, is_lost);
     }
 }

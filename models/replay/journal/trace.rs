@@ -1,9 +1,12 @@
-//! A real run as a trace: JSON for programs, a sequence diagram for people.
+//! Exports a replayed run as JSON or as a sequence diagram.
 //!
-//! Spec: `spec/6-server.md`, "Journal". Only steps that the invariants can see are told; their numbers are
-//! those of all steps. What it must never do: show a message where nobody received it.
+//! The trace contains only the steps that can affect an invariant. They keep their numbers from the
+//! full run.
+//!
+//! Spec: `spec/6-server.md`.
 
-use super::server::Letter;
+use super::error::Error;
+use super::server::MessageId;
 use display::messages::{Messages, short};
 use display::svg::{Arrow, Diagram, LaneState, Mark, Row};
 use serde::Serialize;
@@ -13,12 +16,13 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use types::ServerId;
 
-/// The version of the JSON.
+/// The version of the JSON format.
 const VERSION: u32 = 1;
-/// The most rows of a diagram: a person reads no more, and browsers show no more.
-const ROWS: usize = 500;
+/// The maximum number of rows in a diagram. Larger diagrams are too long to read or for browsers to
+/// show.
+const MAX_ROWS: usize = 500;
 
-/// What is told of a run.
+/// The exported steps of a run.
 #[derive(Serialize)]
 pub struct Trace {
     format: &'static str,
@@ -27,46 +31,46 @@ pub struct Trace {
     steps: Vec<Step>,
     #[serde(skip)]
     window: RangeInclusive<u64>,
-    /// What was sent in the steps that find room in a diagram.
+    /// The messages sent in the steps that fit in a diagram.
     #[serde(skip)]
-    messages: Messages<Letter>,
+    messages: Messages<MessageId>,
 }
 
 /// One step.
 #[derive(Serialize)]
 pub struct Step {
-    /// Counts every step of the run, from 1.
+    /// The number of the step in the full run, starting at 1.
     pub number: u64,
-    /// Nanoseconds since the Unix epoch, by the clock of the server.
+    /// The time on the server's clock, in nanoseconds since the Unix epoch.
     pub at: u64,
     pub server: u8,
-    /// What happened.
-    pub sentence: String,
-    /// The message that was received: from whom, in which step it was sent, and what it says.
+    /// A description of the step.
+    pub description: String,
+    /// The message that the step received, if any.
     pub received: Option<Received>,
-    /// A line a server, after the step.
+    /// The state after the step, with one line per server.
     pub lines: Vec<String>,
-    /// The invariants that it broke.
+    /// The invariants that the step violated.
     pub broken: Vec<&'static str>,
-    /// What it is in a diagram.
+    /// The marker for the step in a diagram.
     #[serde(skip)]
     pub mark: Mark,
-    /// How the servers stand after it, in a diagram.
+    /// The state of each server's lane after the step.
     #[serde(skip)]
     pub states: Vec<LaneState>,
 }
 
-/// A message at its destination.
+/// A received message.
 #[derive(Serialize)]
 pub struct Received {
     pub from: u8,
-    /// The step in which it was sent first; `None` if no journal tells.
+    /// The step in which the message was first sent, or `None` if no journal shows that.
     pub sent: Option<u64>,
     pub message: String,
 }
 
 impl Trace {
-    /// The trace of some steps of a run.
+    /// Creates an empty trace for the steps in `window`.
     pub fn new(servers: impl Iterator<Item = ServerId>, window: RangeInclusive<u64>) -> Self {
         Self {
             format: "keepright journal trace",
@@ -78,53 +82,53 @@ impl Trace {
         }
     }
 
-    /// Whether a step is to be told.
+    /// Returns whether step `number` is in the trace's window.
     pub fn wants(&self, number: u64) -> bool {
         self.window.contains(&number)
     }
 
-    /// Tells a step.
+    /// Appends a step.
     pub fn push(&mut self, step: Step) {
         self.steps.push(step);
     }
 
-    /// A message that was sent in the step that was told last.
-    pub fn sent(&mut self, letter: Letter, message: &PeerMsg) {
+    /// Records a message that the last appended step sent.
+    pub fn sent(&mut self, message_id: MessageId, message: &PeerMsg) {
         let lane = |id: ServerId| self.servers.iter().position(|known| *known == id.0);
         let row = self.steps.len() - 1;
-        if let (Some(from), Some(to)) = (lane(letter.from), lane(letter.to))
-            && row < ROWS
+        if let (Some(from), Some(to)) = (lane(message_id.from), lane(message_id.to))
+            && row < MAX_ROWS
         {
-            let words = || message.to_string();
-            self.messages.record_in_flight(letter, row, from, to, words);
+            let label = || message.to_string();
+            self.messages
+                .record_in_flight(message_id, row, from, to, label);
         }
     }
 
-    /// A message has arrived, whether that step is told or not.
-    pub fn arrived(&mut self, letter: Letter) {
-        self.messages.arrive(&letter, self.steps.len());
+    /// Records that a message was received, even if the receiving step is not in the trace.
+    pub fn arrived(&mut self, message_id: MessageId) {
+        self.messages.arrive(&message_id, self.steps.len());
     }
 
-    /// Writes it as JSON.
-    pub fn save(&self, file: &Path) -> Result<(), String> {
-        let text =
-            serde_json::to_string_pretty(self).expect("a trace is made of texts and numbers");
+    /// Writes the trace as JSON.
+    pub fn save(&self, file: &Path) -> Result<(), Error> {
+        let text = serde_json::to_string_pretty(self).expect("a trace is serializable");
         write(file, &text)
     }
 
-    /// Writes it as a sequence diagram. Returns the last step that found room, if not all did.
-    pub fn draw(&self, file: &Path) -> Result<Option<u64>, String> {
+    /// Writes the trace as a sequence diagram. If the diagram is truncated, returns its last step.
+    pub fn draw(&self, file: &Path) -> Result<Option<u64>, Error> {
         write(file, &self.svg())?;
-        Ok((ROWS < self.steps.len()).then(|| self.steps[ROWS - 1].number))
+        Ok((MAX_ROWS < self.steps.len()).then(|| self.steps[MAX_ROWS - 1].number))
     }
 
-    /// The sequence diagram.
+    /// Renders the sequence diagram as SVG.
     pub fn svg(&self) -> String {
-        let shown = &self.steps[..self.steps.len().min(ROWS)];
+        let shown = &self.steps[..self.steps.len().min(MAX_ROWS)];
         self.diagram(shown).draw()
     }
 
-    /// The first and the last step that is told; `None` if there is none.
+    /// Returns the numbers of the first and last step, or `None` if the trace is empty.
     pub fn bounds(&self) -> Option<(u64, u64)> {
         let ends = self.steps.first().zip(self.steps.last());
         ends.map(|(first, last)| (first.number, last.number))
@@ -135,7 +139,7 @@ impl Trace {
         let row = |step: &Step| Row {
             number: step.number,
             clock: Some(clock(step.at)),
-            text: step.sentence.clone(),
+            text: step.description.clone(),
             states: step.states.clone(),
             marks: lane(step.server)
                 .map(|lane| (lane, step.mark))
@@ -165,7 +169,7 @@ impl Trace {
                         first.number, last.number
                     )
                 }
-                None => "journals, no step that can be told".to_owned(),
+                None => "journals, no steps to show".to_owned(),
             },
             lanes: self
                 .servers
@@ -173,7 +177,7 @@ impl Trace {
                 .map(|id| format!("server {id}"))
                 .collect(),
             rows: steps.iter().map(row).collect(),
-            // Votes are repeated, and the next one makes up for the last.
+            // Votes are repeated, so a lost one is not worth showing.
             undelivered: self
                 .messages
                 .undelivered(&["Propose", "Inform"], "Notification"),
@@ -182,15 +186,15 @@ impl Trace {
     }
 }
 
-/// The row in which a message was sent; if that step is not shown, the last one before it. `None` if it came before all of them, or
-/// no journal tells.
+/// Returns the row in which a message was sent, or the last row before that step. Returns `None` if
+/// the message was sent before the first row or at an unknown time.
 fn sent_in(steps: &[Step], received: &Received) -> Option<usize> {
     let sent = received.sent?;
     let rows = steps.partition_point(|step| step.number <= sent);
     rows.checked_sub(1)
 }
 
-/// The time of day, in UTC, as in the log of a server.
+/// Formats the time of day in UTC, as in a server's log.
 pub fn clock(nanoseconds: u64) -> String {
     let milliseconds = nanoseconds / 1_000_000;
     let seconds = milliseconds / 1000 % 86_400;
@@ -201,8 +205,11 @@ pub fn clock(nanoseconds: u64) -> String {
     )
 }
 
-pub fn write(file: &Path, text: &str) -> Result<(), String> {
-    fs::write(file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
+pub fn write(file: &Path, text: &str) -> Result<(), Error> {
+    fs::write(file, text).map_err(|source| Error::Write {
+        path: file.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]
@@ -210,14 +217,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_that_one_server_of_two_received_is_drawn_as_lost_to_the_other() {
+    fn broadcast_that_reaches_one_recipient_is_drawn_as_lost_to_the_other() {
         let [first, second, third] = [1, 2, 3].map(ServerId);
         let mut trace = Trace::new([first, second, third].into_iter(), 1..=2);
         trace.push(Step {
             number: 1,
             at: 0,
             server: 1,
-            sentence: "server 1 commits".to_owned(),
+            description: "server 1 commits".to_owned(),
             received: None,
             lines: Vec::new(),
             broken: Vec::new(),
@@ -231,16 +238,19 @@ mod tests {
             zxid,
             counts: true,
         }));
-        let letters = [second, third].map(|to| Letter::new(first, to, &commit));
-        for letter in letters {
-            trace.sent(letter, &commit);
+        let outgoing = [second, third].map(|to| MessageId::new(first, to, &commit));
+        for message_id in outgoing {
+            trace.sent(message_id, &commit);
         }
         let lost = |trace: &Trace| -> Vec<usize> {
             let diagram = trace.diagram(&trace.steps);
             diagram.undelivered.iter().map(|lost| lost.to).collect()
         };
-        assert!(lost(&trace).is_empty(), "neither has it, so it may be late");
-        trace.arrived(letters[0]);
+        assert!(
+            lost(&trace).is_empty(),
+            "no recipient has it yet, so it may only be delayed"
+        );
+        trace.arrived(outgoing[0]);
         assert_eq!(lost(&trace), [2]);
     }
 }

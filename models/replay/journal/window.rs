@@ -1,21 +1,21 @@
-//! The part of a long run that the invariants are shown.
+//! Abridges long histories before the invariants are evaluated on them.
 //!
-//! Spec: `spec/6-server.md`, "Journal". The invariants of `verification::invariants` look at whole histories, all
-//! pairs of transactions, in every state: for the few transactions of a model that is right, for thousands
-//! it is not to be had. So they are shown the same histories with most of the old transactions left out,
-//! in every history the same ones. Every invariant that speaks of all transactions holds for some of them
-//! if it holds for all. What must not be missed by that is never left out:
+//! The protocol's invariants compare all pairs of transactions in every state. That is affordable
+//! for the few transactions of a model, but not for thousands. The window therefore omits most old
+//! transactions, and it omits the same ones from every history. An invariant that holds for all
+//! transactions also holds for a subset, so this causes no false violation.
 //!
-//! * the last [`KEPT`] transactions that anyone has delivered, and all after them;
-//! * the last transaction of the initial history of each epoch;
-//! * each transaction that changes who votes;
-//! * each transaction that a server delivers later than the others and not as the others did: what is left
-//!   out is compared, once, when a server delivers it.
+//! The window always keeps:
 //!
-//! So of what is left out it is known that it was delivered, in this order, while the invariants looked at
-//! it, and that each server that delivered it later delivered the same.
+//! * the last [`WINDOW_TXNS`] transactions that any server has delivered, and all later ones;
+//! * the last transaction of each epoch's initial history;
+//! * each transaction that changes the membership;
+//! * each old transaction that a server delivers differently from the servers before it.
 //!
-//! What this must never do: show two servers the same transaction in two ways.
+//! An omitted transaction was checked while it was recent. When another server delivers it later,
+//! it is compared once with the first delivery.
+//!
+//! Spec: `spec/6-server.md`.
 
 use journal::digest;
 use service::ZooKeeper;
@@ -27,23 +27,24 @@ use verification::invariants::Record;
 use zab::{Change, Entry, History, Payload, Snapshot};
 use znode::Txn;
 
-/// So many of the transactions that were delivered last are shown, or up to twice as many.
-pub const KEPT: usize = 12;
+/// The window keeps at least this many of the most recently delivered transactions, and fewer than
+/// twice as many.
+pub const WINDOW_TXNS: usize = 12;
 
-/// What the invariants see replicated: digests of the transactions. That two different ones have the same
-/// digest of 64 bits is left to chance.
+/// The payload that the invariants see, in which each transaction is replaced by a 64-bit digest.
+/// Collisions are assumed not to occur.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Seen;
+pub struct Abridged;
 
-/// What is shown of a transaction.
+/// The abridged form of a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Digest {
     digest: u64,
-    /// Who votes is no secret to the invariants.
+    /// The membership change, which the invariants need in full.
     change: Option<Change>,
 }
 
-impl Payload for Seen {
+impl Payload for Abridged {
     type Txn = Digest;
     type Snapshot = types::persistent::Vector<Entry<Digest>>;
 
@@ -61,23 +62,23 @@ impl Payload for Seen {
     }
 }
 
-/// What is shown, and what is known of the rest.
+/// The set of transactions that the invariants see, and a record of the omitted ones.
 #[derive(Default)]
 pub struct Window {
-    /// What happened up to here, before the journals begin, is taken as given.
+    /// The history up to this zxid predates the journals and is assumed to be correct.
     given: Zxid,
-    /// What lies after is shown.
+    /// All transactions after this zxid are kept.
     base: Zxid,
-    /// What is shown although it does not lie after.
+    /// The transactions that are kept regardless of `base`.
     pivots: BTreeSet<Zxid>,
-    /// Everything that was delivered after [`Self::given`], in order.
+    /// All transactions delivered after [`Self::given`], in order.
     delivered: Vec<Entry<Digest>>,
     pub record: Record<Digest>,
-    /// Whether something else is shown than when histories were viewed last.
+    /// Whether the kept transactions have changed since the histories were last abridged.
     moved: bool,
 }
 
-/// A transaction as the invariants see it.
+/// Converts a transaction to its abridged form.
 pub fn seen(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
     let bytes = postcard::to_stdvec(&entry.txn).expect("a transaction can be encoded");
     Entry {
@@ -90,25 +91,25 @@ pub fn seen(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
 }
 
 impl Window {
-    /// Takes the history that a server had when its journal began as given, as far as its snapshot goes.
+    /// Assumes that a server's initial history is correct up to its snapshot.
     pub fn give(&mut self, history: &History<ZooKeeper>) {
         self.given = self.given.max(history.snapshot().zxid);
         self.base = self.base.max(self.given);
     }
 
-    /// Takes transactions of which no journal tells who proposed them as proposed.
+    /// Records transactions as proposed although no journal shows their proposal.
     pub fn propose_given<'a>(&mut self, entries: impl Iterator<Item = &'a Entry<Arc<Txn>>>) {
         for entry in entries.filter(|entry| entry.zxid > self.base).map(seen) {
             insert(&mut self.record.proposed, entry);
         }
     }
 
-    /// How many transactions were committed since the journals began.
+    /// Returns the number of transactions committed since the journals began.
     pub fn committed(&self) -> usize {
         self.delivered.len()
     }
 
-    /// The memberships that were delivered after the first `known` transactions.
+    /// Returns the memberships delivered after the first `known` transactions.
     pub fn proposed_after(&self, known: usize) -> impl Iterator<Item = &Membership> {
         let new = self.delivered[known..].iter();
         new.filter_map(|entry| match &entry.txn.change {
@@ -117,14 +118,14 @@ impl Window {
         })
     }
 
-    /// A history as the invariants are to see it.
-    pub fn view(&self, history: &History<ZooKeeper>) -> History<Seen> {
+    /// Returns the abridged form of a history.
+    pub fn view(&self, history: &History<ZooKeeper>) -> History<Abridged> {
         let from = self.shared(history);
         let old = self.pivots.range(..=from);
         let state = old
             .filter_map(|zxid| self.entry_of(history, *zxid))
             .collect();
-        // What a snapshot covers is what was delivered.
+        // The transactions that a snapshot covers are taken from the record of deliveries.
         let covered = self
             .delivered_between(from, history.start())
             .iter()
@@ -135,8 +136,8 @@ impl Window {
             .expect("a history is in order, and begins where its snapshot ends")
     }
 
-    /// The last transaction of a history that need not be shown: before the base, and with no other one
-    /// before it than those that were delivered.
+    /// Returns the last zxid of `history` that can be omitted. It is at or before the base, and the
+    /// history matches the delivered transactions there.
     fn shared(&self, history: &History<ZooKeeper>) -> Zxid {
         let Some(mut from) = history.floor(self.base) else {
             return self.base;
@@ -147,7 +148,7 @@ impl Window {
         {
             from = history.floor(Zxid(from.0 - 1)).unwrap_or(history.start());
         }
-        // A snapshot tells of one membership.
+        // A snapshot holds a single membership, so it must not end inside a reconfiguration.
         let mut old = self.pivots.range(..=from).rev();
         let last = old.find_map(|zxid| self.entry_of(history, *zxid)?.txn.change.zip(Some(*zxid)));
         match last {
@@ -156,7 +157,8 @@ impl Window {
         }
     }
 
-    /// The transaction of a history; what is given is known by its zxid alone.
+    /// Returns the abridged transaction at `zxid`. One that predates the journals has only its
+    /// zxid.
     fn entry_of(&self, history: &History<ZooKeeper>, zxid: Zxid) -> Option<Entry<Digest>> {
         if zxid > history.last_zxid() || !history.covers(zxid) {
             return None;
@@ -175,21 +177,21 @@ impl Window {
     }
 
     fn known(&self, zxid: Zxid) -> Option<&Entry<Digest>> {
-        let place = self
+        let index = self
             .delivered
             .binary_search_by_key(&zxid, |entry| entry.zxid);
-        place.ok().map(|place| &self.delivered[place])
+        index.ok().map(|index| &self.delivered[index])
     }
 
-    /// What was delivered after `from`, up to `to`.
+    /// Returns the delivered transactions after `from`, up to and including `to`.
     fn delivered_between(&self, from: Zxid, to: Zxid) -> &[Entry<Digest>] {
-        let place = |zxid| self.delivered.partition_point(|entry| entry.zxid <= zxid);
+        let index = |zxid| self.delivered.partition_point(|entry| entry.zxid <= zxid);
         self.delivered
-            .get(place(from)..place(to))
+            .get(index(from)..index(to))
             .unwrap_or_default()
     }
 
-    /// From now on the transaction is shown, however old.
+    /// Keeps the transaction at `zxid` from now on, regardless of its age.
     pub fn keep(&mut self, zxid: Zxid) {
         if zxid == Zxid::ZERO || !self.pivots.insert(zxid) || zxid > self.base {
             return;
@@ -205,8 +207,8 @@ impl Window {
         }
     }
 
-    /// Compares what a server has newly delivered with what was delivered before. Where they differ, the
-    /// invariants get to see both.
+    /// Compares the transactions that a server has just delivered with the first deliveries. Any
+    /// that differ are kept, so that the invariants see both versions.
     pub fn compare(&mut self, history: &History<ZooKeeper>, after: Zxid, up_to: Zxid) {
         let from = after.max(history.start()).max(self.given);
         let to = up_to.min(self.base);
@@ -226,8 +228,8 @@ impl Window {
         }
     }
 
-    /// Notes what the record has come to hold. Returns whether something else is shown now, so that every
-    /// history is to be viewed anew.
+    /// Processes new deliveries in the record and moves the window if needed. Returns whether the
+    /// histories must be abridged again.
     pub fn advance(&mut self) -> bool {
         let last = self.delivered.last().map_or(self.given, |entry| entry.zxid);
         let new = self
@@ -242,11 +244,11 @@ impl Window {
         let kept: Vec<Zxid> = changes.chain(initial).collect();
         kept.into_iter().for_each(|zxid| self.keep(zxid));
         let shown = self.delivered_between(self.base, Zxid(u64::MAX)).len();
-        if shown < 2 * KEPT {
+        if shown < 2 * WINDOW_TXNS {
             return std::mem::take(&mut self.moved);
         }
         self.moved = false;
-        self.base = self.delivered[self.delivered.len() - KEPT - 1].zxid;
+        self.base = self.delivered[self.delivered.len() - WINDOW_TXNS - 1].zxid;
         let is_shown =
             |entry: &Entry<Digest>| entry.zxid > self.base || self.pivots.contains(&entry.zxid);
         self.record.delivered.retain(is_shown);
@@ -257,7 +259,7 @@ impl Window {
 
 fn insert(entries: &mut Vec<Entry<Digest>>, entry: Entry<Digest>) {
     if !entries.contains(&entry) {
-        let place = entries.partition_point(|known| known.zxid <= entry.zxid);
-        entries.insert(place, entry);
+        let index = entries.partition_point(|known| known.zxid <= entry.zxid);
+        entries.insert(index, entry);
     }
 }

@@ -36,6 +36,17 @@ use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
 
+/// Returns a transaction that no client has requested.
+pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
+    Txn {
+        session: SessionId::default(),
+        cxid: NO_CXID,
+        time,
+        body,
+        digest: None,
+    }
+}
+
 /// The state that the service has only while it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderState {
@@ -271,18 +282,16 @@ impl LeaderState {
         clock: &Clock,
     ) -> Option<(Txn, Vec<Warning>)> {
         let mut warnings = Vec::new();
+        let time = clock.stamp_ms();
+        let context = ProposalContext {
+            zxid,
+            ensemble,
+            time,
+        };
         loop {
             let next = match self.secret(config) {
                 Some(secret) => Next::Txn(secret),
-                None => {
-                    let time = clock.stamp_ms();
-                    let context = ProposalContext {
-                        zxid,
-                        ensemble,
-                        time,
-                    };
-                    self.next_write(config, context, committed, clock, &mut warnings)
-                }
+                None => self.next_write(config, context, committed, clock, &mut warnings),
             };
             let mut txn = match next {
                 Next::NothingWaits => return None,
@@ -311,13 +320,7 @@ impl LeaderState {
         if std::mem::replace(&mut self.has_secret, true) {
             return None;
         }
-        Some(Txn {
-            session: SessionId::default(),
-            cxid: NO_CXID,
-            time: 0,
-            body: secret::creation(&self.tree, config)?,
-            digest: None,
-        })
+        Some(internal_txn(0, secret::creation(&self.tree, config)?))
     }
 
     /// Prepares the next queued write.
@@ -344,13 +347,9 @@ impl LeaderState {
                 delete_unused(config, clock, tree, path)
             }
             Queued::Members => self.members(config, context),
-            Queued::Comparison => config.digests.then(|| Txn {
-                session: SessionId::default(),
-                cxid: NO_CXID,
-                time,
-                body: TxnBody::Error(None),
-                digest: None,
-            }),
+            Queued::Comparison => config
+                .digests
+                .then(|| internal_txn(time, TxnBody::Error(None))),
         };
         txn.map_or(Next::NoEffect, Next::Txn)
     }
@@ -471,15 +470,7 @@ impl LeaderState {
                 let all = bodies.iter().map(|body| self.excess(config, body));
                 all.flatten().collect()
             }
-            TxnBody::Delete { .. }
-            | TxnBody::Reconfigure { .. }
-            | TxnBody::Activate
-            | TxnBody::SetAcl { .. }
-            | TxnBody::Check { .. }
-            | TxnBody::CreateSession { .. }
-            | TxnBody::CloseSession { .. }
-            | TxnBody::Error(_)
-            | TxnBody::FailedMulti(_) => Vec::new(),
+            _ => Vec::new(),
         }
     }
 
@@ -496,17 +487,16 @@ impl LeaderState {
         let members = config.members.as_ref()?;
         let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());
         let shown = self.tree.node(CONFIG)?;
-        (shown.data != (&text(shown.mzxid)).into()).then(|| Txn {
-            session: SessionId::default(),
-            cxid: NO_CXID,
-            time,
-            body: TxnBody::SetData {
-                path: CONFIG.to_owned(),
-                data: text(zxid),
-                // ZooKeeper gives this znode the version -1.
-                version: -1,
-            },
-            digest: None,
+        (shown.data != (&text(shown.mzxid)).into()).then(|| {
+            internal_txn(
+                time,
+                TxnBody::SetData {
+                    path: CONFIG.to_owned(),
+                    data: text(zxid),
+                    // ZooKeeper gives this znode the version -1.
+                    version: -1,
+                },
+            )
         })
     }
 
@@ -529,11 +519,5 @@ fn delete_unused(config: &Config, clock: &Clock, tree: &Tree, path: String) -> O
     let is_unused = tree
         .node(&path)
         .is_some_and(|node| cleanup::is_unused(config, clock, &path, &node));
-    is_unused.then(|| Txn {
-        session: SessionId::default(),
-        cxid: NO_CXID,
-        time: clock.stamp_ms(),
-        body: TxnBody::Delete { path },
-        digest: None,
-    })
+    is_unused.then(|| internal_txn(clock.stamp_ms(), TxnBody::Delete { path }))
 }

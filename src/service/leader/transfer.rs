@@ -98,12 +98,9 @@ impl Service {
     }
 
     fn transfer_at(&self, zxid: Zxid) -> Option<Transfer> {
-        match &self.period.as_ref()?.role {
-            ServingRole::Leader(leading) => leading
-                .pending_transfer
-                .filter(|resigns| resigns.at == zxid),
-            ServingRole::Learner { .. } => None,
-        }
+        self.leader_state()?
+            .pending_transfer
+            .filter(|transfer| transfer.at == zxid)
     }
 
     /// Handles the current leader's request to decline leadership after `epoch`.

@@ -8,7 +8,7 @@
 pub(crate) mod input;
 mod lag;
 
-use crate::leader::NO_CXID;
+use crate::leader::internal_txn;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
 use crate::replication::{self, Replication};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Change, History, Payload, Role, Snapshot, StepOutcome, Storage, Zab};
-use znode::{SessionId, Tree, Txn, TxnBody};
+use znode::{Tree, Txn, TxnBody};
 
 /// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -48,23 +48,11 @@ impl Payload for ZooKeeper {
     }
 
     fn activation() -> Option<Arc<Txn>> {
-        Some(Arc::new(Txn {
-            session: SessionId::default(),
-            cxid: NO_CXID,
-            time: 0,
-            body: TxnBody::Activate,
-            digest: None,
-        }))
+        Some(Arc::new(internal_txn(0, TxnBody::Activate)))
     }
 
     fn noop() -> Option<Arc<Txn>> {
-        Some(Arc::new(Txn {
-            session: SessionId::default(),
-            cxid: NO_CXID,
-            time: 0,
-            body: TxnBody::Error(None),
-            digest: None,
-        }))
+        Some(Arc::new(internal_txn(0, TxnBody::Error(None))))
     }
 
     fn membership(tree: &Tree) -> Option<Membership> {
@@ -239,9 +227,9 @@ impl Replica {
             Msg::Links(links) => {
                 step.replication.on_msg(id, zab::Msg::Links(links));
             }
-            Msg::Client(input) => step.on_client(src, input),
+            Msg::Client(input) => step.service.on_client(&mut step.env, src, input),
             Msg::Clock(_) => unreachable!("handled above"),
-            Msg::ToClient(_) | Msg::Warning(_) | Msg::Reaction(_) => {} // These are outputs.
+            Msg::ToClient(_) | Msg::Warning(_) | Msg::Outcome(_) => {} // These are outputs.
         }
         step.finish();
     }
@@ -345,9 +333,9 @@ impl ZabLayer<'_> {
         self.step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
     }
 
-    fn stand_aside(&mut self, stands_aside: bool) {
+    fn stand_aside(&mut self, declines: bool) {
         let me = self.me;
-        self.step(|zab, _, state, out| zab.decline_leadership(me, state, stands_aside, out));
+        self.step(|zab, _, state, out| zab.decline_leadership(me, state, declines, out));
     }
 
     /// Runs one handler of Zab and forwards its commands. If Zab ignored the input or started an
@@ -362,11 +350,11 @@ impl ZabLayer<'_> {
         ) -> StepOutcome,
     ) -> bool {
         let mut commands = Out::new();
-        let reaction = step(self.actor, self.id, self.state, &mut commands);
+        let outcome = step(self.actor, self.id, self.state, &mut commands);
         translate(commands, self.out);
-        let is_handled = reaction == StepOutcome::Handled;
+        let is_handled = outcome == StepOutcome::Handled;
         if !is_handled {
-            self.out.send(self.id, Msg::Reaction(reaction));
+            self.out.send(self.id, Msg::Outcome(outcome));
         }
         is_handled
     }
@@ -407,19 +395,8 @@ impl<'a> ActorStep<'a> {
                     self.replication.lag.on_commit(zxid);
                 }
             }
-            PeerMsg::Forward(_)
-            | PeerMsg::Accepted { .. }
-            | PeerMsg::StreamRejected { .. }
-            | PeerMsg::DigestMismatch { .. }
-            | PeerMsg::Touch { .. }
-            | PeerMsg::DeclineLeadership { .. } => {
-                self.service.on_peer(&mut self.env, from, message)
-            }
+            message => self.service.on_peer(&mut self.env, from, message),
         }
-    }
-
-    fn on_client(&mut self, src: Id, input: ClientInput) {
-        self.service.on_client(&mut self.env, src, input);
     }
 
     /// Lets the service and Zab exchange commits and proposals, and then emits the service's
@@ -470,14 +447,7 @@ fn translate(commands: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
             Command::Send(to, zab::Msg::Peer(message)) => {
                 o.send(to, Msg::Peer(PeerMsg::Zab(message)));
             }
-            Command::Send(
-                _,
-                zab::Msg::Saved(_)
-                | zab::Msg::Propose(_)
-                | zab::Msg::Snapshot(_)
-                | zab::Msg::Elected(_)
-                | zab::Msg::Links(_),
-            ) => {} // These are inputs, which Zab never sends.
+            Command::Send(..) => {} // The other messages are inputs, which Zab never sends.
             Command::SetTimer(timer, range) => o.set_timer(Timer::Zab(timer), range),
             Command::CancelTimer(timer) => o.cancel_timer(Timer::Zab(timer)),
             Command::Save(storage) => o.save(storage),

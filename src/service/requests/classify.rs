@@ -6,11 +6,11 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
 use crate::keeper::writes::KeeperResultKind;
-use crate::watches::WatchKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response, SetWatches};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use types::ServerId;
+use watches::WatchKind;
 use znode::{Acl, Data, ErrorCode, Identities, SessionId};
 
 /// A write with the context that the leader needs to validate it.
@@ -262,12 +262,7 @@ impl Write {
         match self {
             Self::Operation(operation) => is_ephemeral(operation),
             Self::Multi(operations) => operations.iter().any(is_ephemeral),
-            Self::CreateSession { .. }
-            | Self::Resume { .. }
-            | Self::CloseSession
-            | Self::Sync
-            | Self::MoveLeader { .. }
-            | Self::Reconfigure(_) => false,
+            _ => false,
         }
     }
 }
@@ -345,10 +340,7 @@ impl Disposition {
 
 /// Maps the empty path to the root, as ZooKeeper does for reads.
 fn root_if_empty(path: String) -> String {
-    if path.is_empty() {
-        return "/".to_owned();
-    }
-    path
+    if path.is_empty() { "/".into() } else { path }
 }
 
 /// Converts a request to a read. A request of any other kind is rejected as unimplemented.
@@ -399,20 +391,7 @@ fn read(request: Request) -> Read {
             ..requested
         }),
         Request::Malformed(_) => Read::Rejected(ErrorCode::MarshallingError),
-        Request::Create { .. }
-        | Request::Delete { .. }
-        | Request::SetData { .. }
-        | Request::SetAcl { .. }
-        | Request::Sync { .. }
-        | Request::Check { .. }
-        | Request::Multi(_)
-        | Request::Reconfig(_)
-        | Request::MoveLeader { .. }
-        | Request::Auth { .. }
-        | Request::Sasl { .. }
-        | Request::CloseSession
-        | Request::KeeperWrite(_)
-        | Request::Unimplemented(_) => Read::Rejected(ErrorCode::Unimplemented),
+        _ => Read::Rejected(ErrorCode::Unimplemented),
     }
 }
 
@@ -464,28 +443,6 @@ fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
             let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
             (Operation::Keeper(requested), form)
         }
-        Request::KeeperRead(_)
-        | Request::Exists { .. }
-        | Request::GetData { .. }
-        | Request::GetAcl { .. }
-        | Request::GetChildren { .. }
-        | Request::Sync { .. }
-        | Request::Ping
-        | Request::Multi(_)
-        | Request::Reconfig(_)
-        | Request::MoveLeader { .. }
-        | Request::Auth { .. }
-        | Request::Sasl { .. }
-        | Request::SetWatches(_)
-        | Request::AddWatch { .. }
-        | Request::CheckWatches { .. }
-        | Request::RemoveWatches { .. }
-        | Request::MultiRead(_)
-        | Request::GetEphemerals { .. }
-        | Request::GetAllChildrenNumber { .. }
-        | Request::WhoAmI
-        | Request::CloseSession
-        | Request::Unimplemented(_)
-        | Request::Malformed(_) => return Err(ErrorCode::Unimplemented),
+        _ => return Err(ErrorCode::Unimplemented),
     })
 }

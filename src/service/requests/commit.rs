@@ -149,9 +149,7 @@ impl Service {
     /// On the leader, starts or stops tracking the timeout of a session that `txn` creates or
     /// closes.
     fn update_session_tracking(&mut self, env: &Env, txn: &Txn) {
-        let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        else {
+        let Some(leading) = self.leader_state_mut() else {
             return;
         };
         match &txn.body {
@@ -159,16 +157,7 @@ impl Service {
                 leading.track_session(env.config, txn.session, *timeout_ms);
             }
             TxnBody::CloseSession { .. } => leading.forget(txn.session),
-            TxnBody::Create { .. }
-            | TxnBody::Delete { .. }
-            | TxnBody::SetData { .. }
-            | TxnBody::Reconfigure { .. }
-            | TxnBody::Activate
-            | TxnBody::SetAcl { .. }
-            | TxnBody::Check { .. }
-            | TxnBody::Error(_)
-            | TxnBody::Multi(_)
-            | TxnBody::FailedMulti(_) => {}
+            _ => {}
         }
     }
 

@@ -10,7 +10,7 @@ use crate::Config;
 use crate::hooks::Condition;
 use crate::keeper;
 use crate::requests::classify::Operation;
-use crate::requests::visible;
+use crate::requests::{response, visible};
 use jute::CreateMode;
 use types::Zxid;
 use zab::mutant;
@@ -253,11 +253,7 @@ fn valid_node<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>, ErrorCode> {
 
 /// Fails with `NoAuth` unless the requester has `perms` on the znode.
 pub(crate) fn permit(node: &Node<'_>, perms: Perms, requester: Requester) -> Result<(), ErrorCode> {
-    if acl::permits(node.acl, perms, requester.auth) {
-        Ok(())
-    } else {
-        Err(ErrorCode::NoAuth)
-    }
+    response::permit(node.acl, perms, requester.auth)
 }
 
 /// Returns the version after `current`, or `BadVersion` if the client expects a different one.
@@ -304,10 +300,10 @@ mod tests {
     fn requester() -> Requester<'static> {
         static CONFIG: LazyLock<Config> =
             LazyLock::new(|| Config::new(ServerId(1), 1, Duration::from_secs(2)));
-        static NOBODY: LazyLock<Identities> = LazyLock::new(Identities::default);
+        static ANONYMOUS: LazyLock<Identities> = LazyLock::new(Identities::default);
         Requester {
             session: SessionId(1),
-            auth: &NOBODY,
+            auth: &ANONYMOUS,
             is_local: false,
             config: &CONFIG,
         }

@@ -11,13 +11,13 @@ use crate::keeper::listing;
 use crate::keeper::writes::KeeperResultKind;
 use crate::requests::classify::{Read, ResponseKind};
 use crate::requests::visible;
-use crate::watches::{NO_ZXID, WatchKind, Watches};
 use jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Response, SetWatches, WatchEvent,
     opcode,
 };
 use stateright::actor::Id;
 use types::Zxid;
+use watches::{NO_ZXID, WatchKind, Watches};
 use zab::mutant;
 use znode::{Acl, AuthId, ErrorCode, Identities, Node, Outcome, Perms, SessionId, Tree, acl};
 
@@ -208,24 +208,21 @@ impl Reader<'_> {
             .for_each(|path| restorer.exists(path));
         let children = requested.children.into_iter();
         children.for_each(|path| restorer.children(path));
+        let (watches, id) = (&mut *self.watches, self.connection);
         for path in &requested.persistent {
-            self.watches
-                .add(WatchKind::Persistent, path, self.connection);
+            watches.add(WatchKind::Persistent, path, id);
         }
         for path in &requested.recursive {
-            self.watches
-                .add(WatchKind::Recursive, path, self.connection);
+            watches.add(WatchKind::Recursive, path, id);
         }
     }
 }
 
 /// Returns the response to checkWatches or removeWatches.
 fn watched(exists: bool) -> Result<Response, ErrorCode> {
-    if exists {
-        Ok(Response::Empty)
-    } else {
-        Err(ErrorCode::NoWatcher)
-    }
+    exists
+        .then_some(Response::Empty)
+        .ok_or(ErrorCode::NoWatcher)
 }
 
 /// Returns the opcode of a read, if the read is allowed in a multiRead.
@@ -403,11 +400,6 @@ impl WatchRestorer<'_> {
     }
 }
 
-/// Returns the response to a sync.
-pub fn synced(path: Option<String>) -> Response {
-    path.map_or(Response::NoPath, Response::Path)
-}
-
 /// Converts the outcome of a transaction to the kind of response that its request expects.
 pub fn written(
     form: ResponseKind,
@@ -422,7 +414,9 @@ pub fn written(
             Response::Stat(stat)
         }
         (ResponseKind::Members, Outcome::Reconfigured(data, stat)) => Response::Data(data, stat),
-        (ResponseKind::Synced(path), Outcome::Synced) => synced(path),
+        (ResponseKind::Synced(path), Outcome::Synced) => {
+            path.map_or(Response::NoPath, Response::Path)
+        }
         (ResponseKind::Empty, Outcome::Deleted | Outcome::Checked | Outcome::Synced)
         | (ResponseKind::Closed, Outcome::SessionClosed) => Response::Empty,
         (ResponseKind::Multi(forms), Outcome::Multi(outcomes)) => {
@@ -458,15 +452,6 @@ fn multi_result((form, outcome): (ResponseKind, Outcome)) -> MultiResult {
         (_, Outcome::Deleted) => MultiResult::Delete,
         (_, Outcome::DataSet(stat) | Outcome::AclSet(stat)) => MultiResult::SetData(stat),
         (_, Outcome::Checked) => MultiResult::Check,
-        (
-            _,
-            Outcome::SessionCreated
-            | Outcome::SessionClosed
-            | Outcome::Synced
-            | Outcome::Reconfigured(..)
-            | Outcome::Activated
-            | Outcome::Multi(_)
-            | Outcome::FailedMulti(_),
-        ) => MultiResult::Error(Some(ErrorCode::SystemError)),
+        _ => MultiResult::Error(Some(ErrorCode::SystemError)),
     }
 }

@@ -15,12 +15,12 @@ use crate::requests::response::Reader;
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::tracker::Expiry;
-use crate::watches::Watches;
 use crate::{ClientOutput, Config, Service, ServingRole, requests::size};
 use jute::{Reply, Request};
 use stateright::actor::Id;
 use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
+use watches::Watches;
 use znode::{SessionId, Tree};
 
 /// Maximum size of a response from a view. The service handles larger ones.

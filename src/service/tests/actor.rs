@@ -187,7 +187,7 @@ fn ignored_input_is_reported_for_logging() {
         let mut out = Out::new();
         Input::Timeout(Timer::Zab(timer)).run(&replica, &mut state, &mut out);
         let is_reported =
-            |command: &Command<_, _, _, _>| matches!(command, Command::Send(_, Msg::Reaction(_)));
+            |command: &Command<_, _, _, _>| matches!(command, Command::Send(_, Msg::Outcome(_)));
         out.iter().any(is_reported)
     };
     assert!(!reports(zab::Timer::Heartbeat));

@@ -258,7 +258,7 @@ const OF_SERVICE: &[Suite] = &[
         target: "lib service",
         arguments: &[
             "--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2], "--skip", LARGE[3],
-            "--skip", LARGE[4], "--skip", LARGE[5],
+            "--skip", LARGE[4],
         ],
         patience: 5,
     },
@@ -270,17 +270,10 @@ const OF_SERVICE: &[Suite] = &[
         patience: 15,
     },
     Suite {
-        name: "replicas",
-        about: "whole replicas in a simulated network, tests/replica",
-        target: "test replica",
-        arguments: &[],
-        patience: 20,
-    },
-    Suite {
         name: "pairs",
         about: "each kind of write, then each kind of request",
         target: OF_MODELS,
-        arguments: &["service::pairs"],
+        arguments: &["service::tests::pairs"],
         patience: 120,
     },
     Suite {
@@ -288,20 +281,19 @@ const OF_SERVICE: &[Suite] = &[
         about: "numbers of states of the model of the service",
         target: OF_MODELS,
         arguments: &[
-            "the_numbers_of_states_of_the_service_are_as_recorded",
-            "the_record_of_the_service_is_of_its_default_bounds",
+            "service_state_counts_are_as_recorded",
+            "recorded_service_rows_match",
         ],
         patience: 300,
     },
 ];
 
 const LARGE: &[&str] = &[
-    "a_multi_read_that_asks_for_too_much",
-    "a_list_of_thousands_is_made_later",
-    "more_writes_than_may_be_under_way",
-    "whatever_the_network_does",
-    "journal::tests::",
-    "a_list_is_refused_if_its_names_and_data",
+    "oversized_multi_read",
+    "long_listing_shows_the_tree",
+    "writes_beyond_the_window",
+    "on_an_unreliable_network",
+    "listing_larger_than_64_mib",
 ];
 
 const OF_ZAB: &[Suite] = &[

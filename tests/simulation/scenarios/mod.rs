@@ -12,6 +12,8 @@ mod clocks;
 mod directories;
 mod histories;
 mod leaders;
+#[cfg(test)]
+mod tests;
 
 use super::client::{Client, Workload};
 use super::experiments::{ADMINISTERED, of};
