@@ -73,7 +73,8 @@ struct Call {
     result: mpsc::Sender<CallResult>,
 }
 
-/// An open session. [`Session::close`] ends it at once. A dropped session expires after its timeout.
+/// An open session. [`Session::close`] ends it at once. A dropped session expires after its
+/// timeout.
 pub struct Session {
     calls: UnboundedSender<Call>,
     shared: Arc<Mutex<Shared>>,

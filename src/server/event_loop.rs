@@ -105,7 +105,7 @@ pub struct EventLoop<S> {
     /// The clock readings that the actor received last.
     time: Time,
     /// The time at which the next link heartbeat is due.
-    beat: Option<Instant>,
+    next_link_heartbeat: Option<Instant>,
     state_logger: StateLogger,
     silence: SilenceMonitor,
     /// The current and the proposed members of the ensemble.
@@ -139,7 +139,7 @@ impl<S: Io> EventLoop<S> {
             timers: Timers::new(seed),
             resend: Resend::default(),
             time: Time::default(),
-            beat: None,
+            next_link_heartbeat: None,
             state_logger: StateLogger::new(me),
             silence: SilenceMonitor::default(),
             servers: BTreeMap::new(),
@@ -395,12 +395,12 @@ impl<S: Io> EventLoop<S> {
                 });
         }
         self.io.flush();
-        // Queue the saves after sending. The log writer may take over this CPU, and the peers need
+        // Queue the saves after sending. The log writer may preempt this thread, and the peers need
         // longer because they must both receive and save.
         if !self.pending_saves.is_empty() {
             self.io.save(self.pending_saves.split_off(0));
         }
-        self.on_beat();
+        self.on_link_heartbeat();
         if let Some(state) = &self.state {
             self.state_logger.log_changes(state);
             self.io.on_iteration_end(&self.replica, state);
@@ -417,17 +417,17 @@ impl<S: Io> EventLoop<S> {
     }
 
     /// Does the periodic work that accompanies each link heartbeat.
-    fn on_beat(&mut self) {
+    fn on_link_heartbeat(&mut self) {
         let transport = &self.link_layer.transport;
-        if std::mem::replace(&mut self.beat, transport.next_heartbeat())
+        if std::mem::replace(&mut self.next_link_heartbeat, transport.next_heartbeat())
             == transport.next_heartbeat()
         {
             return;
         }
         self.io.set_reachable_peers(transport.links.up());
-        let heard = transport.links.receiving_from();
+        let in_contact = transport.links.receiving_from();
         let others = self.servers.keys().copied().filter(|peer| *peer != self.me);
-        for peer in self.silence.update(self.io.now(), others, heard) {
+        for peer in self.silence.update(self.io.now(), others, in_contact) {
             silence::warn(peer, &self.servers);
         }
         let hello = transport.heartbeat_datagram(transport.links.heartbeat());

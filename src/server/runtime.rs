@@ -31,7 +31,6 @@ use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::Id;
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::net::SocketAddr;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -60,12 +59,18 @@ pub enum RunError {
     /// The data directory is unusable, or the disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A socket could not be opened.
+    /// The UDP sockets for the other servers could not be opened.
     #[error(transparent)]
-    Socket(Box<dyn Error + Send + Sync>),
-    /// A key or a certificate is unusable.
+    PeerSocket(#[from] peer::peers::OpenError),
+    /// A client port could not be opened.
     #[error(transparent)]
-    Credentials(Box<dyn Error + Send + Sync>),
+    ClientSocket(#[from] port::BindError),
+    /// The key or certificate for the other servers is unusable.
+    #[error(transparent)]
+    PeerCredentials(#[from] peer::channel::IdentityError),
+    /// The key or certificate of the secure client port is unusable.
+    #[error(transparent)]
+    Tls(#[from] tls::TlsError),
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),
@@ -87,7 +92,7 @@ pub enum RunError {
 /// Returns an error if the data directory, a socket or a key is unusable, or if the disk fails.
 pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Result<(), RunError> {
     for warning in &config.warnings {
-        tracing::warn!("{warning}");
+        tracing::warn!(%warning, "configuration warning");
     }
     let layout = Layout::from(&config);
     if !config.create_directories {
@@ -98,7 +103,7 @@ pub fn run(config: Config, journal: Option<&Path>, on_hangup: impl Fn()) -> Resu
     let mut dir = DataDir::open(layout, ZooKeeperCodec { digests })?;
     let opened = begin.elapsed();
     for note in dir.warnings() {
-        tracing::warn!("{note}");
+        tracing::warn!(%note, "recovery warning");
     }
     bootstrap::resolve_disk_state(&config, &mut dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -132,9 +137,7 @@ async fn serve(
     let (peer_sender, peer_events) = mpsc::unbounded_channel();
     forward(status_requests, sender.clone(), Event::Status);
     forward(peer_events, sender.clone(), Event::Peer);
-    let sockets = PeerSockets::open(&config, peer_sender)
-        .await
-        .map_err(|error| RunError::Socket(error.into()))?;
+    let sockets = PeerSockets::open(&config, peer_sender).await?;
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
@@ -144,12 +147,8 @@ async fn serve(
         0
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
-    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher);
-    let port = port.map_err(|error| RunError::Credentials(error.into()))?;
-    let listeners = port
-        .bind()
-        .await
-        .map_err(|error| RunError::Socket(error.into()))?;
+    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
+    let listeners = port.bind().await?;
     log_start(&config, &dir, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let replica = Replica::new(Zab::new(zab), service);
@@ -181,8 +180,7 @@ async fn serve(
     // Message numbers start at a random value, because the clock may repeat a value. A peer would
     // take a reused number for a duplicate.
     let first_message = u64::from_ne_bytes(random()?);
-    let transport = transport(&config, first_message, system_random())
-        .map_err(|error| RunError::Credentials(error.into()))?;
+    let transport = transport(&config, first_message, system_random())?;
     if let Some(credentials) = &config.peers.credentials {
         sockets.watch_credentials(credentials.clone());
     }

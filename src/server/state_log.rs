@@ -31,7 +31,8 @@ struct RoleSummary {
     epoch: Option<Epoch>,
     /// While LOOKING: the server that this server votes for.
     vote: Option<ServerId>,
-    /// While LOOKING: the other servers with the same vote. While LEADING: the synchronized learners.
+    /// While LOOKING: the other servers with the same vote. While LEADING: the synchronized
+    /// learners.
     supporters: ServerSet,
 }
 

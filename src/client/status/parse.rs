@@ -199,8 +199,9 @@ mod tests {
 
     #[test]
     fn parses_problems_and_epoch_from_quor() {
-        let quor =
-            |more: &str| format!("Server: 1\nQuorum: yes\nDigest: 0x1 at 0x1\n{more}Hears: 2\n");
+        let quor = |more: &str| {
+            format!("Server: 1\nQuorum: yes\nDigest: 0x1 at 0x1\n{more}Receives from: 2\n")
+        };
         assert_eq!(parse_problem(&quor("")), None);
         assert_eq!(parse_epoch(&quor("Epoch: 7, accepted 8\n")), Some(7));
         let disk = parse_problem(&quor("Disk: was empty: counts in no quorum\n"));
