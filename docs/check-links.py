@@ -1,4 +1,4 @@
-"""Whether every link in the pages of a folder leads to a file there, and to a place in it. Other sites are not asked."""
+"""Checks the local links and anchors of all HTML pages in a directory."""
 import sys
 from html.parser import HTMLParser
 from pathlib import Path
@@ -8,16 +8,16 @@ from urllib.parse import unquote, urlsplit
 class Page(HTMLParser):
     def __init__(self, path):
         super().__init__()
-        self.places, self.links = set(), []
+        self.anchors, self.links = set(), []
         self.feed(path.read_text(encoding="utf-8"))
 
     def handle_starttag(self, tag, attributes):
         attributes = dict(attributes)
-        self.places.add(attributes.get("id"))
+        self.anchors.add(attributes.get("id"))
         self.links += [attributes[name] for name in ("href", "src") if attributes.get(name)]
 
 
-# The page with everything in it repeats the others, and 404.html is served at any address.
+# print.html repeats all other pages, and 404.html can be served at any path.
 folder = Path(sys.argv[1]).resolve()
 pages = {path: Page(path) for path in folder.rglob("*.html") if path.name not in ("print.html", "404.html")}
 broken = []
@@ -27,8 +27,8 @@ for path, page in pages.items():
         if url.scheme or url.netloc:
             continue
         target = (path.parent / unquote(url.path)).resolve() if url.path else path
-        place = unquote(url.fragment)
-        if not target.is_file() or (place and target in pages and place not in pages[target].places):
+        anchor = unquote(url.fragment)
+        if not target.is_file() or (anchor and target in pages and anchor not in pages[target].anchors):
             broken.append(f"{path.relative_to(folder)}: {link}")
-print("\n".join(broken) or f"every link of {len(pages)} pages leads somewhere")
+print("\n".join(broken) or f"all links in {len(pages)} pages are valid")
 sys.exit(bool(broken))

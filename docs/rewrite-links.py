@@ -1,13 +1,16 @@
-"""A preprocessor for mdBook. The specification and the picture lie outside the book's source, where symbolic links lead to them. The pages link
-to the real places, so that they can be read in the repository too; in the book these links have to go by the symbolic ones."""
+"""An mdBook preprocessor that rewrites links to files outside the book's source directory.
+
+The specification and one image enter the book through symbolic links. The pages link to the real
+paths, so that they also work in the repository. In the book, they must use the symbolic links.
+"""
 import json
 import sys
 
-# Called with `supports RENDERER` first: the exit code 0 says yes.
+# mdBook first calls this script with `supports RENDERER`. Exit code 0 means yes.
 if "supports" not in sys.argv:
     _, book = json.load(sys.stdin)
     text = json.dumps(book)
     text = text.replace("../../spec/", "spec/").replace("../../counterexample.svg", "../counterexample.svg")
-    # The other way round: from the specification to the pages.
+    # Links from the specification to the book's pages.
     text = text.replace("../docs/src/", "../")
     print(text)
