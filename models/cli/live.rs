@@ -33,6 +33,7 @@ use verification::Mutant;
 
 /// The options of `check live`.
 #[derive(Args)]
+#[group(skip)]
 pub struct Options {
     /// The model or protocol (see `check list models`) [default: all, or unbounded if one of its
     /// options is given]
