@@ -39,7 +39,7 @@ pub enum Msg<P: Payload> {
     Links(ServerSet),
 }
 
-/// A message from one server to another. The order of variants and fields is the wire format.
+/// A message from one server to another. The declaration order defines the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",

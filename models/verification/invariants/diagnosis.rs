@@ -128,7 +128,8 @@ pub(super) fn prefix_consistency<P: Recorded>(context: &ViolationContext<'_, P>)
         differ.then(|| {
             let (a, b) = (context.list(a), context.list(b));
             format!(
-                "server {i} has delivered {a}, server {j} has delivered {b}; neither is a prefix of the other"
+                "server {i} has delivered {a}, server {j} has delivered {b}; neither \
+             is a prefix of the other"
             )
         })
     })
@@ -141,7 +142,8 @@ pub(super) fn integrity<P: Recorded>(context: &ViolationContext<'_, P>) -> Optio
         let entry = delivered.iter().find(|entry| !proposed.contains(entry))?;
         let (entry, proposed) = (context.entry(entry), context.list(proposed));
         Some(format!(
-            "server {id} has delivered {entry}, which no leader has proposed; the proposals are {proposed}"
+            "server {id} has delivered {entry}, which no leader has proposed; \
+             the proposals are {proposed}"
         ))
     })
 }
@@ -265,7 +267,8 @@ pub(super) fn committed_survives<P: Recorded>(context: &ViolationContext<'_, P>)
             membership.voters.len(),
         );
         return Some(format!(
-            "{last} has been delivered, but is on the disk of {holders}, which is not a quorum of {voters} voters"
+            "{last} has been delivered, but is on the disk of {holders}, \
+             which is not a quorum of {voters} voters"
         ));
     }
     let latest = e.record.leaders.last().map(|(epoch, _)| *epoch);
@@ -383,8 +386,8 @@ pub(super) fn one_leader_per_round<P: Recorded>(
             let by = |id| servers(supporters(e, id, round).iter());
             let (by_i, by_j) = (by(i), by(j));
             format!(
-                "in round {round} server {i} leads with the support of {by_i}, and server {j} with the \
-                 support of {by_j}"
+                "in round {round} server {i} leads with the support of {by_i}, and server {j} \
+                 with the support of {by_j}"
             )
         })
     })
@@ -449,37 +452,44 @@ pub(super) fn history_consistency<P: Recorded>(
             })
     });
     fork.or_else(|| {
-        context.ensemble.epochs().find_map(|(id, leader, broadcast)| {
-            context.adopted()
-                .filter(|(_, storage, _)| storage.current_epoch == broadcast.epoch)
-                .find(|(_, storage, _)| !is_prefix(storage, leader.storage()))
-                .map(|(i, storage, location)| {
-                    let (has, epoch) = (context.list(whole(storage)), broadcast.epoch);
-                    let leads = context.list(whole(leader.storage()));
-                    format!(
-                        "in epoch {epoch} server {i} has {has} {location}, which is not a prefix of \
-                         {leads}, the history of its leader, server {id}"
-                    )
-                })
-        })
+        context
+            .ensemble
+            .epochs()
+            .find_map(|(id, leader, broadcast)| {
+                context
+                    .adopted()
+                    .filter(|(_, storage, _)| storage.current_epoch == broadcast.epoch)
+                    .find(|(_, storage, _)| !is_prefix(storage, leader.storage()))
+                    .map(|(i, storage, location)| {
+                        let (has, epoch) = (context.list(whole(storage)), broadcast.epoch);
+                        let leads = context.list(whole(leader.storage()));
+                        format!(
+                            "in epoch {epoch} server {i} has {has} {location}, which is not a \
+                         prefix of {leads}, the history of its leader, server {id}"
+                        )
+                    })
+            })
     })
 }
 
 pub(super) fn reconfigured_by_both<P: Recorded>(
     context: &ViolationContext<'_, P>,
 ) -> Option<String> {
-    reconfiguration::changes(context.ensemble).iter().find_map(|change| {
-        let next = change.next.as_ref()?;
-        let holders = reconfiguration::holders(context.ensemble, change.entry);
-        let lacks = [(&change.before, "the old voters"), (next, "the new voters")]
-            .into_iter()
-            .find(|(membership, _)| !membership.is_quorum(&holders))?;
-        let (entry, holders) = (context.entry(change.entry), servers(holders.iter()));
-        let (voters, whose) = (servers(lacks.0.voters.iter()), lacks.1);
-        Some(format!(
-            "{entry} has been delivered, but is on the disk of {holders}, which is not a quorum of {whose}, {voters}"
-        ))
-    })
+    reconfiguration::changes(context.ensemble)
+        .iter()
+        .find_map(|change| {
+            let next = change.next.as_ref()?;
+            let holders = reconfiguration::holders(context.ensemble, change.entry);
+            let lacks = [(&change.before, "the old voters"), (next, "the new voters")]
+                .into_iter()
+                .find(|(membership, _)| !membership.is_quorum(&holders))?;
+            let (entry, holders) = (context.entry(change.entry), servers(holders.iter()));
+            let (voters, whose) = (servers(lacks.0.voters.iter()), lacks.1);
+            Some(format!(
+                "{entry} has been delivered, but is on the disk of {holders}, \
+             which is not a quorum of {whose}, {voters}"
+            ))
+        })
 }
 
 pub(super) fn activated_after_commit<P: Recorded>(
@@ -490,7 +500,8 @@ pub(super) fn activated_after_commit<P: Recorded>(
     let mut early = reconfiguration::activations(e).filter(|(_, proposed)| *proposed > delivered);
     early.next().map(|(id, proposed)| {
         format!(
-            "server {id} has activated the membership proposed at {proposed}, but the last delivered zxid is {delivered}"
+            "server {id} has activated the membership proposed at {proposed}, but \
+             the last delivered zxid is {delivered}"
         )
     })
 }

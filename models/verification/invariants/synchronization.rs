@@ -222,7 +222,11 @@ pub(super) fn left_behind<P: Payload>(
     let mut voters = acked.filter(|(peer, _)| votes(**peer));
     voters.find_map(|(peer, zxid)| {
         let known = old.acked.contains_key(peer);
-        let from = if known { before.storage().history.last_zxid() } else { *zxid };
+        let from = if known {
+            before.storage().history.last_zxid()
+        } else {
+            *zxid
+        };
         let to_peer = || {
             sent.iter()
                 .filter(|(to, _)| to == peer)
@@ -240,7 +244,7 @@ pub(super) fn left_behind<P: Payload>(
         });
         let committed = before.committed();
         let has_commit = to_peer()
-            .any(|message| matches!(message, Message::Commit(zab::Commit { zxid, .. }) if *zxid >= committed));
+            .any(|message| matches!(message, Message::Commit(sent) if sent.zxid >= committed));
         let omission = match unsent {
             Some(t) => Omission::Proposal(t.zxid),
             None if old.established && !known && !has_commit => Omission::Commit(committed),
