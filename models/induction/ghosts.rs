@@ -112,8 +112,8 @@ impl Universe {
     }
 }
 
-/// Applies `next` to each ghost state and concatenates the results. Returns `None` if `is_cancelled`
-/// cancels it.
+/// Applies `next` to each ghost state and concatenates the results. Returns `None` if
+/// `is_cancelled` cancels it.
 fn each<Next: IntoIterator<Item = Ghost>>(
     all: &[Ghost],
     is_cancelled: &dyn Fn() -> bool,

@@ -112,7 +112,7 @@ fn estimate_of_remaining_states_is_within_a_factor_of_four() {
             let left = (all - found) as f64;
             let next = sizes.get(depth + 1).unwrap_or(&0);
             let estimate = levels.remaining().filter(|_| left > 50.0);
-            levels.record(depth, found + next); // It ends: all of the next one is found.
+            levels.record(depth, found + next); // At the end of a level, the whole next level is known.
             let Some(estimate) = estimate else { continue };
             estimates += 1;
             assert!(

@@ -19,7 +19,7 @@ fn found(count: usize) -> (usize, String) {
         let member = connect(&hosts, index, 0, &mut || Ok(())).expect("the workers connect");
         let limits = Limits {
             workers: Some(Box::leak(Box::new(member))),
-            max_states_with_parents: 0, // As check run has it.
+            max_states_with_parents: 0, // `check run` uses this value for a distributed search.
             ..Limits::none(1)
         };
         let model = case.environment();

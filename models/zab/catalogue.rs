@@ -128,7 +128,7 @@ const STANDALONE_INVARIANTS: &[&str] = &["standalone_writes_kept"];
 /// Invariants that need three epochs.
 pub const THREE_EPOCH_INVARIANTS: &[&str] = &["initial_history_integrity"];
 
-/// Every model, in the order in which `check` runs them.
+/// Every model, in the order in which `check --all` runs them.
 pub const ALL: &[Spec] = &[
     Spec {
         setting: ELECTION,

@@ -1,4 +1,5 @@
-//! The initial states and the enabled actions of a model, and its stateright `Model` implementation.
+//! The initial states and the enabled actions of a model, and its stateright `Model`
+//! implementation.
 
 use super::action::Action;
 use super::bounds::Reconfiguration;
