@@ -31,7 +31,7 @@ parts=(
     "seeds: simulate --runs 10000"
     "kills: tests/kill/kill9.sh 200"
     "fuzzing: tests/fuzz/run.sh"
-    "changes-of-zab: mutate --exclude 'models/verification/**'"
+    "changes-of-zab: mutate"
     "changes-of-service: mutate --crate service"
     "changes-of-storage: mutate --crate storage"
     "changes-of-transport: mutate --crate transport"

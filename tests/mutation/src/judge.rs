@@ -55,6 +55,14 @@ pub const SUBJECTS: &[Subject] = &[
         suites: OF_ZAB,
     },
     Subject {
+        name: "verification",
+        // The integration tests of the protocol exercise this crate.
+        package: "keepright-zab",
+        root: "models/verification/lib.rs",
+        files: &["models/verification/**"],
+        suites: OF_ZAB,
+    },
+    Subject {
         name: "service",
         package: "keepright-service",
         root: "src/service/lib.rs",
@@ -302,7 +310,7 @@ const OF_ZAB: &[Suite] = &[
         about: "unit tests of the crate",
         target: "lib zab",
         // A test that wants a panic cannot be used where the first panic decides.
-        arguments: &["--skip", "a_server_stops_before"],
+        arguments: &["--skip", "_transaction_panics"],
         patience: 15,
     },
     Suite {
@@ -323,7 +331,7 @@ const OF_ZAB: &[Suite] = &[
             "--skip",
             "obsolete::",
             "--skip",
-            "ends::",
+            "peer_timers::",
             "--skip",
             MEMBERSHIPS,
             "--skip",
@@ -363,7 +371,7 @@ const OF_ZAB: &[Suite] = &[
         name: "walks",
         about: "random walks of the protocol, whom a server listens to, tests/zab",
         target: "test zab",
-        arguments: &["walk::a_walk_comes_by", "ends::"],
+        arguments: &["walk::walks_reach", "peer_timers::"],
         patience: 60,
     },
     Suite {
@@ -377,7 +385,7 @@ const OF_ZAB: &[Suite] = &[
         name: "variants",
         about: "random walks of the broken variants, tests/zab",
         target: "test zab",
-        arguments: &["walk::a_walk_of_a_wrong"],
+        arguments: &["walk::walks_detect_mutants"],
         patience: 60,
     },
     Suite {
@@ -412,8 +420,8 @@ const COUNTS: &[&str] = &[
     "the_record_is_of_the_default_bounds_and_its_small_counts_are_right",
 ];
 
-const MEMBERSHIPS: &str = "whatever_happens_while_memberships_replace_each_other";
-const MESSAGES: &str = "no_well_formed_message_ends_a_server";
+const MEMBERSHIPS: &str = "ensemble_recovers_after_random_reconfigurations";
+const MESSAGES: &str = "no_well_formed_message_panics";
 const SHOULD_PANIC: &str = "appending_out_of_order_panics";
 
 /// By [`Mutant::key`]: the suite that caught it, and the test if it is known.
