@@ -2,7 +2,7 @@
 //! against them.
 
 use super::oracle::{Log, Transaction};
-use super::state::{Watch, WatchKind};
+use super::state::Watch;
 use jute::{EventType, Response, WatchEvent};
 use service::leader::NO_CXID;
 use types::Zxid;
@@ -11,7 +11,7 @@ use znode::{
     TxnBody, acl,
 };
 
-use super::script::Op;
+use super::script::{Op, WatchKind};
 
 /// One committed transaction, with its events and the resulting tree.
 pub struct CommittedTxn {

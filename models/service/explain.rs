@@ -1,8 +1,8 @@
 //! Describes the states and actions of the service model in English.
 
 use super::oracle::{BelievedRole, Log};
-use super::script::{Access, Op};
-use super::state::{Client, Envelope, Server, Waiting, WatchKind, World};
+use super::script::{Access, Op, WatchKind};
+use super::state::{Client, Envelope, Server, Waiting, World};
 use super::{Action, Model};
 use explore::checked::StateLine;
 use jute::{CreateMode, EventType, MultiResult, Response};

@@ -12,9 +12,12 @@ use service::requests::forward::Forward;
 use service::watches::{WatchKind, Watches};
 use service::{Env, Service};
 use stateright::actor::Id;
+use std::sync::LazyLock;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
-use znode::{ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
+use znode::{
+    AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody,
+};
 
 /// A deliberate bug in the service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -166,6 +169,14 @@ impl Hooks for Mutant {
             }
         }
         read
+    }
+
+    fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities {
+        static SUPERUSER: LazyLock<Identities> = LazyLock::new(|| [AuthId::superuser()].into());
+        match (self, read) {
+            (Self::WatchIgnoresAcl, Read::SetWatches(_)) => &SUPERUSER,
+            _ => auth,
+        }
     }
 
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32) {

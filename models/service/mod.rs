@@ -57,8 +57,8 @@ use znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 pub enum Action {
     /// `client` connects to `server` and restores its watches.
     Connect { client: usize, server: ServerId },
-    /// `client` sends request `number` of its script, and `server` receives it. A delayed request is
-    /// equivalent to sending it later, except after [`Self::Disconnect`].
+    /// `client` sends request `number` of its script, and `server` receives it. A delayed request
+    /// is equivalent to sending it later, except after [`Self::Disconnect`].
     Send {
         client: usize,
         server: ServerId,
@@ -74,8 +74,8 @@ pub enum Action {
     Disconnect { client: usize, late: u8 },
     /// A client detects that its server has crashed. Messages that it has not received are lost.
     DetectCrash(usize),
-    /// A server receives the next late request, or else the end, of the dropped connection `index` of
-    /// `client`.
+    /// A server receives the next late request, or else the end, of the dropped connection `index`
+    /// of `client`.
     DeliverLate { client: usize, index: usize },
     /// A datagram is delivered. It stays in the network and can be delivered again.
     Deliver(Interned<Envelope>),

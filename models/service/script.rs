@@ -5,7 +5,6 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use super::state::WatchKind;
 use jute::{CreateMode, KeeperWrite, Request};
 use std::sync::LazyLock;
 use znode::{Acl, AclList, AuthId, Identities, Perms, acl};
@@ -36,6 +35,28 @@ impl Access {
             }]
             .into(),
         }
+    }
+}
+
+/// A kind of watch, as client libraries distinguish them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum WatchKind {
+    /// Set by getData, or by exists on an existing znode.
+    Data,
+    /// Set by exists on a missing znode.
+    Exist,
+    /// Set by getChildren.
+    Child,
+    /// Set by addWatch. It stays until it is removed.
+    Persistent,
+    /// Like `Persistent`, but it also covers the znode's descendants.
+    Recursive,
+}
+
+impl WatchKind {
+    /// Returns whether the watch stays after it fires.
+    pub fn stays(self) -> bool {
+        matches!(self, Self::Persistent | Self::Recursive)
     }
 }
 

@@ -4,6 +4,7 @@
 use super::bounds::Bounds;
 use super::oracle::{Copy, Log};
 use super::record::RequestLog;
+use super::script::WatchKind;
 use jute::Request;
 use search::intern::Interned;
 use service::{ClientOutput, PeerMsg, Service};
@@ -34,28 +35,6 @@ pub struct Envelope {
     pub dst: ServerId,
     /// The content.
     pub message: PeerMsg,
-}
-
-/// A kind of watch, as client libraries distinguish them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum WatchKind {
-    /// Set by getData, or by exists on an existing znode.
-    Data,
-    /// Set by exists on a missing znode.
-    Exist,
-    /// Set by getChildren.
-    Child,
-    /// Set by addWatch. It stays until it is removed.
-    Persistent,
-    /// Like `Persistent`, but it also covers the znode's descendants.
-    Recursive,
-}
-
-impl WatchKind {
-    /// Returns whether the watch stays after it fires.
-    pub fn stays(self) -> bool {
-        matches!(self, Self::Persistent | Self::Recursive)
-    }
 }
 
 /// A watch that a client has registered.

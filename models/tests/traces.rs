@@ -113,8 +113,8 @@ fn every_counterexample_names_the_violating_values() {
         let trace = &counterexample.trace;
         let why = trace.explanation.as_deref().unwrap_or_default();
         assert!(!why.is_empty(), "{name}: {:?}", trace.invariant);
-        let vague = "it was broken by an earlier step";
-        assert_ne!(why, vague, "{name}: {:?}", trace.invariant);
+        let is_vague = why.contains("an earlier step");
+        assert!(!is_vague, "{name}: {:?}", trace.invariant);
         if protocols::ALL
             .iter()
             .any(|kind| kind.info().name == trace.model)

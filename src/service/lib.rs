@@ -36,11 +36,13 @@ pub mod sessions;
 pub mod stats;
 
 mod keeper;
+mod payload;
 
 pub use crate::replica::input::Input;
 pub use crate::requests::long_read::LongRead;
 pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
-pub use replica::{Replica, ZooKeeper};
+pub use payload::ZooKeeper;
+pub use replica::Replica;
 pub use stats::Stats;
 pub use watches;
 
@@ -437,8 +439,8 @@ impl Service {
         self.clock.restore(&self.tree);
         self.digests.restore();
         mutant!(env.config.hooks, return restored());
-        // The watch events for the skipped transactions cannot be computed. Clients must reconnect, so
-        // that setWatches finds the changes that they missed.
+        // The watch events for the skipped transactions cannot be computed. Clients must reconnect,
+        // so that setWatches finds the changes that they missed.
         self.end(env);
     }
 

@@ -5,7 +5,7 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::clock::Time;
-use crate::replica::ZooKeeper;
+use crate::payload::ZooKeeper;
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};

@@ -96,16 +96,14 @@ impl Replica {
             },
             Role::Leading(leader) => {
                 let acked = |peer| zab.broadcast()?.acked.get(&peer).copied();
+                let active = leader.active.iter().map(|peer| (peer, acked(peer)));
                 ServerRole::Leading {
                     established: leader.serving,
-                    active: leader
-                        .active
-                        .iter()
-                        .map(|peer| (peer, acked(peer)))
-                        .collect(),
+                    active: active.collect(),
                 }
             }
         };
+        let diverged = zab.diverged().iter().map(|(sid, d)| (*sid, d.divergence));
         QuorumStatus {
             sid: self.config().sid,
             role,
@@ -114,11 +112,7 @@ impl Replica {
             last: zab.storage().history.last_zxid(),
             durable: zab.durable().last_zxid,
             committed: zab.committed(),
-            diverged: zab
-                .diverged()
-                .iter()
-                .map(|(sid, diverged)| (*sid, diverged.divergence))
-                .collect(),
+            diverged: diverged.collect(),
             disk_state: zab.storage().disk_state,
             applied: state.service().applied(),
             digest: state.service().tree().digest(),

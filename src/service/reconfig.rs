@@ -6,7 +6,7 @@
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
-use crate::replica::ZooKeeper;
+use crate::payload::ZooKeeper;
 use crate::requests::prepare::{self, Requester};
 use jute::Reconfiguration;
 use members::{Members, MembersError, PeerAddress};

@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/5-service.md`.
 
+use crate::payload::ZooKeeper;
 use crate::reconfig::EnsembleStatus;
-use crate::replica::ZooKeeper;
 use crate::{Config, Env, Service};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};

@@ -400,7 +400,8 @@ fn outgoing(from: ServerId, out: &Out<Replica>) -> impl Iterator<Item = (Message
 /// Rejects journals from different ensembles.
 fn check_same_ensemble(a: &Server, b: &Server) -> Result<(), Error> {
     let (one, other) = (&a.replica.zab().config, &b.replica.zab().config);
-    // With reconfiguration, a joining server has a different configuration than the original members.
+    // With reconfiguration, a joining server has a different configuration than the original
+    // members.
     let replaced = a.replica.config().reconfig || b.replica.config().reconfig;
     if replaced || one.membership == other.membership {
         return Ok(());

@@ -5,8 +5,8 @@
 
 use crate::service::bounds::Bounds;
 use crate::service::hooks::Mutant;
+use crate::service::script::WatchKind;
 use crate::service::script::{Access, EMPTY, Op, Scenario, Script};
-use crate::service::state::WatchKind;
 use crate::service::{Model, invariants};
 use console::outln;
 use jute::CreateMode;

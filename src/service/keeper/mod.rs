@@ -4,4 +4,5 @@
 
 pub(crate) mod features;
 pub(crate) mod listing;
+pub(crate) mod result;
 pub(crate) mod writes;

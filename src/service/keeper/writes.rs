@@ -5,12 +5,12 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
-use jute::{CreateMode, KeeperWrite, MultiResult};
+use jute::{CreateMode, KeeperWrite};
 use zab::mutant;
-use znode::{ErrorCode, Outcome, Perms, Stat, Tree, TxnBody, path};
+use znode::{ErrorCode, Perms, Stat, Tree, TxnBody, path};
 
 /// Maximum size of the transaction for one recursive removal. ZooKeeper cannot read transactions
 /// that are much larger.
@@ -18,44 +18,6 @@ const MAX_REMOVAL_BYTES: usize = 1 << 20;
 
 /// Size of one deletion in the log, excluding its path.
 const DELETION_BYTES: usize = 16;
-
-/// Describes how to build the result of a successful Keeper operation in a multi.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum KeeperResultKind {
-    /// The result is only the operation's opcode.
-    Done(i32),
-    /// The result is the path of a znode that was created or already existed.
-    Created(String),
-    /// The transaction has any number of deletions, followed by a check that marks their end. The
-    /// result is the opcode.
-    Removed(i32),
-}
-
-impl KeeperResultKind {
-    /// Returns the kind of result that `requested` expects.
-    pub fn of(requested: &KeeperWrite) -> Self {
-        match requested {
-            KeeperWrite::CreateIfNotExists { path, .. } => Self::Created(path.clone()),
-            KeeperWrite::RemoveRecursive { .. } => Self::Removed(requested.opcode()),
-            KeeperWrite::CheckNotExists { .. }
-            | KeeperWrite::CheckStat { .. }
-            | KeeperWrite::TryRemove { .. } => Self::Done(requested.opcode()),
-        }
-    }
-
-    /// Consumes this operation's outcomes and returns its result.
-    pub fn result(self, outcomes: &mut impl Iterator<Item = Outcome>) -> Option<MultiResult> {
-        Some(match self {
-            Self::Done(opcode) => outcomes.next().map(|_| MultiResult::Done(opcode))?,
-            Self::Created(path) => outcomes
-                .next()
-                .map(|_| MultiResult::CreateIfNotExists(path))?,
-            Self::Removed(opcode) => outcomes
-                .find(|outcome| *outcome == Outcome::Checked)
-                .map(|_| MultiResult::Done(opcode))?,
-        })
-    }
-}
 
 /// Validates an operation against `tree` and returns its transaction, or the error for the client.
 pub fn operation(

@@ -6,7 +6,7 @@
 
 use crate::Config;
 use crate::clock::Clock;
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use zab::mutant;
 use znode::{Lifetime, Node, Tree};
 

@@ -13,12 +13,15 @@ mod queue;
 pub(crate) mod transfer;
 
 use crate::Config;
+pub use crate::payload::NO_CXID;
+
 use crate::clock::Clock;
 use crate::digest::Differing;
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use crate::leader::queue::Queue;
 use crate::leader::transfer::Transfer;
 use crate::message::Warning;
+use crate::payload::internal_txn;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Forward, Inbox, StreamId};
@@ -32,20 +35,6 @@ use types::{Epoch, ServerId, Zxid};
 use zab::mutant;
 use znode::quota::{Growth, QuotaViolation};
 use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
-
-/// The cxid of transactions that no connection waits for.
-pub const NO_CXID: i32 = i32::MIN;
-
-/// Returns a transaction that no client has requested.
-pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
-    Txn {
-        session: SessionId::default(),
-        cxid: NO_CXID,
-        time,
-        body,
-        digest: None,
-    }
-}
 
 /// The state that the service has only while it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

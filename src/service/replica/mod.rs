@@ -8,57 +8,21 @@
 pub(crate) mod input;
 mod lag;
 
-use crate::leader::internal_txn;
+use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
 use crate::replication::{self, Replication};
 use crate::stats::{Mode, Stats};
-use crate::{ClientInput, Config, Effect, Env, Msg, PeerMsg, Service};
+use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
 use members::PeerAddress;
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Command, Id, Out};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Change, History, Payload, Role, Snapshot, StepOutcome, Storage, Zab};
-use znode::{Tree, Txn, TxnBody};
-
-/// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ZooKeeper;
-
-impl Payload for ZooKeeper {
-    /// Transactions are shared. Each save holds a clone of the history, so the next append copies
-    /// part of it.
-    type Txn = Arc<Txn>;
-    type Snapshot = Tree;
-
-    fn describe(txn: &Arc<Txn>) -> String {
-        txn.body.to_string()
-    }
-
-    fn weight(txn: &Arc<Txn>) -> usize {
-        txn.body.weight()
-    }
-
-    fn change(txn: &Arc<Txn>) -> Option<Change> {
-        reconfig::change(&txn.body)
-    }
-
-    fn activation() -> Option<Arc<Txn>> {
-        Some(Arc::new(internal_txn(0, TxnBody::Activate)))
-    }
-
-    fn noop() -> Option<Arc<Txn>> {
-        Some(Arc::new(internal_txn(0, TxnBody::Error(None))))
-    }
-
-    fn membership(tree: &Tree) -> Option<Membership> {
-        Some(reconfig::agreed(tree)?.membership().clone())
-    }
-}
+use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
+use znode::{Tree, Txn};
 
 /// The actor of one server. Its mutable state is in [`State`].
 #[derive(Clone, Debug)]
@@ -158,9 +122,8 @@ impl Replica {
         };
         let synced = zab.learners();
         let followers = synced.intersection(&voters).len();
-        state
-            .service
-            .stats(mode, synced.iter().collect(), followers)
+        let learners = synced.iter().collect();
+        state.service.stats(mode, learners, followers)
     }
 
     /// Returns the addresses of the active members and of any proposed members. The map is empty
@@ -182,10 +145,8 @@ impl Actor for Replica {
         let mut commands = Out::new();
         let zab = self.zab.on_start(id, storage, &mut commands);
         translate(commands, o);
-        o.set_timer(
-            Timer::Session,
-            self.config.session_tick..self.config.session_tick,
-        );
+        let tick = self.config.session_tick;
+        o.set_timer(Timer::Session, tick..tick);
         let service = Service::recover(&zab.storage().history);
         let mut state = State {
             zab: Cow::Owned(zab),

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
-use crate::keeper::writes::KeeperResultKind;
+use crate::keeper::result::KeeperResultKind;
 use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response, SetWatches};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
@@ -22,8 +22,8 @@ pub struct Submission {
     pub session: SessionId,
     /// Whether the session is local to the origin, and therefore unknown to the leader.
     pub is_local: bool,
-    /// The xid of the client's request. For [`Write::CreateSession`] and [`Write::Resume`], the server
-    /// generates a value that no client uses.
+    /// The xid of the client's request. For [`Write::CreateSession`] and [`Write::Resume`], the
+    /// server generates a value that no client uses.
     pub cxid: i32,
     /// The client's authenticated identities.
     pub auth: Identities,

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use crate::requests::classify::ResponseKind;
 use crate::sessions::connection::{Pending, Waiting};
 use crate::{

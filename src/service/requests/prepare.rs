@@ -7,7 +7,7 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D36 and D65 in `spec/deviations.toml`.
 
 use crate::Config;
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use crate::keeper;
 use crate::requests::classify::Operation;
 use crate::requests::{response, visible};

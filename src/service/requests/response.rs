@@ -5,10 +5,9 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
 
-use crate::hooks::{Condition, Hooks};
 use crate::keeper::features::Features;
 use crate::keeper::listing;
-use crate::keeper::writes::KeeperResultKind;
+use crate::keeper::result::KeeperResultKind;
 use crate::requests::classify::{Read, ResponseKind};
 use crate::requests::visible;
 use jute::{
@@ -18,7 +17,6 @@ use jute::{
 use stateright::actor::Id;
 use types::Zxid;
 use watches::{NO_ZXID, WatchKind, Watches};
-use zab::mutant;
 use znode::{Acl, AuthId, ErrorCode, Identities, Node, Outcome, Perms, SessionId, Tree, acl};
 
 /// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.
@@ -43,7 +41,6 @@ pub struct Reader<'a> {
     pub auth: &'a Identities,
     /// The ClickHouse Keeper features that this server advertises, if any.
     pub features: Option<Features>,
-    pub hooks: Option<&'static dyn Hooks>,
 }
 
 impl Reader<'_> {
@@ -194,7 +191,6 @@ impl Reader<'_> {
             watches: self.watches,
             connection: self.connection,
             auth: self.auth,
-            hooks: self.hooks,
             seen: requested.relative_zxid,
             events,
         };
@@ -345,7 +341,6 @@ struct WatchRestorer<'a> {
     watches: &'a mut Watches,
     connection: Id,
     auth: &'a Identities,
-    hooks: Option<&'static dyn Hooks>,
     /// The last transaction that the client has seen.
     seen: Zxid,
     events: &'a mut Vec<WatchEvent>,
@@ -360,9 +355,7 @@ impl WatchRestorer<'_> {
     /// Returns whether the client may learn that this znode changed. Deletions need no permission,
     /// because `exists` reveals them too.
     fn may_read(&self, node: &Node<'_>) -> bool {
-        let may_read = acl::permits(node.acl, Perms::READ, self.auth);
-        mutant!(self.hooks, may_read = condition(Condition::WatcherMayRead));
-        may_read
+        acl::permits(node.acl, Perms::READ, self.auth)
     }
 
     fn data(&mut self, path: String) {

@@ -126,7 +126,6 @@ impl SessionView<'_> {
             session,
             auth: &self.connection.auth,
             features: view.features,
-            hooks: None,
         };
         let (zxid, result) = (view.applied, reader.read(read).result);
         let reply = Reply { xid, zxid, result };

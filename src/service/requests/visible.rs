@@ -37,22 +37,16 @@ pub fn amend(tree: &Tree, body: &TxnBody, outcome: &mut Outcome) {
 }
 
 fn shown(tree: &Tree, path: &str, stat: Stat) -> Stat {
-    if path != PARENT {
+    let Some(hidden) = (path == PARENT).then(|| tree.node(secret::PATH)).flatten() else {
         return stat;
-    }
-    match tree.node(secret::PATH) {
-        // Report the stat as if the hidden znode had never been created.
-        Some(hidden) => Stat {
-            num_children: stat.num_children - 1,
-            cversion: stat.cversion.wrapping_sub(1),
-            pzxid: if stat.pzxid == hidden.czxid {
-                stat.czxid
-            } else {
-                stat.pzxid
-            },
-            ..stat
-        },
-        None => stat,
+    };
+    // Report the stat as if the hidden znode had never been created.
+    let was_last = stat.pzxid == hidden.czxid;
+    Stat {
+        num_children: stat.num_children - 1,
+        cversion: stat.cversion.wrapping_sub(1),
+        pzxid: if was_last { stat.czxid } else { stat.pzxid },
+        ..stat
     }
 }
 

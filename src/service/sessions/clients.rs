@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::Condition;
+use crate::hooks::condition::Condition;
 use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};
@@ -266,6 +266,7 @@ impl Service {
             return;
         };
         mutant!(env.config.hooks, read = before_read(self));
+        mutant!(env.config.hooks, auth = read_identities(&read));
         let ends = read == Read::EndLocal;
         let mut reader = Reader {
             tree: &self.tree,
@@ -274,7 +275,6 @@ impl Service {
             session: connection.session,
             auth,
             features: Features::of(env.config),
-            hooks: env.config.hooks,
         };
         if let Some(requested) = Query::of(&read, &self.tree) {
             reader.watch_children(&read);

@@ -92,9 +92,7 @@ impl Connection {
             *request == Waiting::ForTransaction(ResponseKind::Closed)
                 || *request == Waiting::ForEarlierRequests(Read::EndLocal)
         };
-        self.pending
-            .last()
-            .is_some_and(|pending| ends(&pending.request))
+        self.pending.last().is_some_and(|last| ends(&last.request))
     }
 
     /// Adds identities that the client has authenticated as.

@@ -65,11 +65,8 @@ impl Service {
             return;
         };
         let closes = matches!(write, Write::CloseSession);
-        let result = if closes {
-            Ok(Response::Empty)
-        } else {
-            Err(ErrorCode::NotReadOnly)
-        };
+        let result = closes.then_some(Response::Empty);
+        let result = result.ok_or(ErrorCode::NotReadOnly);
         let session = connection.session;
         let zxid = self.applied;
         let reply = Reply { xid, zxid, result };

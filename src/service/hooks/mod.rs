@@ -7,6 +7,10 @@
 //! A hook whose first argument is a value returns its replacement. A hook that returns an `Option`
 //! ends the calling function if the result is `Some`.
 
+pub(crate) mod condition;
+
+pub use condition::Condition;
+
 use crate::leader::{LeaderState, Receipt};
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::forward::Forward;
@@ -16,34 +20,7 @@ use std::fmt::Debug;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
 use watches::Watches;
-use znode::{ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
-
-/// A condition in the service that a mutant can override.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Condition {
-    /// A connecting client has seen a later zxid than this server.
-    ServerIsBehind,
-    /// A read has no earlier request to wait for.
-    ConnectionIsIdle,
-    /// No forwarded write is in flight, so the retransmission timer must be started.
-    OutboxIsEmpty,
-    /// A stream of forwarded writes began before the current leadership.
-    StreamIsStale,
-    /// The session of a write is open.
-    SessionIsOpen,
-    /// The connection that sent a write still owns its session.
-    ConnectionOwnsSession,
-    /// A local session becomes global before it creates an ephemeral.
-    MayUpgradeSession,
-    /// A session may own ephemerals.
-    MayOwnEphemerals,
-    /// A watcher may read the znode that changed.
-    WatcherMayRead,
-    /// A container has had a child.
-    ContainerWasUsed,
-    /// A znode in a recursive removal has children, so its ACL must allow deleting them.
-    RemovalHasChildren,
-}
+use znode::{ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
 
 /// The points at which a mutant can change the behaviour of the service.
 pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
@@ -61,6 +38,8 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
     fn classified(&self, disposition: Disposition) -> Disposition;
     /// Replaces a read just before it is served.
     fn before_read(&self, read: Read, service: &Service) -> Read;
+    /// Replaces the identities with which a read is served.
+    fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities;
     /// Runs after a write has been forwarded to the leader.
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32);
     /// Runs on the leader before forwarded writes are put in sequence.

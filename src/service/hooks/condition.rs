@@ -1,0 +1,28 @@
+//! The conditions that a mutant can override.
+
+/// A condition in the service that a mutant can override.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// A connecting client has seen a later zxid than this server.
+    ServerIsBehind,
+    /// A read has no earlier request to wait for.
+    ConnectionIsIdle,
+    /// No forwarded write is in flight, so the retransmission timer must be started.
+    OutboxIsEmpty,
+    /// A stream of forwarded writes began before the current leadership.
+    StreamIsStale,
+    /// The session of a write is open.
+    SessionIsOpen,
+    /// The connection that sent a write still owns its session.
+    ConnectionOwnsSession,
+    /// A local session becomes global before it creates an ephemeral.
+    MayUpgradeSession,
+    /// A session may own ephemerals.
+    MayOwnEphemerals,
+    /// A watcher may read the znode that changed.
+    WatcherMayRead,
+    /// A container has had a child.
+    ContainerWasUsed,
+    /// A znode in a recursive removal has children, so its ACL must allow deleting them.
+    RemovalHasChildren,
+}

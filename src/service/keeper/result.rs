@@ -1,0 +1,42 @@
+//! The results of ClickHouse Keeper's write operations.
+
+use jute::{KeeperWrite, MultiResult};
+use znode::Outcome;
+
+/// Describes how to build the result of a successful Keeper operation in a multi.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum KeeperResultKind {
+    /// The result is only the operation's opcode.
+    Done(i32),
+    /// The result is the path of a znode that was created or already existed.
+    Created(String),
+    /// The transaction has any number of deletions, followed by a check that marks their end. The
+    /// result is the opcode.
+    Removed(i32),
+}
+
+impl KeeperResultKind {
+    /// Returns the kind of result that `requested` expects.
+    pub fn of(requested: &KeeperWrite) -> Self {
+        match requested {
+            KeeperWrite::CreateIfNotExists { path, .. } => Self::Created(path.clone()),
+            KeeperWrite::RemoveRecursive { .. } => Self::Removed(requested.opcode()),
+            KeeperWrite::CheckNotExists { .. }
+            | KeeperWrite::CheckStat { .. }
+            | KeeperWrite::TryRemove { .. } => Self::Done(requested.opcode()),
+        }
+    }
+
+    /// Consumes this operation's outcomes and returns its result.
+    pub fn result(self, outcomes: &mut impl Iterator<Item = Outcome>) -> Option<MultiResult> {
+        Some(match self {
+            Self::Done(opcode) => outcomes.next().map(|_| MultiResult::Done(opcode))?,
+            Self::Created(path) => outcomes
+                .next()
+                .map(|_| MultiResult::CreateIfNotExists(path))?,
+            Self::Removed(opcode) => outcomes
+                .find(|outcome| *outcome == Outcome::Checked)
+                .map(|_| MultiResult::Done(opcode))?,
+        })
+    }
+}

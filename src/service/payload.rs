@@ -1,0 +1,56 @@
+//! The transactions and snapshots that Zab replicates for the service.
+
+use crate::reconfig;
+use std::sync::Arc;
+use types::quorum::Membership;
+use zab::{Change, Payload};
+use znode::{SessionId, Tree, Txn, TxnBody};
+
+/// The cxid of transactions that no connection waits for.
+pub const NO_CXID: i32 = i32::MIN;
+
+/// Returns a transaction that no client has requested.
+pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
+    Txn {
+        session: SessionId::default(),
+        cxid: NO_CXID,
+        time,
+        body,
+        digest: None,
+    }
+}
+
+/// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ZooKeeper;
+
+impl Payload for ZooKeeper {
+    /// Transactions are shared. Each save holds a clone of the history, so the next append copies
+    /// part of it.
+    type Txn = Arc<Txn>;
+    type Snapshot = Tree;
+
+    fn describe(txn: &Arc<Txn>) -> String {
+        txn.body.to_string()
+    }
+
+    fn weight(txn: &Arc<Txn>) -> usize {
+        txn.body.weight()
+    }
+
+    fn change(txn: &Arc<Txn>) -> Option<Change> {
+        reconfig::change(&txn.body)
+    }
+
+    fn activation() -> Option<Arc<Txn>> {
+        Some(Arc::new(internal_txn(0, TxnBody::Activate)))
+    }
+
+    fn noop() -> Option<Arc<Txn>> {
+        Some(Arc::new(internal_txn(0, TxnBody::Error(None))))
+    }
+
+    fn membership(tree: &Tree) -> Option<Membership> {
+        Some(reconfig::agreed(tree)?.membership().clone())
+    }
+}
