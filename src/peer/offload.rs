@@ -5,6 +5,9 @@
 //! in one call (`UDP_SEGMENT` and `UDP_GRO` in `udp(7)`). Other systems use one call per datagram.
 //! Batching never reorders or splits a datagram.
 //!
+//! `quinn-udp` offers the same offload, but it forbids IP fragmentation. The transport has no path
+//! MTU discovery, so it needs fragmentation on links with a small MTU, such as tunnels.
+//!
 //! Spec: `spec/6-server.md`.
 
 use std::future::poll_fn;

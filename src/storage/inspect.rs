@@ -148,8 +148,8 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     };
     for (zxid, file) in layout.list_snapshots()? {
         let state = snapshot_state(zxid, &file);
-        let theirs = zookeeper_verdict::of_snapshot(&file, state.is_corrupt());
-        found(file, state, Some(theirs));
+        let verdict = zookeeper_verdict::of_snapshot(&file, state.is_corrupt());
+        found(file, state, Some(verdict));
     }
     if layout.incoming().exists() {
         let file = layout.incoming();
@@ -159,8 +159,8 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     let flushed = flushed::read(layout);
     for (_, file) in layout.list_logs()? {
         let state = log_state(&file, flushed);
-        let theirs = zookeeper_verdict::of_log(&file);
-        found(file, state, Some(theirs));
+        let verdict = zookeeper_verdict::of_log(&file);
+        found(file, state, Some(verdict));
     }
     for file in [layout.accepted_epoch(), layout.current_epoch()] {
         let state = match stored_epoch(&file) {
@@ -170,8 +170,8 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
             ),
             Err(error) => corrupt(None, &error, RESYNC_OR_RESTORE_HINT.to_owned()),
         };
-        let theirs = zookeeper_verdict::of_epoch(&file);
-        found(file, state, Some(theirs));
+        let verdict = zookeeper_verdict::of_epoch(&file);
+        found(file, state, Some(verdict));
     }
     for file in temporary_files(layout)? {
         if file != layout.incoming() {
@@ -184,7 +184,7 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         }
     }
     let attempt = || match pending_replacement(layout)? {
-        Some(order) => start_with_replacement(layout, &order.snapshot),
+        Some(marker) => start_with_replacement(layout, &marker.snapshot),
         None => start(layout),
     };
     let attempts = if in_use { MAX_ATTEMPTS_IN_USE } else { 1 };
@@ -212,8 +212,11 @@ fn snapshot_state(zxid: Zxid, file: &Path) -> FileState {
 }
 
 fn content(tree: &Tree) -> String {
-    let nobody = acl::deny_all();
-    let unlisted = tree.walk().filter(|(_, node)| *node.acl == nobody).count();
+    let deny_all = acl::deny_all();
+    let unlisted = tree
+        .walk()
+        .filter(|(_, node)| *node.acl == deny_all)
+        .count();
     let orphans = tree.owners_without_session().count();
     let mut text = format!(
         "{} znodes, {} sessions, digest 0x{:x}",

@@ -234,10 +234,10 @@ fn parse_replacement(layout: &Layout, line: &str) -> Option<Replacement> {
 /// Completes a pending replacement of the history, if there is one. Every step is idempotent and
 /// the marker is removed last, so a crash at any point is safe.
 pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
-    let Some(order) = pending_replacement(layout)? else {
+    let Some(marker) = pending_replacement(layout)? else {
         return Ok(());
     };
-    let target = order.snapshot;
+    let target = marker.snapshot;
     if layout.incoming().exists() {
         disk.rename(&layout.incoming(), &target)?;
     }
@@ -255,7 +255,7 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
             disk.remove(&path)?;
         }
     }
-    if let Some((disk_state, lineage)) = order.lineage {
+    if let Some((disk_state, lineage)) = marker.lineage {
         // Do not reuse a leftover temporary file: if its flush failed, a second flush would not
         // help.
         disk.remove(&temporary(&layout.lineage()))?;

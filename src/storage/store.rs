@@ -346,10 +346,10 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.lower_marks(snapshot.zxid)?;
         let target = self.layout.snapshot(snapshot.zxid);
         let name = target.file_name().unwrap_or_default().to_string_lossy();
-        let order = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
+        let marker = format!("{name} {}", lineage::format(next.disk_state, &next.lineage));
         self.disk
             .write_file(&self.layout.replacement_marker(), |file| {
-                file.write_all(with_checksum(&order).as_bytes())
+                file.write_all(with_checksum(&marker).as_bytes())
             })?;
         finish_replacement(&self.layout, &self.disk)?;
         self.saved.disk_state = next.disk_state;

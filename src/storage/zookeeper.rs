@@ -4,7 +4,6 @@
 
 use crate::format::{Codec, Mismatch};
 use crate::parallel::parallel_map;
-use jute;
 use service::ZooKeeper;
 use std::io::{self, Read, Write};
 use std::sync::Arc;

@@ -35,7 +35,7 @@ use client::Client;
 use event_queue::EventQueue;
 use faults::End;
 use foreign::Replay;
-use machine::{Around, Machine, address};
+use machine::{Around, Machine};
 use members::Members;
 use network::Network;
 use operator::Operator;
@@ -515,9 +515,10 @@ impl World {
         }
         self.fingerprint =
             self.fingerprint.rotate_left(5) ^ bytes.len() as u64 ^ u64::from(from) << 32;
+        let from = self.settings.peer_address(from);
         self.iterate(to, |server| {
             let now = server.io.now;
-            server.link_layer.on_datagram(now, address(from), &bytes);
+            server.link_layer.on_datagram(now, from, &bytes);
             server.process_peer_messages();
         });
     }
@@ -542,7 +543,7 @@ impl World {
             server
                 .link_layer
                 .transport
-                .set_address(peer, address(peer.0));
+                .set_address(peer, self.settings.peer_address(peer.0));
         }
         process.wake = server.deadline();
         let io = &mut server.io;

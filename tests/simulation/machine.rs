@@ -63,6 +63,8 @@ pub struct Settings {
     pub reconfigures: bool,
     /// Whether peer traffic is authenticated and encrypted with an ensemble key.
     pub encrypts: bool,
+    /// Whether the servers use loopback addresses, on which the transport sends larger datagrams.
+    pub loopback: bool,
     /// Whether `dataLogDir` is separate from `dataDir`.
     pub logs_apart: bool,
     /// Whether snapshots are compressed.
@@ -84,6 +86,7 @@ impl Settings {
         snap_count: 100_000,
         reconfigures: false,
         encrypts: false,
+        loopback: false,
         logs_apart: false,
         compresses: false,
         max_counter: u32::MAX,
@@ -105,12 +108,22 @@ impl Settings {
             logs_apart: rng.below(3) == 0,
             compresses: false,
             retain: None,
+            loopback: false,
             variant: options.variant,
         };
         Self {
             max_counter: options.max_counter.unwrap_or(drawn.max_counter),
             logs_apart: options.logs_apart.unwrap_or(drawn.logs_apart),
             ..drawn
+        }
+    }
+
+    /// Returns the address at which a server sends and receives datagrams.
+    pub fn peer_address(&self, sid: u8) -> SocketAddr {
+        if self.loopback {
+            SocketAddr::from(([127, 0, 0, sid], PORT))
+        } else {
+            address(sid)
         }
     }
 

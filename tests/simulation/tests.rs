@@ -1,5 +1,7 @@
 //! Runs each kind of simulation briefly, and checks that runs are deterministic.
 
+mod peer_links;
+
 use super::*;
 
 fn short() -> Options {

@@ -210,7 +210,7 @@ fn every_voter_is_in_one_group() {
     assert!(problem("group.1=1:2\n").contains("server 3 votes and is in no group"));
     assert!(problem("weight.1=2\n").contains("server 1 votes and is in no group"));
     assert!(problem("group.1=1:2\ngroup.2=2:3\n").contains("server 2 is in group 1 as well"));
-    assert!(problem("group.1=1:2:3:3\n").contains("server 3 stands there twice"));
+    assert!(problem("group.1=1:2:3:3\n").contains("server 3 is listed twice"));
     assert!(problem("group.1=1:2:3:9\n").contains("there is no server.9"));
     assert!(problem("group.1=1::2:3\n").contains("`` is not the number of a server"));
     assert!(problem("group.1=1:2:x\n").contains("`x` is not the number of a server"));

@@ -264,22 +264,22 @@ impl Channels {
     /// Removes expired channels, and unused channels that are not needed for sending.
     fn sweep(&mut self, now: Instant) {
         for state in self.peers.values_mut() {
-            let is_over = |(_, sealer): &(_, Arc<Sealer>)| {
+            let is_expired = |(_, sealer): &(_, Arc<Sealer>)| {
                 let mut channels = self.channels.values();
                 channels.any(|channel| {
                     Arc::ptr_eq(&channel.sealer, sealer)
                         && channel.ends.is_some_and(|end| end <= now)
                 })
             };
-            if state.sealer.as_ref().is_some_and(is_over) {
+            if state.sealer.as_ref().is_some_and(is_expired) {
                 state.sealer = None;
             }
         }
         self.channels.retain(|_, channel| {
-            let is_over = channel.ends.is_some_and(|end| end <= now);
+            let is_expired = channel.ends.is_some_and(|end| end <= now);
             let is_used =
                 now < channel.used + IDLE_TIMEOUT || Arc::strong_count(&channel.sealer) > 1;
-            !is_over && is_used
+            !is_expired && is_used
         });
     }
 

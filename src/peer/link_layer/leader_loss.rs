@@ -106,10 +106,10 @@ impl VotersAhead {
         self.voters.insert(peer);
         let voter_config = zab.voter_config(state);
         let voters = voter_config.voters();
-        let within_reach = state
+        let reachable = state
             .links()
             .map_or(voters, |links| voters.intersection(&links));
-        let may_join = within_reach.difference(&self.voters);
+        let may_join = reachable.difference(&self.voters);
         !voter_config.is_quorum(&may_join.union(&ServerSet::of(me)))
     }
 }

@@ -11,7 +11,7 @@
 //! message is split into fragments, which the transport acknowledges, paces and retransmits.
 //! Otherwise a message with thousands of fragments would never arrive complete.
 //!
-//! A datagram holds up to 1,400 bytes. That avoids IP fragmentation on common networks, where
+//! A datagram holds up to 1,400 bytes. That avoids IP fragmentation on Ethernet, where
 //! losing one IP fragment loses the whole datagram. On loopback, whose MTU is 64 KB, a datagram
 //! holds 32 KB. That needs a twentieth of the system calls, and six such datagrams fit in a default
 //! socket buffer.

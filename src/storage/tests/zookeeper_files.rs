@@ -217,7 +217,7 @@ fn zookeeper_killed_during_a_record_loses_only_that_record() {
         .unwrap();
     let large = create_with(3, "/torn", &[7; 9000], &acl::open_unsafe(), false);
     for last in [small, large] {
-        let whole = log(&[open_session(1), create(2, "/told"), last.clone()]);
+        let whole = log(&[open_session(1), create(2, "/kept"), last.clone()]);
         let valid = whole.len() - record(&last).len();
         let body = whole.len() - 1 - last.len();
         // Truncate within the header, near both ends of the body, and just before the end marker.
@@ -226,7 +226,7 @@ fn zookeeper_killed_during_a_record_loses_only_that_record() {
             bytes.resize(whole.len() + 4096, 0);
             let files = [("snapshot.0", snapshot(&[], &[], &[])), ("log.1", bytes)];
             let tree = tree(&files).unwrap_or_else(|error| panic!("{cut}: {error}"));
-            assert!(tree.contains("/told") && !tree.contains("/torn"), "{cut}");
+            assert!(tree.contains("/kept") && !tree.contains("/torn"), "{cut}");
         }
     }
 }
@@ -398,7 +398,7 @@ fn ephemeral_owner_has_no_session_unless_the_snapshot_or_log_creates_it() {
     let (known, unknown) = (OWNER + 1, OWNER + 2);
     let nodes = [
         node("/known", 3, -1, known),
-        node("/nobody", 4, -1, unknown),
+        node("/orphan", 4, -1, unknown),
         node("/later", 7, -1, OWNER),
     ];
     let files = [

@@ -152,7 +152,7 @@ fn channels(own: ServerId) -> Channels {
 
 /// Returns the golden encoding of each kind of message.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
-    let lines = include_str!("../../../src/peer/transport/golden.txt").lines();
+    let lines = include_str!("../../../src/peer/transport/tests/golden.txt").lines();
     let messages = lines.filter(|line| !line.starts_with(['#', 'd']));
     let hex = messages.filter_map(|line| line.rsplit_once(": "));
     hex.map(|(_, hex)| {

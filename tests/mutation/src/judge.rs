@@ -139,10 +139,6 @@ const OF_TRANSPORT: &[Suite] = &[
         arguments: &[
             "transport::",
             "link_layer::",
-"--skip",
-"tests::ensemble",
-"--skip",
-"tests::partitions",
             "resend::",
             "--skip",
             FLOODS[0],
@@ -164,9 +160,9 @@ const OF_TRANSPORT: &[Suite] = &[
     },
     Suite {
         name: "edge",
-        about: "whole replicas over their edges",
-        target: "lib peer",
-        arguments: &["link_layer::tests::ensemble"],
+        about: "simulated ensembles that catch up and fail over",
+        target: "lib simulation",
+        arguments: &["peer_links::catching_up", "peer_links::failover"],
         patience: 120,
     },
 ];

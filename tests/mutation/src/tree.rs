@@ -222,6 +222,9 @@ impl Tree {
                 _ if *target == OF_MODELS => {
                     ["--package=keepright-check".to_owned(), "--lib".to_owned()]
                 }
+                Some(("lib", "simulation")) => {
+                    ["--package=keepright-simulation", "--lib"].map(str::to_owned)
+                }
                 Some(("test", name)) => [own.clone(), format!("--test={name}")],
                 _ => [own.clone(), "--lib".to_owned()],
             });

@@ -253,8 +253,8 @@ fn incoming_handshakes_are_limited_per_interval_and_in_total() {
         for number in 0..=MAX_HANDSHAKES_PER_TICK as u8 {
             two.reply(now, &changed(&changed(&first, 8, interval), 9, number)); // A new index.
         }
-        let answered = usize::from(interval) * MAX_HANDSHAKES_PER_TICK as usize;
-        assert_eq!(two.responses.len(), answered.min(MAX_PENDING_HANDSHAKES));
+        let started = usize::from(interval) * MAX_HANDSHAKES_PER_TICK as usize;
+        assert_eq!(two.responses.len(), started.min(MAX_PENDING_HANDSHAKES));
         two.next_flight(now);
     }
 }

@@ -1,10 +1,7 @@
 //! Tests of the link layer's individual decisions. A whole ensemble recovers from most wrong
 //! decisions, only later or at a higher cost, so ensemble tests would miss them.
 
-mod ensemble;
 mod fixture;
-mod partitions;
-mod world;
 
 use super::*;
 use crate::transport::Request;
@@ -303,7 +300,7 @@ fn follower_redirects_a_server_that_tries_to_follow_it() {
 
 #[test]
 fn inactive_learner_is_notified_if_its_epoch_has_ended() {
-    for (active, epoch, is_over) in [
+    for (active, epoch, is_expired) in [
         (PEER, Epoch(1), false),
         (OTHER, EPOCH, false),
         (OTHER, Epoch(1), true),
@@ -314,7 +311,7 @@ fn inactive_learner_is_notified_if_its_epoch_has_ended() {
         fixture.sent();
         assert_eq!(
             fixture.peer.take_epoch_ended(),
-            is_over.then_some((ME, epoch))
+            is_expired.then_some((ME, epoch))
         );
     }
     let state = Fixture::following().state();
