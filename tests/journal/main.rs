@@ -338,6 +338,8 @@ fn torn_record_is_dropped(ensemble: &Ensemble, dirs: &[PathBuf], killed: usize) 
     });
     let (passed, text) = replay(&dirs, &[]);
     let note = format!("note: {}: record ", file.display());
+    // The note may be wrapped.
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         passed && text.contains(&note) && text.contains("dropped a torn record"),
         "{text}"
