@@ -98,7 +98,7 @@ pub const HANDSHAKES: Target = Target {
     seeds: || {
         let (mut own, mut peer) = (channels(OWN), channels(PEER));
         let now = Instant::now();
-        peer.beat(now, [(OWN, address(OWN))].into_iter());
+        peer.tick(now, [(OWN, address(OWN))].into_iter());
         let mut first = Vec::new();
         for (_, datagram) in peer.take_outbox() {
             own.open(now, address(PEER), &datagram, &mut Vec::new());
@@ -117,8 +117,8 @@ pub const HANDSHAKES: Target = Target {
         own.take_outbox();
         for _ in 0..3 {
             now += HEARTBEAT_INTERVAL;
-            own.beat(now, [(PEER, address(PEER))].into_iter());
-            peer.beat(now, [(OWN, address(OWN))].into_iter());
+            own.tick(now, [(PEER, address(PEER))].into_iter());
+            peer.tick(now, [(OWN, address(OWN))].into_iter());
             for _ in 0..3 {
                 for (_, datagram) in own.take_outbox() {
                     peer.open(now, address(OWN), &datagram, &mut opened);
