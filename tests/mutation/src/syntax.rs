@@ -321,10 +321,6 @@ fn needs_variant(condition: &Expr) -> bool {
 /// Whether a statement can be left out, as far as its form says.
 pub fn can_go(statements: &[Stmt], index: usize) -> bool {
     let is_last = index + 1 == statements.len();
-    // Removing a `mutant!` statement does not change the unmodified protocol.
-    if matches!(&statements[index], Stmt::Macro(it) if it.mac.path.is_ident("mutant")) {
-        return false;
-    }
     if matches!(&statements[index], Stmt::Expr(expr, _) if is_of_variants(expr)) {
         return false;
     }
