@@ -1,5 +1,7 @@
 //! Helpers for tests of whole programs: free ports, and the paths of the binaries.
 
+pub mod reference;
+
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;

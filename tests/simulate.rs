@@ -1,21 +1,22 @@
-//! `check simulate` as a program: its processes, its exit code, and the line that makes a run again.
+//! Tests `check simulate` as a program: its child processes, its exit code and its replay command.
 
 use std::process::Command;
 
-/// What the program prints with these arguments, or the error if it prints nothing, and its exit code.
+/// Runs `check`. Returns its standard output, or its standard error if that is empty, and its exit code.
 fn check(arguments: &str) -> (String, Option<i32>) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
     command.args(arguments.split_whitespace());
     let output = command.output().expect("check can be started");
-    let text = match output.stdout.is_empty() {
-        true => output.stderr,
-        false => output.stdout,
+    let text = if output.stdout.is_empty() {
+        output.stderr
+    } else {
+        output.stdout
     };
     let text = String::from_utf8(text).expect("it prints text");
     (text, output.status.code())
 }
 
-/// The lines without those that tell the time.
+/// Returns the lines that contain no timing.
 fn timeless(text: &str) -> Vec<&str> {
     text.lines()
         .filter(|line| !line.contains("steps/s"))
@@ -23,7 +24,7 @@ fn timeless(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn what_happens_does_not_depend_on_the_number_of_processes() {
+fn result_does_not_depend_on_the_number_of_processes() {
     let (one, code) = check("simulate ensemble --runs 230 --threads 1");
     let (three, _) = check("simulate ensemble --runs 230 --threads 3");
     assert_eq!(timeless(&one), timeless(&three));
@@ -35,7 +36,7 @@ fn what_happens_does_not_depend_on_the_number_of_processes() {
 }
 
 #[test]
-fn a_broken_variant_is_told_with_a_line_that_makes_the_run_again() {
+fn failure_is_reported_with_a_command_that_repeats_it() {
     let (one, code) = check("simulate zab --mutant no_trunc --threads 1");
     let (three, _) = check("simulate zab --mutant no_trunc --threads 3");
     let line = |text: &str| {
@@ -63,7 +64,7 @@ fn a_broken_variant_is_told_with_a_line_that_makes_the_run_again() {
 }
 
 #[test]
-fn a_shard_makes_its_part_of_the_runs() {
+fn shard_runs_its_share_of_the_seeds() {
     let (text, code) = check("simulate zab --runs 30 --seed 100 --shard 2/3");
     assert!(
         text.contains("PASSED: zab, seeds 110 to 119: 10 runs"),
@@ -73,60 +74,60 @@ fn a_shard_makes_its_part_of_the_runs() {
 }
 
 #[test]
-fn what_cannot_be_simulated_is_an_error_that_says_what_can() {
-    for (arguments, words) in [
+fn invalid_arguments_are_rejected_with_a_hint() {
+    for (arguments, expected) in [
         (
             "simulate zoo",
-            "there are election, zab, ensemble, replaced, alone, service",
+            "expected one of: election, zab, ensemble, replaced, alone, service",
         ),
         (
             "simulate zab --mutant nothing",
-            "there are ack_before_saved",
+            "expected one of: ack_before_saved",
         ),
         (
             "simulate service --mutant no_trunc",
-            "there are reply_before_events",
+            "expected one of: reply_before_events",
         ),
         ("simulate --mutant no_trunc", "needs a model"),
         ("simulate zab --shard 4/3", "with I from 1 to N"),
         (
             "simulate zab --seed 18446744073709551615",
-            "no room for so many seeds",
+            "exceeds the largest seed",
         ),
     ] {
         let (text, code) = check(arguments);
-        assert!(text.contains(words), "{arguments}: {text}");
+        assert!(text.contains(expected), "{arguments}: {text}");
         assert_eq!(code, Some(2), "{arguments}");
     }
 }
 
 #[test]
-fn runs_that_were_shared_out_are_reported_as_one_simulation() {
+fn merged_shards_are_reported_as_one_simulation() {
     let directory = tempfile::tempdir().expect("a directory");
-    let tallies = [1, 2, 3].map(|shard| {
-        let tally = directory.path().join(format!("{shard}.json"));
-        let tally = tally.to_str().expect("text").to_owned();
+    let files = [1, 2, 3].map(|shard| {
+        let file = directory.path().join(format!("{shard}.json"));
+        let file = file.to_str().expect("text").to_owned();
         let (text, code) = check(&format!(
-            "simulate ensemble --runs 230 --shard {shard}/3 --results {tally}"
+            "simulate ensemble --runs 230 --shard {shard}/3 --results {file}"
         ));
         assert_eq!(code, Some(0), "{text}");
-        tally
+        file
     });
     let (whole, _) = check("simulate ensemble --runs 230");
-    let (merged, code) = check(&format!("merge {}", tallies.join(" ")));
+    let (merged, code) = check(&format!("merge {}", files.join(" ")));
     assert_eq!(timeless(&merged), timeless(&whole));
     let last = "PASSED: ensemble, seeds 1 to 230: 230 runs";
     assert!(merged.contains(last), "{merged}");
     assert_eq!(code, Some(0));
 
     for [one, other] in [[0, 1], [0, 2], [1, 2]] {
-        let (missing, _) = check(&format!("merge {} {}", tallies[one], tallies[other]));
+        let (missing, _) = check(&format!("merge {} {}", files[one], files[other]));
         assert!(
             missing.contains("STOPPED: ensemble, seeds 1 to 230"),
             "{missing}"
         );
     }
-    let (twice, code) = check(&format!("merge {0} {0}", tallies[0]));
-    assert!(twice.contains("is there twice"), "{twice}");
+    let (twice, code) = check(&format!("merge {0} {0}", files[0]));
+    assert!(twice.contains("occurs twice"), "{twice}");
     assert_eq!(code, Some(2));
 }

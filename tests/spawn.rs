@@ -1,4 +1,4 @@
-//! The program `check` as a process: the actors of the other protocols, over UDP; and how it ends in shells and batch systems.
+//! Tests `check spawn`, and how `check` handles write errors and signals.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// What the program prints, and its exit code.
+/// Runs `check spawn` and returns its output and its exit code.
 fn spawn(protocol: &str) -> (String, Option<i32>) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
     let output = command.args(["spawn", protocol]).output();
@@ -18,8 +18,8 @@ fn spawn(protocol: &str) -> (String, Option<i32>) {
 }
 
 #[test]
-fn every_protocol_answers_a_client_over_udp() {
-    let answers = [
+fn every_protocol_responds_to_a_client_over_udp() {
+    let responses = [
         ("primary_backup", "command 1"),
         ("two_phase", "commit"),
         ("three_phase", "commit"),
@@ -29,26 +29,26 @@ fn every_protocol_answers_a_client_over_udp() {
         ("multi_paxos", "command 1"),
         ("raft", "command 1"),
     ];
-    for (protocol, answer) in answers {
+    for (protocol, response) in responses {
         let (mut text, mut code) = spawn(protocol);
-        // Who waits for half a second aborts, and a busy machine may pause somebody for as long.
+        // The commit protocols abort after half a second, which a busy machine can exceed. Retry.
         for _ in 0..9 {
             if text.contains("Ended: abort") {
                 (text, code) = spawn(protocol);
             }
         }
-        let told = text.lines().last().unwrap_or_default();
+        let last_line = text.lines().last().unwrap_or_default();
         assert!(
-            told.contains("responds to the client"),
+            last_line.contains("responds to the client"),
             "{protocol}: {text}"
         );
-        assert!(told.contains(answer), "{protocol}: {text}");
+        assert!(last_line.contains(response), "{protocol}: {text}");
         assert_eq!(code, Some(0), "{protocol}: {text}");
     }
 }
 
 #[test]
-fn what_cannot_be_spawned_is_an_error_that_says_what_can() {
+fn spawning_zab_suggests_a_real_cluster() {
     let (text, code) = spawn("zab");
     assert!(
         text.contains("zab runs as a server: keepright cluster"),
@@ -58,13 +58,13 @@ fn what_cannot_be_spawned_is_an_error_that_says_what_can() {
 }
 
 #[test]
-fn an_output_that_cannot_be_written_is_an_error_and_a_reader_that_has_gone_is_none() {
+fn write_error_exits_with_3_and_closed_pipe_with_141() {
     let run = |arguments: &str, output: Stdio| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
         program.args(arguments.split(' ')).stdout(output);
         let ended = program.stderr(Stdio::piped()).output().unwrap();
-        let said = String::from_utf8(ended.stderr).unwrap();
-        (ended.status.code(), said.contains("panicked"))
+        let stderr = String::from_utf8(ended.stderr).unwrap();
+        (ended.status.code(), stderr.contains("panicked"))
     };
     for arguments in ["--help", "list", "list --json", "run election --timeouts 0"] {
         let full = File::options().write(true).open("/dev/full").unwrap();
@@ -77,12 +77,12 @@ fn an_output_that_cannot_be_written_is_an_error_and_a_reader_that_has_gone_is_no
 }
 
 #[test]
-fn sigterm_ends_a_search_with_what_is_known_so_far() {
+fn sigterm_stops_a_search_with_a_partial_report() {
     let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
     program.args(["run", "zab", "--writes", "3", "--timeouts", "3"]);
     program.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut search = program.spawn().unwrap();
-    // It has to be under way; it would take minutes.
+    // Wait until the search has started. It would run for minutes.
     std::thread::sleep(Duration::from_secs(2));
     let pid = i32::try_from(search.id()).unwrap();
     kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();

@@ -29,7 +29,8 @@ pub struct Measurement {
     pub threads: usize,
     pub distinct: usize,
     pub generated: usize,
-    /// The number of states on the longest path followed. Only breadth-first search uses shortest paths.
+    /// The number of states on the longest path followed. Only breadth-first search uses shortest
+    /// paths.
     pub depth: usize,
     /// The duration of the search, excluding the construction of the model.
     pub seconds: f64,

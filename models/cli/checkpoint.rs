@@ -37,8 +37,8 @@ impl CheckpointOptions {
         self.checkpoint.as_ref().or(self.resume.as_ref())
     }
 
-    /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at once
-    /// and not hours later.
+    /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at
+    /// once and not hours later.
     pub fn spill_directory(&self) -> Result<Option<&'static Path>, String> {
         let Some(directory) = self.spill.clone() else {
             return Ok(None);
@@ -48,8 +48,8 @@ impl CheckpointOptions {
         Ok(Some(Box::leak(directory.into_boxed_path())))
     }
 
-    /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches. When
-    /// resuming, a checkpoint must match one of them and the number of `processes`.
+    /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches.
+    /// When resuming, a checkpoint must match one of them and the number of `processes`.
     pub fn config(
         &self,
         planned: &[String],

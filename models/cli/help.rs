@@ -1,4 +1,5 @@
-//! The examples at the end of `check --help` and `check COMMAND --help`. A test parses each of them.
+//! The examples at the end of `check --help` and `check COMMAND --help`. A test parses each of
+//! them.
 //!
 //! Each paragraph is a single line here, because clap wraps it to the width of the terminal.
 
@@ -121,17 +122,19 @@ Examples:
   check live --election                    the same with the real election
   check live --mutant no_new_epoch --svg it.svg
   check live --election --mutant zk1419    an election that never ends
+
 The properties and assumptions are in spec/7-convergence.md and spec/13-liveness.md.";
 
 pub const INDUCT: &str = "\
 Examples:
-  check induct                             two epochs, histories of one transaction
-  check induct --max-history 2                 of two
-  check induct --epochs 3                  three epochs: some minutes
-  check induct --pending-saves             slow disks
-  check induct --snapshots                 snapshots, and histories whose beginning is dropped
-  check induct --mutant keep_own_history   a step that breaks a lemma
-What is proved, and of what: spec/14-induction.md";
+  check induct                             two epochs, and histories of one transaction
+  check induct --max-history 2             histories of two transactions
+  check induct --epochs 3                  three epochs (takes several minutes)
+  check induct --pending-saves             saves that take time to become durable
+  check induct --snapshots                 snapshots and log compaction
+  check induct --mutant keep_own_history   find a step that violates a lemma
+
+The lemmas and their limits are described in spec/14-induction.md.";
 
 pub const EXPLORE: &str = "\
 Examples:

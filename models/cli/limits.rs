@@ -16,7 +16,8 @@ pub struct SearchLimits {
     /// Stop a search when the process uses this many megabytes [default: 90 % of the memory]
     #[arg(long, value_name = "MB", value_parser = at_least_one)]
     pub(super) max_memory: Option<usize>,
-    /// Seed for hashing states. A state that a collision hides under one seed is found under another
+    /// Seed for hashing states. A state that a collision hides under one seed is found under
+    /// another
     #[arg(long, value_name = "N")]
     pub(super) hash_seed: Option<u64>,
 }

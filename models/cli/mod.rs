@@ -144,7 +144,7 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         limits: SearchLimits,
     },
-    /// Are the lemmas behind the invariants true after one step from everything that could be, reached or not?
+    /// Check that the lemmas behind the invariants are inductive: every step preserves them
     #[command(after_help = help::INDUCT)]
     Induct {
         #[command(flatten)]
@@ -165,7 +165,8 @@ enum Command {
     /// Combine the results of a simulation that was split into shards
     #[command(after_help = help::MERGE)]
     Merge {
-        /// Files written by check simulate --results, or logs that contain their lines; - reads standard input
+        /// Files written by check simulate --results, or logs that contain their lines; - reads
+        /// standard input
         #[arg(required = true, value_name = "FILE")]
         results: Vec<PathBuf>,
         #[command(flatten, next_help_heading = "Output")]

@@ -5,7 +5,7 @@ use super::run::{self, Engine, Format};
 use super::select::Plan;
 use crate::liveness::converge;
 use crate::report::{overview, record};
-use crate::unbounded;
+use crate::{service, unbounded};
 use clap::Args;
 use console::outln;
 use explore::exploration::Exploration;
@@ -16,15 +16,20 @@ use std::path::PathBuf;
 /// The quick suite has every configuration in `spec/checked.txt` with at most this many states.
 const QUICK_MAX_STATES: usize = 70_000;
 
-/// The same limit for the unbounded model, in which a state takes about ten times as long.
-const QUICK_MAX_UNBOUNDED_STATES: usize = 35_000;
+/// The same limit for the unbounded model and the service, whose states take much longer.
+const QUICK_MAX_SLOW_STATES: usize = 35_000;
 
 /// Larger configurations that the quick suite also has. They combine writes with leader changes, or
 /// are needed to reach a witness.
 const QUICK_EXTRAS: &[&str] = &[
     "zab (3,2,1,1)",
     "ensemble (3,2,1,0)",
+    "ensemble (2,1,2,0) reconfigure 1=2,3",
     "alone (3,2,0,0) wipes 1",
+    "unbounded 3 servers; in flight: 2",
+    "service ttl (3,1,0,0,0) sweeps 2",
+    "paxos proposers 2, acceptors 3, crashes 1",
+    "multi_paxos servers 3, writes 2, timeouts 2",
 ];
 
 /// The options of `check` without a subcommand.
@@ -39,7 +44,8 @@ pub struct Suite {
     /// Print how often each kind of input was exercised in each server state
     #[arg(long, conflicts_with = "json", help_heading = "Output")]
     coverage: bool,
-    /// Write the state counts to this file, in the format of spec/checked.txt, if all invariants hold
+    /// Write the state counts to this file, in the format of spec/checked.txt, if all invariants
+    /// hold
     #[arg(long, value_name = "FILE", requires = "all", help_heading = "Output")]
     record: Option<PathBuf>,
     #[command(flatten, next_help_heading = "Output")]
@@ -104,8 +110,8 @@ impl Suite {
 
 fn is_quick(model: &dyn Exploration) -> bool {
     let info = model.model_info();
-    let limit = if info.name == unbounded::NAME {
-        QUICK_MAX_UNBOUNDED_STATES
+    let limit = if [unbounded::NAME, service::NAME].contains(&info.name) {
+        QUICK_MAX_SLOW_STATES
     } else {
         QUICK_MAX_STATES
     };

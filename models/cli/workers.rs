@@ -93,8 +93,8 @@ impl WorkerOptions {
         Ok(hosts.map_or(self.workers.unwrap_or(1).into(), |hosts| hosts.count()))
     }
 
-    /// Returns the limits of this process. Local workers split the memory limit. They also split the
-    /// cores, unless `--threads` is given.
+    /// Returns the limits of this process. Local workers split the memory limit. They also split
+    /// the cores, unless `--threads` is given.
     fn limits(&self, limits: &SearchLimits) -> Limits {
         let (all, workers) = (limits.get(), self.workers.unwrap_or(1));
         let share = all.threads.div_ceil(workers.into());
@@ -105,7 +105,8 @@ impl WorkerOptions {
         }
     }
 
-    /// Starts or waits for the other workers. Returns `None` for a single process without checkpoints.
+    /// Starts or waits for the other workers. Returns `None` for a single process without
+    /// checkpoints.
     fn join(&self, planned: &[String], limits: Limits) -> Result<Option<JoinedGroup>, String> {
         let (hosts, index, mut children) = match (self.workers, &self.hosts) {
             (None, None) if self.checkpoints.directory().is_none() => return Ok(None),

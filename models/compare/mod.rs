@@ -36,7 +36,8 @@ struct Row {
 enum Status {
     /// The invariants hold, and the protocol has no known weakness of this kind.
     Holds,
-    /// The property holds only under some conditions, and a known weakness shows a case where it fails.
+    /// The property holds only under some conditions, and a known weakness shows a case where it
+    /// fails.
     InPart,
     /// The protocol has no property of this kind.
     NotApplicable,

@@ -82,7 +82,8 @@ pub fn commits_without(down: u8) -> bool {
     false
 }
 
-/// Returns the cost of the first write, including discovery and synchronization, and of the next one.
+/// Returns the cost of the first write, including discovery and synchronization, and of the next
+/// one.
 pub fn measure() -> (Cost, Option<Cost>) {
     let model = model(Bounds::new(3, 2, 0, 0));
     let mut world = model.init_states().swap_remove(0);

@@ -87,7 +87,7 @@ impl fmt::Display for Conclusion {
             Verdict::Incomplete => "INCOMPLETE: ",
             Verdict::Failed => "FAILED: ",
         })?;
-        f.write_str(&self.reasons.join(", "))?;
+        f.write_str(&self.reasons.join("; "))?;
         match &self.totals {
             Some(totals) => write!(f, "; {totals}"),
             None => Ok(()),
@@ -109,7 +109,7 @@ mod tests {
         let all = holds.clone().and(converges);
         assert_eq!(
             all.to_string(),
-            "PASSED: everything holds, converges; 9 states"
+            "PASSED: everything holds; converges; 9 states"
         );
         let all = all.and(stopped.clone());
         assert_eq!(

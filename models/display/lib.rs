@@ -1,4 +1,5 @@
-//! Output formatting for the checker: colours, line wrapping, tables, verdicts and sequence diagrams.
+//! Output formatting for the checker: colours, line wrapping, tables, verdicts and sequence
+//! diagrams.
 //!
 //! This crate does not depend on any model.
 

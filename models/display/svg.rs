@@ -448,8 +448,8 @@ impl Pen {
         self.label(*from, to > from, y, "#c0392b", label);
     }
 
-    /// Returns the horizontal part of an arrow's path, which ends `distance` before the destination.
-    /// The path arcs over the lanes in between.
+    /// Returns the horizontal part of an arrow's path, which ends `distance` before the
+    /// destination. The path arcs over the lanes in between.
     fn across(&self, from: usize, to: usize, distance: usize) -> String {
         let mut line = String::new();
         let between: Vec<_> = if to > from {

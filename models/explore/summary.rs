@@ -1,4 +1,5 @@
-//! Formats the results of searches: a row per search, the status of each invariant, and the verdict.
+//! Formats the results of searches: a row per search, the status of each invariant, and the
+//! verdict.
 
 use super::run::Run;
 use display::conclusion::{Conclusion, Verdict};

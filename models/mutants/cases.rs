@@ -14,8 +14,8 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static Case)> {
     mutants.chain(bugs::found())
 }
 
-/// Builds a model that runs `variant` and knows the mutant's name on the command line. `ids` are the
-/// ids of the invariants and liveness properties to check.
+/// Builds a model that runs `variant` and knows the mutant's name on the command line. `ids` are
+/// the ids of the invariants and liveness properties to check.
 pub fn environment(
     setting: Setting,
     bounds: Bounds,
@@ -54,8 +54,8 @@ impl Case {
         )
     }
 
-    /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if this
-    /// case is about liveness, and otherwise every invariant.
+    /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if
+    /// this case is about liveness, and otherwise every invariant.
     pub fn unmodified(&self) -> Environment {
         let spec = catalogue::find(self.model).expect("the model of a case exists");
         if convergence::IDS.contains(&self.invariant) {

@@ -1,7 +1,7 @@
 //! The mutants of the Zab actor and the invariant that each must violate.
 //!
-//! An invariant that has never failed may be checking nothing. Each invariant therefore has at least
-//! one mutant that violates it, searched within the smallest bounds that show the violation.
+//! An invariant that has never failed may be checking nothing. Each invariant therefore has at
+//! least one mutant that violates it, searched within the smallest bounds that show the violation.
 //!
 //! Spec: `spec/invariants.toml`.
 
@@ -67,8 +67,8 @@ pub fn find(name: &str) -> Option<Box<dyn MutantCase>> {
     all.find(|(known, _)| *known == name).map(|(_, case)| case)
 }
 
-/// The cases of all mutants of the Zab actor. If a mutant has several cases, the first one shows the
-/// most serious consequence.
+/// The cases of all mutants of the Zab actor. If a mutant has several cases, the first one shows
+/// the most serious consequence.
 pub const ALL: &[NamedMutant] = &[
     mutant(
         "commit_without_quorum",

@@ -1,4 +1,5 @@
-//! The short report of `check` without a subcommand: one row per model, then the scope of the verdict.
+//! The short report of `check` without a subcommand: one row per model, then the scope of the
+//! verdict.
 
 use display::style::wrapped;
 use display::table::{StreamingTable, grouped, number_column, seconds, text_column};

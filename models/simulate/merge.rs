@@ -1,7 +1,8 @@
-//! Simulations that were shared out, reported as one.
+//! Combines the results of a simulation that was split into shards.
 //!
-//! `check simulate --results FILE` adds a line to a file for each model; `check merge` adds up the lines of many files. What it must never do:
-//! count a run twice, or call a simulation whole of which a part is missing.
+//! `check simulate --results FILE` appends one line per model to a file, and `check merge` adds up
+//! the lines of several files. Overlapping shards are an error. If a shard is missing, the
+//! simulation is reported as stopped.
 
 use super::plan::Plan;
 use super::stats::Stats;
@@ -16,43 +17,43 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What was simulated.
+/// The settings that all shards of a simulation share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct What {
+pub struct Settings {
     pub model: String,
     pub mutant: Option<String>,
     pub invariant: Option<String>,
-    /// The most steps of a run.
+    /// The maximum number of steps in a run.
     pub steps: usize,
 }
 
-/// What has happened in some runs of it.
+/// The result of one shard.
 #[derive(Serialize, Deserialize)]
-pub struct Part {
-    /// The seed of the first run, and that after the last one.
+pub struct ShardResult {
+    /// The shard covers the seeds `first..end`.
     pub first: u64,
     pub end: u64,
-    /// The seeds of all parts.
+    /// The seeds of the whole simulation.
     pub of: Range<u64>,
     pub seconds: f64,
     #[serde(flatten)]
-    pub what: What,
+    pub settings: Settings,
     pub stats: Stats,
 }
 
-/// A line of a file; other lines, as logs have them, do not count.
+/// One line of a results file. Lines that do not contain [`LINE_PREFIX`] are ignored.
 #[derive(Serialize, Deserialize)]
-struct Line {
-    simulated: Part,
+struct ResultLine {
+    simulated: ShardResult,
 }
 
-const BEGINNING: &str = "{\"simulated\":";
+const LINE_PREFIX: &str = "{\"simulated\":";
 
-impl Part {
-    /// Adds it to a file.
+impl ShardResult {
+    /// Appends this result to `file`.
     pub fn write(self, file: &Path) -> Result<(), String> {
         let write = || {
-            let line = serde_json::to_string(&Line { simulated: self })?;
+            let line = serde_json::to_string(&ResultLine { simulated: self })?;
             let mut file = File::options().create(true).append(true).open(file)?;
             writeln!(file, "{line}")
         };
@@ -60,27 +61,27 @@ impl Part {
     }
 }
 
-/// The parts that a file tells of; `-` is the standard input.
-fn read(file: &Path) -> Result<Vec<Part>, String> {
-    let text = match file.as_os_str() == "-" {
-        true => {
-            let mut text = String::new();
-            io::stdin().read_to_string(&mut text).map(|_| text)
-        }
-        false => fs::read_to_string(file),
+/// Reads the results in `file`, or on standard input if it is `-`.
+fn read(file: &Path) -> Result<Vec<ShardResult>, String> {
+    let text = if file.as_os_str() == "-" {
+        let mut text = String::new();
+        io::stdin().read_to_string(&mut text).map(|_| text)
+    } else {
+        fs::read_to_string(file)
     };
     let name = file.display();
     let text = text.map_err(|error| format!("{name}: {error}"))?;
     let lines = (1..).zip(text.lines());
     let parts = lines.filter_map(|(number, line)| {
-        let line = &line[line.find(BEGINNING)?..]; // A log may have something before it.
-        let parsed = serde_json::from_str::<Line>(line);
+        let line = &line[line.find(LINE_PREFIX)?..]; // A log can add a prefix to the line.
+        let parsed = serde_json::from_str::<ResultLine>(line);
         Some(parsed.map_err(|error| format!("{name}, line {number}: {error}")))
     });
     parts.map(|line| line.map(|line| line.simulated)).collect()
 }
 
-/// Reports what files tell, as if one machine had simulated all of it. `Ok(false)` if something went wrong.
+/// Reports the results in `files` as if one machine had made all runs. Returns `Ok(false)` if a
+/// simulation failed.
 pub fn merge(files: &[PathBuf], limits: Limits, output: &OutputFiles) -> Result<bool, String> {
     let mut parts = Vec::new();
     for file in files {
@@ -88,25 +89,27 @@ pub fn merge(files: &[PathBuf], limits: Limits, output: &OutputFiles) -> Result<
     }
     if parts.is_empty() {
         return Err(
-            "none of these files tells of a simulation: make some with check simulate --results FILE"
+            "these files contain no simulation results; create them with check simulate --results FILE"
                 .to_owned(),
         );
     }
     let mut passed = true;
     while let Some(first) = parts.first() {
-        let what = first.what.clone();
-        let (mut same, others) = parts.into_iter().partition(|part: &Part| part.what == what);
+        let settings = first.settings.clone();
+        let (mut same, others) = parts
+            .into_iter()
+            .partition(|part: &ShardResult| part.settings == settings);
         parts = others;
         same.sort_by_key(|part| part.first);
-        passed &= report(&what, &same, limits, output)?;
+        passed &= report(&settings, &same, limits, output)?;
     }
     Ok(passed)
 }
 
-/// Reports the parts of one simulation, in the order of their seeds.
+/// Reports one simulation. `parts` must be sorted by seed.
 fn report(
-    what: &What,
-    parts: &[Part],
+    settings: &Settings,
+    parts: &[ShardResult],
     limits: Limits,
     output: &OutputFiles,
 ) -> Result<bool, String> {
@@ -115,38 +118,38 @@ fn report(
         .find(|pair| matches!(pair, [one, other] if other.first < one.end))
     {
         return Err(format!(
-            "the run of seed {} of {} is there twice: in seeds {} to {}, and in {} to {}",
+            "seed {} of {} occurs twice: in seeds {} to {}, and in {} to {}",
             other.first,
-            what.model,
+            settings.model,
             one.first,
             one.end - 1,
             other.first,
             other.end - 1
         ));
     }
-    let known = MODELS.iter().find(|(name, _)| *name == what.model);
-    let (model, usual) = known.ok_or_else(|| {
+    let known = MODELS.iter().find(|(name, _)| *name == settings.model);
+    let (model, default_runs) = known.ok_or_else(|| {
         unknown(
             "model to simulate",
-            &what.model,
+            &settings.model,
             MODELS.iter().map(|(name, _)| *name),
         )
     })?;
     let first = parts.iter().map(|part| part.of.start).min().unwrap_or(0);
     let end = parts.iter().map(|part| part.of.end).max().unwrap_or(0);
     let options = Options {
-        model: Some(what.model.clone()),
+        model: Some(settings.model.clone()),
         seed: first,
         runs: Some(end - first),
-        steps: what.steps,
+        steps: settings.steps,
         shard: None,
-        mutant: what.mutant.clone(),
-        invariant: what.invariant.clone(),
-        tally: None,
+        mutant: settings.mutant.clone(),
+        invariant: settings.invariant.clone(),
+        results: None,
         batch: false,
     };
-    let plan = Plan::new(&options, model, *usual, limits)?;
-    let mut stats = plan.no_stats();
+    let plan = Plan::new(&options, model, *default_runs, limits)?;
+    let mut stats = plan.empty_stats();
     parts.iter().for_each(|part| stats.add(&part.stats));
     let longest = parts.iter().map(|part| part.seconds).fold(0.0, f64::max);
     plan.report(

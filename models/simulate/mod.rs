@@ -1,14 +1,15 @@
-//! `check simulate`: seeded random walks, for depths that exhaustive search cannot reach.
+//! `check simulate`: seeded random walks, which reach depths that an exhaustive search cannot.
 //!
-//! Spec: `spec/0-assumptions.md`, "Simulation". What it must never do: pass for a proof. What was not walked is
-//! not known. May use: `mutants`, `bugs`, `liveness`, `zab`, `service`, and below.
+//! A passing simulation is not a proof. It gives no information about the executions that it did
+//! not sample.
+//!
+//! Spec: `spec/0-assumptions.md`.
 
-mod clients;
 mod merge;
 mod plan;
-mod protocol;
 mod report;
 pub mod rng;
+mod service_swarm;
 mod shrink;
 mod stats;
 mod swarm;
@@ -16,13 +17,13 @@ mod swarm;
 mod tests;
 mod walk;
 mod workers;
+mod zab_swarm;
 
 use crate::liveness::convergence;
 use crate::mutants::cases;
 use crate::service;
 use crate::zab::catalogue;
 use clap::Args;
-use clients::Clients;
 use display::style::Palette;
 use display::unknown::unknown;
 use explore::output::OutputFiles;
@@ -30,82 +31,83 @@ use explore::run;
 use explore::trace::TraceReport;
 pub use merge::merge;
 use plan::Plan;
-use protocol::Protocol;
 use search::engine::Limits;
+use service_swarm::ServiceSwarm;
 use stateright::Model as _;
 use stats::Stats;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
-use swarm::{Kind, Swarm, Walked};
+use swarm::{EventKind, RandomWalk, Swarm};
 use types::shard::Shard;
-use walk::Fall;
+use walk::Failure;
+use zab_swarm::ZabSwarm;
 
-/// What to simulate.
+/// The options of `check simulate`.
 #[derive(Args, Clone)]
 pub struct Options {
-    /// The model: election, zab, ensemble, replaced, alone or service; all of them if none is given
+    /// The model: election, zab, ensemble, replaced, alone or service [default: all of them]
     model: Option<String>,
-    /// The seed of the first run; the next run has the next seed
+    /// The seed of the first run. Each further run uses the next seed
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// How many runs of each model [default: some thousands]
+    /// The number of runs per model [default: 4,000 to 30,000, depending on the model]
     #[arg(long, value_name = "N")]
     runs: Option<u64>,
-    /// The most steps of a run
-    #[arg(long, value_name = "N", default_value_t = STEPS)]
+    /// The maximum number of steps in a run
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_STEPS)]
     steps: usize,
-    /// Only the part I of N of the runs, 1/N to N/N
+    /// Split the runs into N shards and make only shard I, where I is from 1 to N
     #[arg(long, value_name = "I/N")]
     shard: Option<Shard>,
-    /// A mutant or a bug instead of the unmodified protocol: it should be found
+    /// Simulate this mutant or historical bug. The command passes if it finds a violation
     #[arg(long, value_name = "NAME")]
     mutant: Option<String>,
-    /// Evaluate only this invariant
+    /// Check only this invariant
     #[arg(long, value_name = "ID")]
     invariant: Option<String>,
-    /// Add what has happened to this file, a line for each model: check merge adds up such files
-    #[arg(long = "results", value_name = "FILE")]
-    tally: Option<PathBuf>,
-    /// Make the runs in this process and write their tally, in bytes, to standard output
+    /// Append one line of results per model to this file, for use with check merge
+    #[arg(long, value_name = "FILE")]
+    results: Option<PathBuf>,
+    /// Make the runs in this process and write their statistics to standard output in binary form
     #[arg(long, hide = true)]
     batch: bool,
 }
 
-/// The most steps of a run, by default.
-const STEPS: usize = 1000;
+/// The default for `--steps`.
+const DEFAULT_STEPS: usize = 1000;
 
-/// What goes wrong in a run.
-struct Fell {
-    /// How many steps the run took until then.
+/// The description of a failed run.
+struct FailureReport {
+    /// The number of steps before shrinking.
     steps: usize,
-    /// The shortest way to it that was found.
-    told: TraceReport,
-    /// The step after that in which a handler panics, and its words.
+    /// The shrunk trace.
+    report: TraceReport,
+    /// If a handler panicked: the step that follows the trace, and the panic message.
     panic: Option<String>,
 }
 
-impl fmt::Display for Fell {
+impl fmt::Display for FailureReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shrunk = self.told.trace.steps.len();
+        let shrunk = self.report.trace.steps.len();
         writeln!(f, "shrunk from {} steps to {shrunk}", self.steps)?;
         let panic = self.panic.as_deref().unwrap_or_default();
-        write!(f, "{}{panic}", self.told.text(Palette::of_stdout()))
+        write!(f, "{}{panic}", self.report.text(Palette::of_stdout()))
     }
 }
 
-/// A swarm, whatever its states are.
+/// A [`Swarm`] whose model type is hidden.
 trait Simulation: Sync {
-    /// Makes the runs of these seeds until one goes wrong or `is_over` says so.
+    /// Makes one run per seed, until a run fails or `is_over` returns `true`.
     fn batch(&self, seeds: Range<u64>, steps: usize, is_over: &dyn Fn() -> bool) -> Stats;
-    /// What goes wrong in the run of a seed, by the shortest way that was found to it.
-    fn describe(&self, seed: u64, steps: usize) -> Option<Fell>;
-    fn kinds(&self) -> &'static [Kind];
-    /// Whether events of this kind happen in the model at all.
+    /// Repeats the run for `seed` and shrinks its failure. Returns `None` if the run does not fail.
+    fn describe(&self, seed: u64, steps: usize) -> Option<FailureReport>;
+    fn kinds(&self) -> &'static [EventKind];
+    /// See [`Swarm::expects`].
     fn expects(&self, kind: usize) -> bool;
     fn goals(&self) -> &'static [&'static str];
-    /// Stats in which nothing has happened.
+    /// Returns empty statistics.
     fn stats(&self) -> Stats {
         Stats::new(self.kinds(), self.goals())
     }
@@ -118,35 +120,35 @@ impl<S: Swarm> Simulation for S {
             if is_over() {
                 break;
             }
-            if walk::walk(self, seed, steps, &mut stats).fall.is_some() {
-                stats.fell = Some(seed);
+            if walk::walk(self, seed, steps, &mut stats).failure.is_some() {
+                stats.failed_seed = Some(seed);
                 break;
             }
         }
         stats
     }
 
-    fn describe(&self, seed: u64, steps: usize) -> Option<Fell> {
+    fn describe(&self, seed: u64, steps: usize) -> Option<FailureReport> {
         let walk = walk::walk(self, seed, steps, &mut self.stats());
-        let fall = walk.fall.as_ref()?;
-        let (path, panicking) = shrink::shrink(&walk, fall);
-        let (invariant, panic) = match fall {
-            Fall::Invariant(id) => (Some(*id), None),
-            Fall::Panic(words) => {
+        let failure = walk.failure.as_ref()?;
+        let (path, panicking) = shrink::shrink(&walk, failure);
+        let (invariant, panic) = match failure {
+            Failure::Invariant(id) => (Some(*id), None),
+            Failure::Panic(message) => {
                 let sentence = panicking.map(|action| walk.model.format_action(&action));
-                let last = sentence.map_or(String::new(), |words| format!("then {words}\n"));
-                (None, Some(format!("{last}  PANIC: {words}\n")))
+                let last = sentence.map_or(String::new(), |message| format!("then {message}\n"));
+                (None, Some(format!("{last}  PANIC: {message}\n")))
             }
         };
-        Some(Fell {
+        Some(FailureReport {
             steps: walk.actions.len(),
-            told: TraceReport::of(&walk.model, &path, invariant),
+            report: TraceReport::of(&walk.model, &path, invariant),
             panic,
         })
     }
 
-    fn kinds(&self) -> &'static [Kind] {
-        <S::Model as Walked>::kinds()
+    fn kinds(&self) -> &'static [EventKind] {
+        <S::Model as RandomWalk>::kinds()
     }
 
     fn expects(&self, kind: usize) -> bool {
@@ -158,7 +160,7 @@ impl<S: Swarm> Simulation for S {
     }
 }
 
-/// The models, and how many runs of each are made by default.
+/// The models that can be simulated, each with its default number of runs.
 const MODELS: &[(&str, u64)] = &[
     ("election", 10_000),
     ("zab", 8_000),
@@ -168,8 +170,8 @@ const MODELS: &[(&str, u64)] = &[
     (service::NAME, 30_000),
 ];
 
-/// Simulates what the options ask for. `Ok(false)` if something went wrong, or if what should happen
-/// now and then never did.
+/// Runs the simulations that `options` select. Returns `Ok(false)` if a run fails or an expected
+/// kind of event never occurs.
 pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Result<bool, String> {
     let chosen =
         |(name, _): &&(&str, u64)| options.model.as_deref().is_none_or(|model| model == *name);
@@ -183,11 +185,12 @@ pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Resul
         return Err("a mutant or an invariant needs a model: check simulate MODEL ...".to_owned());
     }
     let mut passed = true;
-    for (model, usual) in models {
-        let plan = Plan::new(options, model, *usual, limits)?;
-        match options.batch {
-            true => plan.make_batch()?,
-            false => passed &= plan.carry_out(files)?,
+    for (model, default_runs) in models {
+        let plan = Plan::new(options, model, *default_runs, limits)?;
+        if options.batch {
+            plan.run_batch()?;
+        } else {
+            passed &= plan.execute(files)?;
         }
         if run::interrupted() {
             return Ok(false);
@@ -196,52 +199,52 @@ pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Resul
     Ok(passed)
 }
 
-/// The simulation of a model: of a broken variant if one is named, and asking one invariant if one is named.
+/// Builds the simulation of a model, optionally with a mutant and with only one invariant.
 fn find(
     model: &str,
     mutant: Option<&str>,
     invariant: Option<&str>,
 ) -> Result<Box<dyn Simulation>, String> {
     if model == service::NAME {
-        let broken = service::mutants::ALL
+        let mutants = service::mutants::ALL
             .iter()
             .map(|m| (m.name, m.case().mutant));
         let ids = service::invariants::ALL
             .iter()
             .map(|invariant| invariant.id);
-        return Ok(Box::new(Clients {
-            variant: variant(model, mutant, broken.collect())?,
-            invariants: asked(model, invariant, ids.collect())?,
+        return Ok(Box::new(ServiceSwarm {
+            variant: variant(model, mutant, mutants.collect())?,
+            invariants: select_invariants(model, invariant, ids.collect())?,
         }));
     }
     let spec = catalogue::find(model).ok_or_else(|| format!("no model {model}"))?;
-    let broken = cases::all()
+    let mutants = cases::all()
         .filter(|(_, case)| !convergence::IDS.contains(&case.invariant))
         .map(|(name, case)| (name, case.variant));
-    Ok(Box::new(Protocol {
+    Ok(Box::new(ZabSwarm {
         spec,
-        variant: variant(model, mutant, broken.collect())?,
-        invariants: asked(model, invariant, spec.invariants())?,
+        variant: variant(model, mutant, mutants.collect())?,
+        invariants: select_invariants(model, invariant, spec.invariants())?,
     }))
 }
 
-/// The variant with this name; without one the faithful variant, which is the default.
+/// Looks up a mutant by name. Without a name, returns the unmodified code, which is the default.
 fn variant<V: Copy + Default>(
     model: &str,
     mutant: Option<&str>,
-    broken: BTreeMap<&str, V>,
+    mutants: BTreeMap<&str, V>,
 ) -> Result<V, String> {
     let Some(name) = mutant else {
         return Ok(V::default());
     };
-    broken.get(name).copied().ok_or_else(|| {
-        let what = format!("mutant to simulate in {model}");
-        unknown(&what, name, broken.keys().copied())
+    mutants.get(name).copied().ok_or_else(|| {
+        let settings = format!("mutant to simulate in {model}");
+        unknown(&settings, name, mutants.keys().copied())
     })
 }
 
-/// The invariants that are asked: all of the model, or one of them.
-fn asked(
+/// Returns `all`, or only `invariant` if it is given.
+fn select_invariants(
     model: &str,
     invariant: Option<&str>,
     mut all: Vec<&'static str>,

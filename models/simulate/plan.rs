@@ -1,11 +1,9 @@
-//! The runs of one model: cut into batches, carried out, and reported.
-//!
-//! What it must never do: call a simulation well in which something fell, or what should happen never did.
+//! Splits the runs of one model into batches, executes them, and reports the result.
 
-use super::merge::{Part, What};
+use super::merge::{Settings, ShardResult};
 use super::stats::Stats;
 use super::workers::{self, Progress};
-use super::{Options, STEPS, Simulation, find, report};
+use super::{DEFAULT_STEPS, Options, Simulation, find, report};
 use console::outln;
 use explore::output::OutputFiles;
 use explore::run;
@@ -16,50 +14,54 @@ use std::ops::Range;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// What becomes of a simulation.
+/// The verdict of a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum SimulationVerdict {
     Passed,
-    /// Something has gone wrong, as it should in a broken variant.
+    /// A run of a mutant failed, as expected.
     Found,
-    /// Nothing has gone wrong, although the variant is broken.
+    /// All runs of a mutant finished without a failure.
     NotFound,
-    /// Something has gone wrong.
-    Fell,
-    /// Something never happened that should happen now and then: what was asked there is not known.
-    Dull,
-    /// The time was over before the last run.
+    /// The simulation of a mutant stopped early without a failure.
+    NotFoundYet,
+    /// A run of the unmodified code failed.
+    Failed,
+    /// An expected kind of event never occurred, so part of the code was not tested.
+    MissingEvents,
+    /// The simulation stopped before its last run.
     Stopped,
 }
 
-impl Ending {
-    pub fn of(stats: &Stats, planned: u64, is_dull: bool, is_broken: bool) -> Self {
-        match stats.fell {
-            Some(_) if is_broken => Self::Found,
-            Some(_) => Self::Fell,
-            None if is_broken => Self::NotFound,
+impl SimulationVerdict {
+    pub fn of(stats: &Stats, planned: u64, has_missing_events: bool, is_mutant: bool) -> Self {
+        match stats.failed_seed {
+            Some(_) if is_mutant => Self::Found,
+            Some(_) => Self::Failed,
+            None if is_mutant && stats.runs < planned => Self::NotFoundYet,
+            None if is_mutant => Self::NotFound,
             None if stats.runs < planned => Self::Stopped,
-            None if is_dull => Self::Dull,
+            None if has_missing_events => Self::MissingEvents,
             None => Self::Passed,
         }
     }
 
-    pub fn is_well(self) -> bool {
+    pub fn is_success(self) -> bool {
         match self {
             Self::Passed | Self::Found | Self::Stopped => true,
-            Self::Fell | Self::NotFound | Self::Dull => false,
+            Self::Failed | Self::NotFound | Self::NotFoundYet | Self::MissingEvents => false,
         }
     }
 }
 
-impl fmt::Display for Ending {
+impl fmt::Display for SimulationVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Passed => "PASSED",
-            Self::Found => "PASSED, since the bug of this mutant was found, as it should be",
-            Self::NotFound => "FAILED, since the bug of this mutant was not found: try more --runs",
-            Self::Fell => "FAILED",
-            Self::Dull => "FAILED, since something never happened",
+            Self::Found => "PASSED (the mutant was caught)",
+            Self::NotFound => "FAILED (the mutant was not caught; try more --runs)",
+            Self::NotFoundYet => "INCOMPLETE (the mutant was not caught so far)",
+            Self::Failed => "FAILED",
+            Self::MissingEvents => "FAILED (an expected event never occurred)",
             Self::Stopped => "STOPPED",
         })
     }
@@ -71,34 +73,35 @@ pub struct Plan<'a> {
     simulation: Box<dyn Simulation>,
     options: &'a Options,
     seeds: Range<u64>,
-    /// Those of the other shards, too.
+    /// The seeds of all shards.
     all: Range<u64>,
-    /// Whether these are all the runs that there are by default, so that everything should happen.
-    is_whole: bool,
+    /// Whether there are at least as many runs and steps as by default. Only then must every
+    /// expected kind of event occur.
+    is_full_size: bool,
     limits: Limits,
     started: Instant,
 }
 
-/// About how many steps one process takes at most, and how many runs it makes: with two kilobytes for a step, and half a megabyte for a
-/// run of the service, a few hundred megabytes.
-const STEPS_OF_A_PROCESS: u64 = 100_000;
-const RUNS_OF_A_PROCESS: u64 = 200;
+/// The limits for one child process. A step needs about 2 KB and a run of the service about 500 KB,
+/// so a process stays within a few hundred megabytes.
+const MAX_STEPS_PER_PROCESS: u64 = 100_000;
+const MAX_RUNS_PER_PROCESS: u64 = 200;
 
 impl<'a> Plan<'a> {
     pub fn new(
         options: &'a Options,
         model: &'static str,
-        usual: u64,
+        default_runs: u64,
         limits: Limits,
     ) -> Result<Self, String> {
-        let runs = options.runs.unwrap_or(usual);
+        let runs = options.runs.unwrap_or(default_runs);
         let end = options
             .seed
             .checked_add(runs)
-            .ok_or("no room for so many seeds after this one")?;
+            .ok_or("--seed plus --runs exceeds the largest seed")?;
         let all = options.seed..end;
         let is_all = options.mutant.is_none() && options.shard.is_none();
-        let is_whole = is_all && runs >= usual && options.steps >= STEPS;
+        let is_full_size = is_all && runs >= default_runs && options.steps >= DEFAULT_STEPS;
         Ok(Self {
             model,
             simulation: find(
@@ -109,7 +112,7 @@ impl<'a> Plan<'a> {
             options,
             seeds: options.shard.map_or(all.clone(), |shard| shard.part(&all)),
             all,
-            is_whole,
+            is_full_size,
             limits,
             started: Instant::now(),
         })
@@ -121,22 +124,23 @@ impl<'a> Plan<'a> {
     }
 
     /// Makes the runs in this process.
-    pub fn make_batch(&self) -> Result<(), String> {
+    pub fn run_batch(&self) -> Result<(), String> {
         let (seeds, steps) = (self.seeds.clone(), self.options.steps);
         let stats = self.simulation.batch(seeds, steps, &|| self.is_over());
         let bytes = postcard::to_stdvec(&stats).map_err(|error| error.to_string())?;
         let written = std::io::stdout().lock().write_all(&bytes);
-        written.map_err(|error| format!("cannot write the tally: {error}"))
+        written.map_err(|error| format!("cannot write the statistics: {error}"))
     }
 
-    /// Makes the runs in other processes, and prints what has happened in them.
-    pub fn carry_out(&self, files: &OutputFiles) -> Result<bool, String> {
+    /// Makes the runs in child processes and prints the report. Returns whether the simulation
+    /// passed.
+    pub fn execute(&self, files: &OutputFiles) -> Result<bool, String> {
         run::listen_for_interrupt();
         let program = std::env::current_exe()
-            .map_err(|error| format!("cannot find this program to start it again: {error}"))?;
+            .map_err(|error| format!("cannot find this program's executable: {error}"))?;
         let command = |seeds: &Range<u64>| {
             let mut command = Command::new(&program);
-            command.args(["simulate", "--batch"]).args(self.what());
+            command.args(["simulate", "--batch"]).args(self.settings());
             command.args(["--seed", &seeds.start.to_string()]);
             command.args(["--runs", &(seeds.end - seeds.start).to_string()]);
             if let Some(max) = self.limits.max_time {
@@ -146,7 +150,7 @@ impl<'a> Plan<'a> {
             command
         };
         let steps = self.options.steps.max(1) as u64;
-        let size = (STEPS_OF_A_PROCESS / steps).min(RUNS_OF_A_PROCESS);
+        let size = (MAX_STEPS_PER_PROCESS / steps).min(MAX_RUNS_PER_PROCESS);
         let progress = Progress::default();
         let stats = run::with_progress_line(
             || {
@@ -161,19 +165,19 @@ impl<'a> Plan<'a> {
             },
             || report::progress_line(self.model, &progress, self.started.elapsed()),
         )?;
-        if let Some(file) = &self.options.tally {
+        if let Some(file) = &self.options.results {
             let Options {
                 mutant,
                 invariant,
                 steps,
                 ..
             } = self.options;
-            let part = Part {
+            let part = ShardResult {
                 first: self.seeds.start,
                 end: self.seeds.end,
                 of: self.all.clone(),
                 seconds: self.started.elapsed().as_secs_f64(),
-                what: What {
+                settings: Settings {
                     model: self.model.to_owned(),
                     mutant: mutant.clone(),
                     invariant: invariant.clone(),
@@ -186,12 +190,12 @@ impl<'a> Plan<'a> {
         self.report(&stats, self.started.elapsed(), files)
     }
 
-    /// Nothing has happened yet.
-    pub fn no_stats(&self) -> Stats {
+    /// Returns empty statistics.
+    pub fn empty_stats(&self) -> Stats {
         self.simulation.stats()
     }
 
-    /// Prints what has happened in this time. Whether all is well.
+    /// Prints the report for `stats`. Returns whether the simulation passed.
     pub fn report(
         &self,
         stats: &Stats,
@@ -199,34 +203,42 @@ impl<'a> Plan<'a> {
         files: &OutputFiles,
     ) -> Result<bool, String> {
         console::write_stdout(format_args!("{}", report::tables(&*self.simulation, stats)));
-        let missing = report::missing(&*self.simulation, stats);
-        if !missing.is_empty() {
-            outln!("never happened: {}", missing.join(", "));
+        let missing_events = report::missing_events(&*self.simulation, stats);
+        if !missing_events.is_empty() {
+            outln!("events that never occurred: {}", missing_events.join(", "));
         }
-        let unseen = report::unseen(stats);
-        if !unseen.is_empty() {
-            outln!("never witnessed: {}", unseen.join(", "));
+        let missing_witnesses = report::missing_witnesses(stats);
+        if !missing_witnesses.is_empty() {
+            outln!(
+                "witnesses that were never found: {}",
+                missing_witnesses.join(", ")
+            );
         }
-        if let Some(seed) = stats.fell {
+        if let Some(seed) = stats.failed_seed {
             let steps = self.options.steps;
-            let fell = self.simulation.describe(seed, steps);
-            match &fell {
-                Some(fell) => outln!("\nseed {seed}: {fell}"),
+            let failure = self.simulation.describe(seed, steps);
+            match &failure {
+                Some(failure) => outln!("\nseed {seed}: {failure}"),
                 None => {
                     outln!(
-                        "\nseed {seed} went wrong once, but not again: this is a bug of the simulator"
+                        "\nseed {seed} failed once but not when repeated; this is a bug in the simulator"
                     )
                 }
             }
-            files.write(fell.as_ref().map(|fell| &fell.told))?;
+            files.write(failure.as_ref().map(|failure| &failure.report))?;
             outln!("To repeat this run: {}", self.replay(seed));
         }
         let planned = self.seeds.end - self.seeds.start;
-        let is_dull = self.is_whole && !missing.is_empty();
-        let verdict = Ending::of(stats, planned, is_dull, self.options.mutant.is_some());
+        let has_missing_events = self.is_full_size && !missing_events.is_empty();
+        let verdict = SimulationVerdict::of(
+            stats,
+            planned,
+            has_missing_events,
+            self.options.mutant.is_some(),
+        );
         let line = report::conclusion(&self.heading(), stats, planned, elapsed);
         outln!("{verdict}: {line}\n");
-        Ok(verdict.is_well())
+        Ok(verdict.is_success())
     }
 
     fn heading(&self) -> String {
@@ -239,28 +251,28 @@ impl<'a> Plan<'a> {
         format!("{}{mutant}, {seeds}", self.model)
     }
 
-    /// The command that makes the run of one seed again.
+    /// Returns the command that repeats the run for `seed`.
     fn replay(&self, seed: u64) -> String {
-        let what = self.what().join(" ");
-        format!("check simulate {what} --seed {seed} --runs 1")
+        let settings = self.settings().join(" ");
+        format!("check simulate {settings} --seed {seed} --runs 1")
     }
 
-    /// The arguments that say what is simulated, and how far.
-    fn what(&self) -> Vec<String> {
-        let mut what = vec![self.model.to_owned()];
+    /// Returns the arguments that select the model, the mutant, the invariant and the step limit.
+    fn settings(&self) -> Vec<String> {
+        let mut settings = vec![self.model.to_owned()];
         let Options {
             mutant, invariant, ..
         } = self.options;
         for (option, value) in [("--mutant", mutant), ("--invariant", invariant)] {
-            what.extend(
+            settings.extend(
                 value
                     .iter()
                     .flat_map(|value| [option.to_owned(), value.clone()]),
             );
         }
-        if self.options.steps != STEPS {
-            what.extend(["--steps".to_owned(), self.options.steps.to_string()]);
+        if self.options.steps != DEFAULT_STEPS {
+            settings.extend(["--steps".to_owned(), self.options.steps.to_string()]);
         }
-        what
+        settings
     }
 }

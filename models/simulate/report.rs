@@ -1,4 +1,4 @@
-//! What `check simulate` prints.
+//! Formats the output of `check simulate`.
 
 use super::Simulation;
 use super::stats::Stats;
@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// How the runs get on.
+/// Returns the progress line.
 pub fn progress_line(model: &str, progress: &Progress, elapsed: Duration) -> String {
     let (runs, steps) = (progress.runs.load(Relaxed), progress.steps.load(Relaxed));
     format!(
@@ -20,11 +20,11 @@ pub fn progress_line(model: &str, progress: &Progress, elapsed: Duration) -> Str
     )
 }
 
-/// How often each kind of event happened, and how far the runs came.
+/// Formats the number of events of each kind and the progress towards each goal.
 pub fn tables(simulation: &dyn Simulation, stats: &Stats) -> String {
     let mut events = table_of(&["event", "times", "fault"]);
-    for (place, (kind, times)) in simulation.kinds().iter().zip(&stats.kinds).enumerate() {
-        if *times > 0 || simulation.expects(place) {
+    for (index, (kind, times)) in simulation.kinds().iter().zip(&stats.kinds).enumerate() {
+        if *times > 0 || simulation.expects(index) {
             let fault = if kind.is_fault { "fault" } else { "" };
             events.add_row([kind.label, &number(*times), fault]);
         }
@@ -46,30 +46,31 @@ pub fn tables(simulation: &dyn Simulation, stats: &Stats) -> String {
     text
 }
 
-/// The kinds of events that should happen and never did.
-pub fn missing(simulation: &dyn Simulation, stats: &Stats) -> Vec<&'static str> {
+/// Returns the expected kinds of event that never occurred.
+pub fn missing_events(simulation: &dyn Simulation, stats: &Stats) -> Vec<&'static str> {
     let all = simulation.kinds().iter().zip(&stats.kinds).enumerate();
-    all.filter(|(place, (_, times))| **times == 0 && simulation.expects(*place))
+    all.filter(|(index, (_, times))| **times == 0 && simulation.expects(*index))
         .map(|(_, (kind, _))| kind.label)
         .collect()
 }
 
-/// The witnesses that no run has found.
-pub fn unseen(stats: &Stats) -> Vec<&str> {
+/// Returns the witnesses that no run found.
+pub fn missing_witnesses(stats: &Stats) -> Vec<&str> {
     let all = stats.witnesses.iter();
     all.filter(|(_, runs)| **runs == 0)
         .map(|(name, _)| name.as_str())
         .collect()
 }
 
-/// The last line.
+/// Returns the totals that follow the verdict.
 pub fn conclusion(heading: &str, stats: &Stats, planned: u64, elapsed: Duration) -> String {
-    let runs = match stats.runs == planned {
-        true => number(planned),
-        false => format!("{} of {}", number(stats.runs), number(planned)),
+    let runs = if stats.runs == planned {
+        number(planned)
+    } else {
+        format!("{} of {}", number(stats.runs), number(planned))
     };
     format!(
-        "{heading}: {runs} runs, {} steps in {} ({} steps/s), {} steps in the longest",
+        "{heading}: {runs} runs, {} steps in {} ({} steps/s), {} steps in the longest run",
         number(stats.steps),
         seconds(elapsed),
         rate(stats.steps as usize, elapsed),

@@ -1,11 +1,12 @@
-//! Random numbers, as a function of a seed.
+//! Seeded random numbers for simulations.
 //!
-//! What it must never do: give other numbers on another machine, so it calculates with integers alone.
+//! A seed gives the same numbers on every machine, because the generator is ChaCha8 and the
+//! distributions use only integer arithmetic.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
-/// The numbers that belong to one seed.
+/// A seeded random number generator.
 pub struct Rng(ChaCha8Rng);
 
 impl Rng {
@@ -13,29 +14,30 @@ impl Rng {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`. `end` must not be 0.
     pub fn below(&mut self, end: u64) -> u64 {
         let scaled = u128::from(self.0.next_u64()) * u128::from(end);
         (scaled >> 64) as u64
     }
 
-    /// True once in `times`, on average.
+    /// Returns `true` with probability 1/`times`.
     pub fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 
-    /// A number from 1 to `most`, small ones more often.
+    /// Returns a number in `1..=most`. Smaller numbers are more likely.
     pub fn few(&mut self, most: u8) -> u8 {
         let end = 1 + self.below(u64::from(most));
         1 + self.below(end) as u8
     }
 
-    /// One of these, of which there is at least one.
+    /// Returns a random element of `all`, which must not be empty.
     pub fn pick<'a, T>(&mut self, all: &'a [T]) -> &'a T {
         &all[self.below(all.len() as u64) as usize]
     }
 
-    /// The place of one of these weights, each as likely as it is heavy; `None` if all are 0.
+    /// Returns an index with probability proportional to its weight, or `None` if all weights
+    /// are 0.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {
         let total: u64 = weights.iter().sum();
         if total == 0 {
@@ -54,21 +56,21 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// If this changes, no seed of the past means what it meant: say so in the changelog.
+    /// A change here invalidates all recorded seeds and must be mentioned in the changelog.
     #[test]
-    fn the_numbers_of_a_seed_are_as_recorded() {
+    fn seed_gives_the_recorded_numbers() {
         let mut rng = Rng::of(1);
         let numbers: Vec<_> = (0..6).map(|_| rng.below(1000)).collect();
         assert_eq!(numbers, [402, 80, 596, 219, 283, 710]);
     }
 
     #[test]
-    fn a_weight_of_nothing_is_never_drawn_and_others_are_by_their_weight() {
+    fn weighted_choice_follows_the_weights() {
         let mut rng = Rng::of(1);
         let mut drawn = [0u32; 4];
         for _ in 0..4000 {
-            let place = rng.weighted(&[0, 1, 3, 0]).expect("there are weights");
-            drawn[place] += 1;
+            let index = rng.weighted(&[0, 1, 3, 0]).expect("there are weights");
+            drawn[index] += 1;
         }
         assert_eq!((drawn[0], drawn[3]), (0, 0));
         assert!((900..1100).contains(&drawn[1]), "{drawn:?}");

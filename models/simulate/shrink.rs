@@ -1,30 +1,31 @@
-//! A shorter way to the same fall.
+//! Shrinks a failed run to a shorter one with the same failure.
 //!
-//! Steps are left out as long as the same invariant still falls: first many at a time, in the end one by one and
-//! in pairs. Where a step is not possible without one that was left out, one of the same kind between the same servers takes its place
-//! (a proposal of an epoch that has another number now), or none. What it must never do: end with another
-//! fall than the one that it began with.
+//! The shrinker removes steps as long as the run still fails in the same way: first large ranges,
+//! then single steps, and finally pairs. If a removal disables a later step, the shrinker
+//! substitutes a step of the same kind between the same servers (for example, the same proposal in
+//! a renumbered epoch), or skips that step.
 
 use super::rng::Rng;
-use super::swarm::Walked;
-use super::walk::{Asked, Fall, Walk, step};
+use super::swarm::RandomWalk;
+use super::walk::{Failure, Properties, Walk, step};
 use search::engine::{Path, PathStep};
 
-/// A list of at most so many steps is tried without each pair of its steps.
-const PAIRS: usize = 80;
+/// Pairs of steps are removed only from runs with at most this many steps.
+const MAX_STEPS_FOR_PAIRS: usize = 80;
 
-/// A shrunk walk as a path: a step that panics leads to no state and is not part of it, but comes with it.
-pub fn shrink<M: Walked>(walk: &Walk<M>, fall: &Fall) -> (Path<M>, Option<M::Action>) {
-    let asked = Asked::of(&walk.model);
+/// Returns the shrunk path. If the failure is a panic, the panicking step has no resulting state,
+/// so it is returned separately.
+pub fn shrink<M: RandomWalk>(walk: &Walk<M>, failure: &Failure) -> (Path<M>, Option<M::Action>) {
+    let properties = Properties::of(&walk.model);
     let mut best = walk.actions.clone();
-    let replay = |actions: &[M::Action]| replay(walk, &asked, fall, actions);
+    let replay = |actions: &[M::Action]| replay(walk, &properties, failure, actions);
     let mut size = best.len().div_ceil(2).max(1);
     loop {
         let before = best.len();
         let mut first = 0;
         while first < best.len() {
-            match replay(&without(&best, |place| {
-                (first..first + size).contains(&place)
+            match replay(&without(&best, |index| {
+                (first..first + size).contains(&index)
             })) {
                 Some(shorter) => best = shorter,
                 None => first += size,
@@ -33,13 +34,13 @@ pub fn shrink<M: Walked>(walk: &Walk<M>, fall: &Fall) -> (Path<M>, Option<M::Act
         if size > 1 {
             size = size.div_ceil(2);
         } else if best.len() == before {
-            let pairs = if best.len() <= PAIRS {
+            let pairs = if best.len() <= MAX_STEPS_FOR_PAIRS {
                 pairs(best.len())
             } else {
                 Vec::new()
             };
             let shorter = pairs.into_iter().find_map(|(one, two)| {
-                replay(&without(&best, |place| place == one || place == two))
+                replay(&without(&best, |index| index == one || index == two))
             });
             match shorter {
                 Some(shorter) => best = shorter,
@@ -47,26 +48,27 @@ pub fn shrink<M: Walked>(walk: &Walk<M>, fall: &Fall) -> (Path<M>, Option<M::Act
             }
         }
     }
-    path(walk, best, fall)
+    path(walk, best, failure)
 }
 
-/// Every two places of so many.
+/// Returns all pairs of indices below `count`.
 fn pairs(count: usize) -> Vec<(usize, usize)> {
     let with = |one| (one + 1..count).map(move |two| (one, two));
     (0..count).flat_map(with).collect()
 }
 
-/// The steps but for those at some places.
+/// Returns `actions` without those whose index satisfies `is_left_out`.
 fn without<A: Clone>(actions: &[A], is_left_out: impl Fn(usize) -> bool) -> Vec<A> {
-    let kept = (0..).zip(actions).filter(|(place, _)| !is_left_out(*place));
+    let kept = (0..).zip(actions).filter(|(index, _)| !is_left_out(*index));
     kept.map(|(_, action)| action.clone()).collect()
 }
 
-/// Takes these steps as far as they are possible. Those that were taken, if they end with the same fall.
-fn replay<M: Walked>(
+/// Replays `actions`, skipping disabled ones. Returns the steps taken if they cause the same
+/// failure.
+fn replay<M: RandomWalk>(
     walk: &Walk<M>,
-    asked: &Asked<M>,
-    fall: &Fall,
+    properties: &Properties<M>,
+    failure: &Failure,
     actions: &[M::Action],
 ) -> Option<Vec<M::Action>> {
     let model = &walk.model;
@@ -80,42 +82,43 @@ fn replay<M: Walked>(
         let next = match next {
             Ok(None) => continue,
             Ok(Some(next)) => next,
-            Err(words) => {
+            Err(message) => {
                 taken.push(action);
-                return (Fall::Panic(words) == *fall).then_some(taken);
+                return (Failure::Panic(message) == *failure).then_some(taken);
             }
         };
         taken.push(action);
         state = next;
-        if let Some(found) = asked.fall(model, &state) {
-            return (found == *fall).then_some(taken);
+        if let Some(found) = properties.failure(model, &state) {
+            return (found == *failure).then_some(taken);
         }
     }
     None
 }
 
-/// The action, if it is possible, or the last that is like it.
-fn possible<M: Walked>(model: &M, state: &M::State, action: &M::Action) -> Option<M::Action> {
+/// Returns `action` if it is enabled, otherwise the last enabled action of the same kind between
+/// the same servers.
+fn possible<M: RandomWalk>(model: &M, state: &M::State, action: &M::Action) -> Option<M::Action> {
     if model.is_possible(state, action) {
         return Some(action.clone());
     }
     let mut all = Vec::new();
-    model.offers(state, &mut Rng::of(0), &mut all);
+    model.enabled(state, &mut Rng::of(0), &mut all);
     all.sort_by_key(M::order);
     let like = |action: &M::Action| (M::kind(action), M::parties(action));
     all.into_iter()
         .rfind(|other| like(other) == like(action) && step(model, state, other) != Ok(None))
 }
 
-fn path<M: Walked>(
+fn path<M: RandomWalk>(
     walk: &Walk<M>,
     mut actions: Vec<M::Action>,
-    fall: &Fall,
+    failure: &Failure,
 ) -> (Path<M>, Option<M::Action>) {
     let model = &walk.model;
-    let last = match fall {
-        Fall::Invariant(_) => None,
-        Fall::Panic(_) => actions.pop(),
+    let last = match failure {
+        Failure::Invariant(_) => None,
+        Failure::Panic(_) => actions.pop(),
     };
     let mut path = Path {
         init_index: walk.start,

@@ -1,55 +1,57 @@
-//! What has happened in some runs, counted.
+//! Statistics over simulation runs.
 //!
-//! Stats are the same whoever made the runs, so those of batches can be added up in any order.
+//! The statistics of batches can be added in any order, so the total does not depend on how the
+//! runs are distributed over processes.
 
-use super::swarm::{Goals, Kind};
+use super::swarm::{EventKind, Goals};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What has happened in some runs.
+/// The statistics of a set of runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stats {
     pub runs: u64,
     pub steps: u64,
-    /// The steps of the longest run.
+    /// The number of steps in the longest run.
     pub longest: u64,
-    /// How often each kind of event happened, by its place in the list of kinds.
+    /// The number of events of each kind, in the order of the model's kinds.
     pub kinds: Vec<u64>,
-    /// By goal.
-    pub goals: Vec<Reached>,
-    /// In how many runs each witness was found.
+    /// The progress towards each goal.
+    pub goals: Vec<GoalStats>,
+    /// The number of runs that found each witness.
     pub witnesses: BTreeMap<String, u64>,
-    /// The seed of the first run in which something went wrong.
-    pub fell: Option<u64>,
+    /// The lowest seed whose run failed.
+    #[serde(rename = "fell")]
+    pub failed_seed: Option<u64>,
 }
 
-/// How far runs came towards a goal.
+/// The values that the runs reached for one goal, such as the number of committed transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reached {
-    /// In how many runs it was not nothing.
+pub struct GoalStats {
+    /// The number of runs with a value above zero.
     pub runs: u64,
     pub total: u64,
-    /// The most that any run reached.
+    /// The highest value in any run.
     pub most: u64,
 }
 
 impl Stats {
-    /// Nothing has happened yet.
-    pub fn new(kinds: &[Kind], goals: &[&str]) -> Self {
+    /// Creates empty statistics.
+    pub fn new(kinds: &[EventKind], goals: &[&str]) -> Self {
         Self {
             kinds: vec![0; kinds.len()],
-            goals: vec![Reached::default(); goals.len()],
+            goals: vec![GoalStats::default(); goals.len()],
             ..Self::default()
         }
     }
 
-    /// An event of this kind has happened.
+    /// Counts one event of the kind at index `kind`.
     pub fn count(&mut self, kind: usize) {
         self.kinds[kind] += 1;
     }
 
-    /// A run has ended.
-    pub fn close(
+    /// Adds a finished run.
+    pub fn add_run(
         &mut self,
         steps: usize,
         goals: &Goals,
@@ -65,7 +67,7 @@ impl Stats {
             reached.most = reached.most.max(*number);
         }
         for (name, found) in witnesses {
-            // Not by `entry`, which would have to own a name that is nearly always there.
+            // `entry` would allocate the name although it is almost always present.
             match self.witnesses.get_mut(name) {
                 Some(runs) => *runs += u64::from(found),
                 None => {
@@ -75,7 +77,7 @@ impl Stats {
         }
     }
 
-    /// Adds what has happened in other runs.
+    /// Adds the statistics of other runs.
     pub fn add(&mut self, other: &Self) {
         self.runs += other.runs;
         self.steps += other.steps;
@@ -91,7 +93,7 @@ impl Stats {
         for (name, runs) in &other.witnesses {
             *self.witnesses.entry(name.clone()).or_default() += runs;
         }
-        self.fell = match (self.fell, other.fell) {
+        self.failed_seed = match (self.failed_seed, other.failed_seed) {
             (Some(ours), Some(theirs)) => Some(ours.min(theirs)),
             (ours, theirs) => ours.or(theirs),
         };

@@ -1,30 +1,30 @@
-//! What differs from run to run: the bounds, the faults that happen at all, and how likely each event is.
+//! Swarm testing: varies the bounds, the enabled faults and the event probabilities between runs.
 //!
-//! Runs in which everything is equally likely are all alike: every fault happens, and nothing gets far. So each run draws which
-//! faults there are, and again and again while it goes on draws the *weather*: which kinds of events are frequent, which server is slow, whom
-//! everybody hears first, and whether there are faults for now. What it must never do: make an event impossible
-//! in all runs.
+//! If all events were equally likely, every run would have many faults and make little progress.
+//! Each run therefore draws which faults are enabled. During the run, it repeatedly draws new
+//! [`EventWeights`]: which kinds of event are frequent, which server is slow, whose messages are
+//! delivered first, and whether faults occur at all. Every event remains possible in some runs.
 
 use super::rng::Rng;
 use explore::checked::Checked;
 use smallvec::SmallVec;
 
-/// A kind of event, as the stats count them.
+/// A kind of event. The statistics count each kind separately.
 #[derive(Clone, Copy, Debug)]
-pub struct Kind {
+pub struct EventKind {
     pub label: &'static str,
-    /// Whether it is something that goes wrong.
+    /// Whether the event is a fault, such as a crash.
     pub is_fault: bool,
 }
 
-/// Names the kinds of events of a model, and lists them in the same order.
+/// Defines an enum of a model's kinds of event, and the array `KINDS` in the same order.
 macro_rules! kinds {
     ($($nature:ident $name:ident: $label:literal,)*) => {
         /// A kind of event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        enum Name { $($name),* }
+        enum Event { $($name),* }
 
-        const KINDS: &[Kind] = &[$(Kind {
+        const KINDS: &[EventKind] = &[$(EventKind {
             label: $label,
             is_fault: matches!(stringify!($nature).as_bytes(), b"fault"),
         }),*];
@@ -32,65 +32,74 @@ macro_rules! kinds {
 }
 pub(super) use kinds;
 
-/// How far a run has come, or a state: a number for each goal of its swarm.
+/// Measures of progress, one for each entry of [`Swarm::goals`].
 pub type Goals = SmallVec<[u64; 2]>;
 
-/// A model that can be walked at random.
-pub trait Walked: Checked {
-    /// The kinds of its events.
-    fn kinds() -> &'static [Kind];
-    /// The place of an action's kind among them.
+/// A model that supports random walks.
+pub trait RandomWalk: Checked {
+    /// Returns the model's kinds of event.
+    fn kinds() -> &'static [EventKind];
+    /// Returns the index of the kind of `action`.
     fn kind(action: &Self::Action) -> usize;
-    /// The id of the server that takes the step (0 if it is none, or all), and of the other one that it
-    /// has to do with (0 if there is none).
+    /// Returns the ids of the server that takes the step and of the peer involved. An id is 0 if
+    /// there is no such single server.
     fn parties(action: &Self::Action) -> [u8; 2];
-    /// A number that puts actions of one state in an order which is the same on every machine, where
-    /// the model does not.
+    /// Returns a sort key that orders the actions of a state identically on every machine.
     fn order(action: &Self::Action) -> u32;
-    /// Actions that are possible in a state: all of them, or some if there are very many.
-    fn offers(&self, state: &Self::State, rng: &mut Rng, actions: &mut Vec<Self::Action>);
-    /// Whether an action is possible in a state.
+    /// Adds the enabled actions to `actions`, or a random sample if there are too many.
+    fn enabled(&self, state: &Self::State, rng: &mut Rng, actions: &mut Vec<Self::Action>);
+    /// Returns whether `action` is enabled in `state`.
     fn is_possible(&self, state: &Self::State, action: &Self::Action) -> bool;
-    /// How far a state has come.
+    /// Returns whether `action` is a crash in a short window that a normal run would rarely hit.
+    fn is_crash_point(&self, _state: &Self::State, _action: &Self::Action) -> bool {
+        false
+    }
+    /// Returns the progress that `state` has made.
     fn goals(&self, state: &Self::State) -> Goals;
 }
 
-/// Models to be walked at random, a new one for each run.
+/// Generates a new model for each run.
 pub trait Swarm: Sync {
-    type Model: Walked;
+    type Model: RandomWalk;
 
-    /// The model of a run.
+    /// Draws the model for a normal run.
     fn draw(&self, rng: &mut Rng) -> Self::Model;
-    /// Whether events of this kind happen in this model at all.
+    /// Returns the model for a run that aims at crash points (see [`RandomWalk::is_crash_point`]),
+    /// or `None` if the model has no crash points.
+    fn draw_for_crash_points(&self, _rng: &mut Rng) -> Option<Self::Model> {
+        None
+    }
+    /// Returns whether the kind of event at index `kind` should occur in this model.
     fn expects(&self, kind: usize) -> bool;
-    /// What the numbers of [`Walked::goals`] mean.
+    /// Returns the labels for the values of [`RandomWalk::goals`].
     fn goals(&self) -> &'static [&'static str];
 }
 
-/// How likely the events are for a while.
-pub struct Weather {
-    /// By kind.
+/// The weights with which events are chosen for a number of steps.
+pub struct EventWeights {
+    /// The weight of each kind of event.
     kinds: Vec<u64>,
-    /// By server: of who takes a step, and of the other one.
-    takes: [u64; PARTIES],
+    /// The weight of each server as the one that takes a step.
+    actors: [u64; PARTIES],
+    /// The weight of each server as the peer in a step.
     other: [u64; PARTIES],
-    /// How many more steps it lasts.
+    /// The number of steps until new weights are drawn.
     left: u64,
-    /// Whether it is without faults.
-    is_calm: bool,
+    /// Whether all faults have weight zero.
+    is_fault_free: bool,
 }
 
-/// More than any server's id.
+/// An upper bound for server ids.
 const PARTIES: usize = 16;
 
-impl Weather {
-    pub fn draw(kinds: &[Kind], rng: &mut Rng) -> Self {
-        let is_calm = rng.one_in(2);
-        Self::of(kinds, is_calm, rng)
+impl EventWeights {
+    pub fn draw(kinds: &[EventKind], rng: &mut Rng) -> Self {
+        let is_fault_free = rng.one_in(2);
+        Self::of(kinds, is_fault_free, rng)
     }
 
-    fn of(kinds: &[Kind], is_calm: bool, rng: &mut Rng) -> Self {
-        let weight = |kind: &Kind| match (kind.is_fault, is_calm) {
+    fn of(kinds: &[EventKind], is_fault_free: bool, rng: &mut Rng) -> Self {
+        let weight = |kind: &EventKind| match (kind.is_fault, is_fault_free) {
             (true, true) => 0,
             (true, false) => 1 << rng.below(9),
             (false, _) if rng.one_in(12) => 1,
@@ -100,47 +109,48 @@ impl Weather {
         let mut draw = |weight: fn(&mut Rng) -> u64| std::array::from_fn(|_| weight(rng));
         Self {
             kinds,
-            takes: draw(|rng| if rng.one_in(6) { 1 } else { 32 }),
+            actors: draw(|rng| if rng.one_in(6) { 1 } else { 32 }),
             other: draw(|rng| 1 << (2 * rng.below(6))),
             left: 1 << (3 + rng.below(6)),
-            is_calm,
+            is_fault_free,
         }
     }
 
-    /// One step more in this weather, or in the next.
-    pub fn pass(&mut self, kinds: &[Kind], rng: &mut Rng) {
+    /// Counts one step, and draws new weights if the current ones have expired.
+    pub fn advance(&mut self, kinds: &[EventKind], rng: &mut Rng) {
         match self.left {
             0 => *self = Self::draw(kinds, rng),
             left => self.left = left - 1,
         }
     }
 
-    /// After a calm in which nothing happens any more there are faults again. False if it is no calm.
-    pub fn turn(&mut self, kinds: &[Kind], rng: &mut Rng) -> bool {
-        let was_calm = self.is_calm;
-        if was_calm {
+    /// Enables faults, for a run in which no other event can occur. Returns `false` if faults were
+    /// already enabled.
+    pub fn enable_faults(&mut self, kinds: &[EventKind], rng: &mut Rng) -> bool {
+        let was_fault_free = self.is_fault_free;
+        if was_fault_free {
             *self = Self::of(kinds, false, rng);
         }
-        was_calm
+        was_fault_free
     }
 
-    /// How likely each of these actions is. The weight of a kind is shared by the actions of the kind.
-    pub fn weights<M: Walked>(&self, actions: &[M::Action], weights: &mut Vec<u64>) {
+    /// Computes the weight of each action. The actions of one kind share the weight of that kind.
+    pub fn weights<M: RandomWalk>(&self, actions: &[M::Action], weights: &mut Vec<u64>) {
         let mut shares = vec![0; self.kinds.len()];
         weights.clear();
         for action in actions {
-            let [takes, other] = M::parties(action).map(usize::from);
-            let weight = self.takes[takes % PARTIES] * self.other[other % PARTIES];
+            let [actors, other] = M::parties(action).map(usize::from);
+            let weight = self.actors[actors % PARTIES] * self.other[other % PARTIES];
             shares[M::kind(action)] += weight;
             weights.push(weight);
         }
         for (action, weight) in actions.iter().zip(weights) {
             let kind = M::kind(action);
-            // Rounded up: what is possible stays possible.
+            // Round up, so that an enabled action never gets weight zero.
             *weight = (*weight * self.kinds[kind] * SCALE).div_ceil(shares[kind]);
         }
     }
 }
 
-/// Weights are so many times what they would be, so that small shares of them are not all the same.
+/// The fixed-point scale of weights. It keeps small shares distinct after integer division.
 const SCALE: u64 = 1 << 16;

@@ -1,12 +1,12 @@
-//! The simulator, checked: on a toy, on the protocol, and on what is broken on purpose.
+//! Tests the simulator on a toy model, on the protocol and on mutants.
 
-use super::plan::Ending;
+use super::plan::SimulationVerdict;
 use super::rng::Rng;
 use super::stats::Stats;
-use super::swarm::{Goals, Kind, Swarm, Walked, kinds};
-use super::walk::{Asked, Fall, walk};
+use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
+use super::walk::{Failure, Properties, walk};
 use super::workers::batches;
-use super::{Clients, Protocol, Simulation, find, report, shrink};
+use super::{ServiceSwarm, Simulation, ZabSwarm, find, report, shrink};
 use crate::service::Mutant as ServiceVariant;
 use crate::zab::catalogue;
 use display::svg::Diagram;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use verification::Mutant;
 
 #[test]
-fn every_seed_is_in_one_batch_alone() {
+fn every_seed_is_in_exactly_one_batch() {
     for (seeds, size) in [
         (1..101, 10),
         (1..102, 10),
@@ -44,16 +44,16 @@ fn batches_add_up_to_the_whole() {
     assert_eq!(whole.runs, 30);
 }
 
-fn protocol(model: &str, variant: Mutant) -> Protocol {
+fn protocol(model: &str, variant: Mutant) -> ZabSwarm {
     let spec = catalogue::find(model).expect("a model of the catalogue");
-    Protocol {
+    ZabSwarm {
         spec,
         variant,
         invariants: spec.invariants(),
     }
 }
 
-/// The steps of a run in words.
+/// Returns the description of each step of a run.
 fn steps_of(swarm: &impl Swarm, seed: u64) -> Vec<String> {
     let walk = walk(swarm, seed, 300, &mut swarm.stats());
     let actions = walk.actions.iter();
@@ -67,18 +67,18 @@ fn a_run_is_a_function_of_its_seed() {
     for model in ["election", "zab", "ensemble", "replaced", "alone"] {
         let swarm = protocol(model, Mutant::Unmodified);
         let first = steps_of(&swarm, 3);
-        // Another run in between changes nothing.
+        // Another run in between must not affect the result.
         assert_ne!(steps_of(&swarm, 4), first);
         assert_eq!(steps_of(&swarm, 3), first);
     }
-    let swarm = Clients {
+    let swarm = ServiceSwarm {
         variant: ServiceVariant::Unmodified,
         invariants: vec!["same_tree"],
     };
     assert_eq!(steps_of(&swarm, 3), steps_of(&swarm, 3));
 }
 
-/// Broken variants that are found soon: the model, the name, and an invariant that falls.
+/// Mutants that are caught quickly: the model, the mutant, and the invariant that it violates.
 const FOUND: &[(&str, &str, &str)] = &[
     ("zab", "commit_without_quorum", "committed_survives"),
     ("zab", "ack_before_saved", "durable_before_sent"),
@@ -93,19 +93,21 @@ const FOUND: &[(&str, &str, &str)] = &[
     ("service", "forwards_unnumbered", "requests_in_order"),
 ];
 
-/// How many runs it takes at most to find each.
-const SOON: u64 = 150;
+/// The maximum number of runs needed to catch each of them.
+const MAX_RUNS: u64 = 150;
 
 #[test]
-fn broken_variants_are_found_soon() {
+fn mutants_are_caught_within_a_few_runs() {
     for (model, mutant, invariant) in FOUND {
         let simulation = find(model, Some(mutant), None).expect("a mutant of the model");
-        let stats = simulation.batch(1..1 + SOON, 1000, &|| false);
+        let stats = simulation.batch(1..1 + MAX_RUNS, 1000, &|| false);
         let seed = stats
-            .fell
+            .failed_seed
             .unwrap_or_else(|| panic!("{mutant} is not found"));
-        let fell = simulation.describe(seed, 1000).expect("it falls again");
-        let text = fell.to_string();
+        let failure = simulation
+            .describe(seed, 1000)
+            .expect("the run fails again");
+        let text = failure.to_string();
         assert!(
             text.contains(&format!("{invariant} is violated after ")),
             "{mutant}: {text}"
@@ -114,26 +116,43 @@ fn broken_variants_are_found_soon() {
     }
 }
 
+/// The book shows this command. The loss needs a crash between two particular saves.
 #[test]
-fn an_invariant_can_be_asked_alone() {
-    let one = find("zab", Some("zk4643"), Some("durable_before_sent")).expect("it is asked there");
-    // Seed 3 breaks another one.
-    assert_eq!(one.batch(1..1 + SOON, 1000, &|| false).fell, None);
-    let error = find("zab", None, Some("watch_fires_once")).err();
-    assert!(error.is_some_and(|error| error.contains("there are leadership1")));
+fn zookeeper_4643_loses_a_committed_transaction_within_a_thousand_runs() {
+    let simulation =
+        find("zab", Some("zk4643"), Some("committed_survives")).expect("a mutant of the model");
+    assert!(
+        simulation
+            .batch(1..1001, 1000, &|| false)
+            .failed_seed
+            .is_some()
+    );
 }
 
 #[test]
-fn in_as_many_runs_nothing_falls_of_what_is_not_broken() {
+fn a_single_invariant_can_be_selected() {
+    let one = find("zab", Some("zk4643"), Some("durable_before_sent"))
+        .expect("the model has this invariant");
+    // Some of these seeds violate a different invariant.
+    assert_eq!(
+        one.batch(1..1 + MAX_RUNS, 1000, &|| false).failed_seed,
+        None
+    );
+    let error = find("zab", None, Some("watch_fires_once")).err();
+    assert!(error.is_some_and(|error| error.contains("expected one of: leadership1")));
+}
+
+#[test]
+fn unmodified_models_pass_and_make_progress() {
     for model in [
         "election", "zab", "ensemble", "replaced", "alone", "service",
     ] {
         let simulation = find(model, None, None).expect("a model");
-        let stats = simulation.batch(1..1 + SOON, 1000, &|| false);
-        assert_eq!((stats.fell, stats.runs), (None, SOON), "{model}");
+        let stats = simulation.batch(1..1 + MAX_RUNS, 1000, &|| false);
+        assert_eq!((stats.failed_seed, stats.runs), (None, MAX_RUNS), "{model}");
         for (label, reached) in simulation.goals().iter().zip(&stats.goals) {
             assert!(
-                3 * reached.runs > 2 * SOON,
+                3 * reached.runs > 2 * MAX_RUNS,
                 "{model}: {label} in {reached:?}"
             );
         }
@@ -141,15 +160,18 @@ fn in_as_many_runs_nothing_falls_of_what_is_not_broken() {
 }
 
 #[test]
-fn a_shrunk_walk_falls_as_the_walk_did_and_no_step_of_it_can_be_left_out() {
+fn shrunk_walk_has_the_same_failure_and_is_minimal() {
     let swarm = protocol("zab", Mutant::CommitWithoutQuorum);
     let walk = walk(&swarm, 1, 1000, &mut swarm.stats());
-    let fall = walk.fall.clone().expect("seed 1 finds this mutant");
-    let (path, _) = shrink::shrink(&walk, &fall);
-    let asked = Asked::of(&walk.model);
+    let failure = walk.failure.clone().expect("seed 1 finds this mutant");
+    let (path, _) = shrink::shrink(&walk, &failure);
+    let properties = Properties::of(&walk.model);
     let last = path.steps.last().expect("some steps");
-    assert_eq!(asked.fall(&walk.model, &last.state), Some(fall.clone()));
-    // The shortest way takes 8: somebody leads, with what two others told it.
+    assert_eq!(
+        properties.failure(&walk.model, &last.state),
+        Some(failure.clone())
+    );
+    // The shortest counterexample has 8 steps.
     assert!(path.steps.len() <= 12, "{} steps", path.steps.len());
     let actions: Vec<_> = path.steps.iter().map(|step| step.action).collect();
     for left_out in 0..actions.len() {
@@ -160,10 +182,13 @@ fn a_shrunk_walk_falls_as_the_walk_did_and_no_step_of_it_can_be_left_out() {
             if walk.model.is_possible(&state, &action) {
                 state = walk.model.next_state(&state, action).unwrap_or(state);
             }
-            assert_ne!(asked.fall(&walk.model, &state), Some(fall.clone()));
+            assert_ne!(
+                properties.failure(&walk.model, &state),
+                Some(failure.clone())
+            );
         }
     }
-    // The places of the actions are those that the explorer counts.
+    // The indices of the actions are the ones that the explorer uses.
     let mut state = path.init.clone();
     for step in &path.steps {
         let mut all = Vec::new();
@@ -173,8 +198,8 @@ fn a_shrunk_walk_falls_as_the_walk_did_and_no_step_of_it_can_be_left_out() {
     }
 }
 
-/// Switches, numbered from 0. With the bad ones on, an invariant falls; the last one panics if the one before it
-/// is on.
+/// A toy model of switches, numbered from 0. Its invariant is violated when all `bad` switches are
+/// on. Turning on switch 63 panics if switch 62 is on.
 struct Switches {
     count: u8,
     bad: &'static [u8],
@@ -261,16 +286,16 @@ impl Checked for Switches {
     }
 }
 
-impl Walked for Switches {
-    fn kinds() -> &'static [Kind] {
+impl RandomWalk for Switches {
+    fn kinds() -> &'static [EventKind] {
         KINDS
     }
 
     fn kind(action: &u8) -> usize {
         let name = match *action {
-            u8::MAX => Name::Lightning, // There are not so many switches.
-            even if even.is_multiple_of(2) => Name::Even,
-            _ => Name::Odd,
+            u8::MAX => Event::Lightning, // No switch has this number.
+            even if even.is_multiple_of(2) => Event::Even,
+            _ => Event::Odd,
         };
         name as usize
     }
@@ -283,7 +308,7 @@ impl Walked for Switches {
         u32::from(*action)
     }
 
-    fn offers(&self, state: &u64, _: &mut Rng, actions: &mut Vec<u8>) {
+    fn enabled(&self, state: &u64, _: &mut Rng, actions: &mut Vec<u8>) {
         self.actions(state, actions);
     }
 
@@ -311,7 +336,7 @@ impl Swarm for Same {
     }
 
     fn expects(&self, kind: usize) -> bool {
-        kind != Name::Odd as usize
+        kind != Event::Odd as usize
     }
 
     fn goals(&self) -> &'static [&'static str] {
@@ -325,8 +350,8 @@ fn a_walk_is_shrunk_to_the_steps_that_matter() {
     let swarm = Same { count: 60, bad };
     for seed in 1..20 {
         let walk = walk(&swarm, seed, 1000, &mut swarm.stats());
-        assert_eq!(walk.fall, Some(Fall::Invariant("dark")));
-        let (path, panicking) = shrink::shrink(&walk, &Fall::Invariant("dark"));
+        assert_eq!(walk.failure, Some(Failure::Invariant("dark")));
+        let (path, panicking) = shrink::shrink(&walk, &Failure::Invariant("dark"));
         let taken: BTreeSet<_> = path.steps.iter().map(|step| step.action).collect();
         assert_eq!(taken, BTreeSet::from(*bad));
         assert_eq!((path.steps.len(), panicking), (3, None));
@@ -334,28 +359,30 @@ fn a_walk_is_shrunk_to_the_steps_that_matter() {
 }
 
 #[test]
-fn a_panic_of_a_handler_is_found_shrunk_and_told_with_its_words() {
+fn panic_is_found_shrunk_and_reported_with_its_message() {
     let swarm = Same {
         count: 64,
         bad: &[],
     };
     let stats = swarm.batch(1..50, 1000, &|| false);
-    let seed = stats.fell.expect("one of them has switch 62 on before 63");
-    let fell = swarm.describe(seed, 1000).expect("it panics again");
-    let text = fell.to_string();
+    let seed = stats
+        .failed_seed
+        .expect("one of them has switch 62 on before 63");
+    let failure = swarm.describe(seed, 1000).expect("it panics again");
+    let text = failure.to_string();
     assert!(text.contains("shrunk from "), "{text}");
-    assert_eq!(fell.told.trace.steps.len(), 1);
+    assert_eq!(failure.report.trace.steps.len(), 1);
     assert!(text.contains("then 63\n  PANIC: short circuit"), "{text}");
 }
 
 #[test]
-fn what_never_happened_is_told_if_it_should() {
+fn expected_events_that_never_occur_are_reported() {
     let swarm = Same { count: 9, bad: &[] };
     let stats = swarm.batch(1..5, 1000, &|| false);
-    // No step to an odd switch is expected, and there were some; lightning is, and there was none.
+    // Odd switches occur although they are not expected. Lightning is expected but never occurs.
     assert_eq!(stats.kinds, [20, 16, 0]);
-    assert_eq!(report::missing(&swarm, &stats), ["lightning"]);
-    assert_eq!(report::unseen(&stats), ["dawn"]);
+    assert_eq!(report::missing_events(&swarm, &stats), ["lightning"]);
+    assert_eq!(report::missing_witnesses(&stats), ["dawn"]);
     assert_eq!((stats.steps, stats.longest), (36, 9));
     assert_eq!(stats.witnesses["first"], 4);
     let reached = stats.goals[0];
@@ -363,40 +390,45 @@ fn what_never_happened_is_told_if_it_should() {
 }
 
 #[test]
-fn a_run_that_fell_or_a_dull_simulation_is_not_well() {
-    let made = |runs, fell| Stats {
+fn failed_run_or_missing_event_fails_the_simulation() {
+    let made = |runs, failed_seed| Stats {
         runs,
-        fell,
+        failed_seed,
         ..Stats::default()
     };
     let verdicts = [
-        (made(10, None), false, Ending::Passed, true),
-        (made(10, None), true, Ending::Dull, false),
-        (made(9, None), true, Ending::Stopped, true),
-        (made(9, Some(9)), false, Ending::Fell, false),
-        (made(10, Some(10)), true, Ending::Fell, false),
+        (made(10, None), false, SimulationVerdict::Passed, true),
+        (
+            made(10, None),
+            true,
+            SimulationVerdict::MissingEvents,
+            false,
+        ),
+        (made(9, None), true, SimulationVerdict::Stopped, true),
+        (made(9, Some(9)), false, SimulationVerdict::Failed, false),
+        (made(10, Some(10)), true, SimulationVerdict::Failed, false),
     ];
-    for (stats, is_dull, verdict, is_well) in verdicts {
-        let found = Ending::of(&stats, 10, is_dull, false);
-        assert_eq!((found, found.is_well()), (verdict, is_well));
+    for (stats, has_missing_events, verdict, is_success) in verdicts {
+        let found = SimulationVerdict::of(&stats, 10, has_missing_events, false);
+        assert_eq!((found, found.is_success()), (verdict, is_success));
     }
-    // The bug of a mutant should be found.
-    let with_mutant = |stats| Ending::of(&stats, 10, false, true);
+    // With a mutant, a failed run is the expected result.
+    let with_mutant = |stats| SimulationVerdict::of(&stats, 10, false, true);
     let found = with_mutant(made(9, Some(9)));
-    assert!(found == Ending::Found && found.is_well());
+    assert!(found == SimulationVerdict::Found && found.is_success());
     let missed = with_mutant(made(10, None));
-    assert!(missed == Ending::NotFound && !missed.is_well());
+    assert!(missed == SimulationVerdict::NotFound && !missed.is_success());
 }
 
 #[test]
-fn of_two_seeds_that_fell_the_first_is_told() {
-    let fell = |fell| Stats {
-        fell,
+fn lowest_failed_seed_is_reported() {
+    let failed_seed = |failed_seed| Stats {
+        failed_seed,
         ..Stats::default()
     };
-    let mut stats = fell(None);
+    let mut stats = failed_seed(None);
     for other in [Some(9), None, Some(4), Some(7)] {
-        stats.add(&fell(other));
+        stats.add(&failed_seed(other));
     }
-    assert_eq!(stats.fell, Some(4));
+    assert_eq!(stats.failed_seed, Some(4));
 }

@@ -1,42 +1,42 @@
-//! One run: a random walk from an initial state, with every invariant asked after each step.
+//! One run: a random walk from an initial state that checks every invariant after each step.
 //!
-//! What it must never do: depend on anything but its seed. So each run has a model of its own, with nothing in its tables.
+//! A run depends only on its seed. Each run therefore has its own model with empty caches.
 
 use super::rng::Rng;
 use super::stats::Stats;
-use super::swarm::{Swarm, Walked, Weather};
+use super::swarm::{EventWeights, RandomWalk, Swarm};
 use stateright::{Expectation, Model as _, Property};
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
-/// What went wrong in a run.
+/// The reason why a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fall {
-    /// An invariant does not hold.
+pub enum Failure {
+    /// The invariant with this id is violated.
     Invariant(&'static str),
-    /// A handler panicked, with these words.
+    /// A handler panicked with this message.
     Panic(String),
 }
 
-/// A run that was made.
-pub struct Walk<M: Walked> {
+/// A finished run.
+pub struct Walk<M: RandomWalk> {
     pub model: M,
-    /// The place of the initial state among those of the model.
+    /// The index of the initial state.
     pub start: usize,
-    /// The steps that were taken. A panic is in the last one.
+    /// The steps taken. If the run panicked, it did so in the last step.
     pub actions: Vec<M::Action>,
-    pub fall: Option<Fall>,
+    pub failure: Option<Failure>,
 }
 
-/// What is asked of each state: the properties of the model.
-pub struct Asked<M: Walked> {
+/// The invariants and witnesses that are evaluated in each state.
+pub struct Properties<M: RandomWalk> {
     properties: Vec<Property<M>>,
-    /// A bit for each of them that is an invariant.
+    /// A bit mask of the properties that are invariants.
     invariants: u64,
 }
 
-impl<M: Walked> Asked<M> {
+impl<M: RandomWalk> Properties<M> {
     pub fn of(model: &M) -> Self {
         let properties = model.properties();
         let invariants = properties
@@ -50,84 +50,98 @@ impl<M: Walked> Asked<M> {
         }
     }
 
-    /// The witnesses: their places among the properties, and their names.
+    /// Returns the index and the name of each witness.
     pub fn witnesses(&self) -> impl Iterator<Item = (usize, &'static str)> {
         let all = self.properties.iter().enumerate();
         all.filter(|(number, _)| self.invariants & (1 << number) == 0)
             .map(|(number, property)| (number, property.name))
     }
 
-    /// The properties that are discovered in a state, a bit for each, and the first invariant that does
-    /// not hold.
-    fn ask(&self, model: &M, state: &M::State) -> (u64, Option<Fall>) {
+    /// Returns a bit mask of the witnesses found and invariants violated in `state`, and the first
+    /// violation.
+    fn evaluate(&self, model: &M, state: &M::State) -> (u64, Option<Failure>) {
         let all = self.properties.iter().fold(0, |bits, _| bits << 1 | 1);
         let (memory, states) = (M::Memory::default(), std::slice::from_ref(state));
         let discovered = model.discovered(&memory, &self.properties, all, states);
         let discovered = discovered.fold(0, |all, here| all | here);
-        let broken = discovered & self.invariants;
-        let fall = (broken != 0).then(|| {
-            let first = broken.trailing_zeros() as usize;
-            Fall::Invariant(self.properties[first].name)
+        let violated = discovered & self.invariants;
+        let failure = (violated != 0).then(|| {
+            let first = violated.trailing_zeros() as usize;
+            Failure::Invariant(self.properties[first].name)
         });
-        (discovered, fall)
+        (discovered, failure)
     }
 
-    /// What goes wrong in a state.
-    pub fn fall(&self, model: &M, state: &M::State) -> Option<Fall> {
-        self.ask(model, state).1
+    /// Returns the first invariant that `state` violates.
+    pub fn failure(&self, model: &M, state: &M::State) -> Option<Failure> {
+        self.evaluate(model, state).1
     }
 }
 
-/// Makes the run of a seed, of at most so many steps.
+/// One seed in this many makes a run that aims at crash points.
+const CRASH_POINT_SEED_INTERVAL: u64 = 4;
+
+/// Makes the run for `seed`, with at most `steps` steps, and adds it to `stats`.
 pub fn walk<S: Swarm>(swarm: &S, seed: u64, steps: usize, stats: &mut Stats) -> Walk<S::Model> {
     let mut rng = Rng::of(seed);
-    let model = swarm.draw(&mut rng);
-    let kinds = <S::Model as Walked>::kinds();
-    let asked = Asked::of(&model);
+    let for_crash_points = seed
+        .is_multiple_of(CRASH_POINT_SEED_INTERVAL)
+        .then(|| swarm.draw_for_crash_points(&mut rng))
+        .flatten();
+    let aims_at_crash_points = for_crash_points.is_some();
+    let model = for_crash_points.unwrap_or_else(|| swarm.draw(&mut rng));
+    let kinds = <S::Model as RandomWalk>::kinds();
+    let properties = Properties::of(&model);
     let mut states = model.init_states();
     let start = rng.below(states.len() as u64) as usize;
     let mut state = states.swap_remove(start);
-    let mut weather = Weather::draw(kinds, &mut rng);
-    let (mut seen, mut fall) = asked.ask(&model, &state);
+    let mut event_weights = EventWeights::draw(kinds, &mut rng);
+    let (mut seen, mut failure) = properties.evaluate(&model, &state);
     let mut taken = Vec::new();
     let mut goals = model.goals(&state);
-    let (mut offers, mut weights) = (Vec::new(), Vec::new());
-    while fall.is_none() && taken.len() < steps {
-        weather.pass(kinds, &mut rng);
-        offers.clear();
-        model.offers(&state, &mut rng, &mut offers);
-        offers.sort_by_key(<S::Model as Walked>::order);
-        weather.weights::<S::Model>(&offers, &mut weights);
-        let Some((action, next)) = choose(&model, &state, &offers, &mut weights, &mut rng) else {
-            if weather.turn(kinds, &mut rng) {
+    let (mut enabled, mut weights) = (Vec::new(), Vec::new());
+    while failure.is_none() && taken.len() < steps {
+        event_weights.advance(kinds, &mut rng);
+        enabled.clear();
+        model.enabled(&state, &mut rng, &mut enabled);
+        enabled.sort_by_key(<S::Model as RandomWalk>::order);
+        event_weights.weights::<S::Model>(&enabled, &mut weights);
+        let is_crash_point = |action: &_| model.is_crash_point(&state, action);
+        if aims_at_crash_points && enabled.iter().any(is_crash_point) && rng.one_in(2) {
+            for (weight, action) in weights.iter_mut().zip(&enabled) {
+                *weight = u64::from(is_crash_point(action));
+            }
+        }
+        let Some((action, next)) = choose(&model, &state, &enabled, &mut weights, &mut rng) else {
+            if event_weights.enable_faults(kinds, &mut rng) {
                 continue;
             }
-            break; // Nothing can happen that changes anything.
+            break; // No enabled action changes the state.
         };
-        stats.count(<S::Model as Walked>::kind(&action));
+        stats.count(<S::Model as RandomWalk>::kind(&action));
         taken.push(action);
         match next {
-            Err(words) => fall = Some(Fall::Panic(words)),
+            Err(message) => failure = Some(Failure::Panic(message)),
             Ok(next) => {
                 state = next;
-                let (discovered, broken) = asked.ask(&model, &state);
+                let (discovered, violated) = properties.evaluate(&model, &state);
                 seen |= discovered;
-                fall = broken;
+                failure = violated;
                 for (best, now) in goals.iter_mut().zip(model.goals(&state)) {
                     *best = now.max(*best);
                 }
             }
         }
     }
-    let witnesses = asked
+    let witnesses = properties
         .witnesses()
         .map(|(number, name)| (name, seen & (1 << number) != 0));
-    stats.close(taken.len(), &goals, witnesses);
+    stats.add_run(taken.len(), &goals, witnesses);
     Walk {
         model,
         start,
         actions: taken,
-        fall,
+        failure,
     }
 }
 
@@ -136,58 +150,59 @@ type Chosen<M> = (
     Result<<M as stateright::Model>::State, String>,
 );
 
-/// An action that changes something, drawn by weight, and what it leads to.
-fn choose<M: Walked>(
+/// Draws an action that changes the state, by weight. Returns it with its result.
+fn choose<M: RandomWalk>(
     model: &M,
     state: &M::State,
-    offers: &[M::Action],
+    enabled: &[M::Action],
     weights: &mut [u64],
     rng: &mut Rng,
 ) -> Option<Chosen<M>> {
-    while let Some(place) = rng.weighted(weights) {
-        let action = &offers[place];
+    while let Some(index) = rng.weighted(weights) {
+        let action = &enabled[index];
         match step(model, state, action) {
-            Ok(None) => weights[place] = 0,
+            Ok(None) => weights[index] = 0,
             Ok(Some(next)) => return Some((action.clone(), Ok(next))),
-            Err(words) => return Some((action.clone(), Err(words))),
+            Err(message) => return Some((action.clone(), Err(message))),
         }
     }
     None
 }
 
-/// What an action leads to, `None` if it changes nothing; or the words of the panic that it causes.
-pub fn step<M: Walked>(
+/// Takes one step. Returns `Ok(None)` if it changes nothing, and the message if it panics.
+pub fn step<M: RandomWalk>(
     model: &M,
     state: &M::State,
     action: &M::Action,
 ) -> Result<Option<M::State>, String> {
-    // What a handler leaves half done is thrown away with the run.
+    // After a panic the run ends, so partially updated state is never used.
     let next = AssertUnwindSafe(|| model.next_state(state, action.clone()));
-    catch(next).map_err(|()| LAST_WORDS.take())
+    catch(next).map_err(|()| PANIC_MESSAGE.take())
 }
 
 thread_local! {
-    /// Whether this thread is in a step, and what the last panic in one said.
+    /// Whether this thread is executing a step.
     static IN_STEP: Cell<bool> = const { Cell::new(false) };
-    static LAST_WORDS: RefCell<String> = const { RefCell::new(String::new()) };
+    /// The message of the last panic in a step.
+static PANIC_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Calls `f`; a panic in it is not printed but noted in [`LAST_WORDS`].
+/// Calls `f`. If it panics, the message is not printed but stored in [`PANIC_MESSAGE`].
 fn catch<R>(f: impl FnOnce() -> R + panic::UnwindSafe) -> Result<R, ()> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = panic::take_hook();
+        let default_hook = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if IN_STEP.get() {
-                let place = info.location().map(ToString::to_string).unwrap_or_default();
+                let location = info.location().map(ToString::to_string).unwrap_or_default();
                 let constant = info.payload().downcast_ref::<&str>().copied();
                 let composed = info.payload().downcast_ref::<String>();
-                let words = constant
+                let message = constant
                     .or(composed.map(String::as_str))
-                    .unwrap_or("no words");
-                LAST_WORDS.set(format!("{words} ({place})"));
+                    .unwrap_or("no message");
+                PANIC_MESSAGE.set(format!("{message} ({location})"));
             } else {
-                usual(info);
+                default_hook(info);
             }
         }));
     });

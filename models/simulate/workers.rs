@@ -1,8 +1,9 @@
-//! Runs in batches, each in a process of its own.
+//! Executes batches of runs in child processes.
 //!
-//! The parts of states that a model has seen are kept for the life of the process: a search needs them again, a walk
-//! over ever new states only fills the memory with them. So the walks are made by child processes of this
-//! program, which end after some hundred runs. What it must never do: let the result depend on how many there are, or on which is first.
+//! A model interns the parts of its states for the lifetime of the process. That helps a search,
+//! but a random walk keeps reaching new states and would fill the memory. Each child process
+//! therefore exits after a few hundred runs. The result does not depend on the number or the speed
+//! of the processes.
 
 use super::stats::Stats;
 use std::ops::Range;
@@ -10,16 +11,16 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// What can be read while the batches are under way.
+/// Counters that the progress line reads while the batches run.
 #[derive(Default)]
 pub struct Progress {
     pub runs: AtomicU64,
     pub steps: AtomicU64,
-    /// Set when something has gone wrong, or the time is over: no batch begins any more.
+    /// Set after a failure, so that no further batch starts.
     stop: AtomicBool,
 }
 
-/// Cuts seeds into batches.
+/// Splits `seeds` into batches of at most `size` seeds.
 pub fn batches(seeds: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
     let size = size.max(1);
     let starts = seeds
@@ -28,11 +29,12 @@ pub fn batches(seeds: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>>
     starts.map(move |first| first..first.saturating_add(size).min(seeds.end))
 }
 
-/// Makes the batches in so many processes at a time, until something goes wrong in one or `is_over` says so, and adds their
-/// stats to `stats`. `command` gives the command that makes a batch and writes its stats to its standard output.
+/// Runs the batches, `processes` at a time, until one fails or `is_over` returns `true`, and adds
+/// their statistics to `stats`. `command` builds the command that runs a batch and writes its
+/// statistics to standard output.
 ///
-/// Batches begin in their order, and those that have begun are waited for; what comes after the first fall is left
-/// out again. So the stats are the same however many processes there are.
+/// Batches start in order, and every started batch is awaited. Batches after the first failed seed
+/// are discarded, so the result does not depend on the number of processes.
 pub fn run(
     batches: impl Iterator<Item = Range<u64>> + Send,
     processes: usize,
@@ -58,7 +60,7 @@ pub fn run(
             let Some(batch) = batch else { break };
             progress.runs.fetch_add(batch.runs, Relaxed);
             progress.steps.fetch_add(batch.steps, Relaxed);
-            progress.stop.fetch_or(batch.fell.is_some(), Relaxed);
+            progress.stop.fetch_or(batch.failed_seed.is_some(), Relaxed);
             made.push((first, batch));
         }
         Ok(made)
@@ -72,48 +74,51 @@ pub fn run(
             .collect()
     });
     let made = made?.concat();
-    let fell = made.iter().filter_map(|(_, batch)| batch.fell).min();
+    let failed_seed = made.iter().filter_map(|(_, batch)| batch.failed_seed).min();
     for (_, batch) in made
         .iter()
-        .filter(|(first, _)| fell.is_none_or(|fell| *first <= fell))
+        .filter(|(first, _)| failed_seed.is_none_or(|failed_seed| *first <= failed_seed))
     {
         stats.add(batch);
     }
     Ok(stats)
 }
 
-/// Makes one batch. `None` if it was interrupted: Control-C ends the children too, as does what ends a whole group of processes.
+/// Runs one batch. Returns `None` if a signal ended the child, as Ctrl-C does for the whole process
+/// group.
 fn make(mut command: Command, seeds: &Range<u64>) -> Result<Option<Stats>, String> {
     let (first, last) = (seeds.start, seeds.end - 1);
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let output = child.and_then(std::process::Child::wait_with_output);
     let output = output.map_err(|error| format!("cannot start {command:?}: {error}"))?;
-    if was_ended(output.status) {
+    if was_interrupted(output.status) {
         return Ok(None);
     }
     if !output.status.success() {
         return Err(format!(
-            "the process with the runs of seeds {first} to {last} has ended with {}; make them one by one, with \
-             --runs 1, to see which it was",
+            "the process for seeds {first} to {last} exited with {}; to find the seed, repeat them one at a \
+ time with --runs 1",
             output.status
         ));
     }
     postcard::from_bytes(&output.stdout)
         .map(Some)
-        .map_err(|error| format!("seeds {first} to {last}: {command:?} gave no tally: {error}"))
+        .map_err(|error| {
+            format!("seeds {first} to {last}: {command:?} returned no statistics: {error}")
+        })
 }
 
-/// Whether somebody has ended a process, rather than the process itself.
+/// Returns whether the process was ended by SIGINT or SIGTERM.
 #[cfg(unix)]
-fn was_ended(status: ExitStatus) -> bool {
+fn was_interrupted(status: ExitStatus) -> bool {
     use nix::sys::signal::Signal;
     use std::os::unix::process::ExitStatusExt as _;
     let ends = [Signal::SIGINT, Signal::SIGTERM].map(|signal| Some(signal as i32));
     ends.contains(&status.signal())
 }
 
-/// The same where there are no signals.
+/// Returns `false`, because this platform has no signals.
 #[cfg(not(unix))]
-fn was_ended(_: ExitStatus) -> bool {
+fn was_interrupted(_: ExitStatus) -> bool {
     false
 }

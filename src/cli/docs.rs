@@ -21,9 +21,8 @@ pub fn write_man_pages(command: Command, dir: &Path) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use clap::CommandFactory;
-    use std::fs;
+    use support::reference::{add_sections, assert_up_to_date, help_block};
 
     const INTRODUCTION: &str = "\
 # Commands of keepright
@@ -33,33 +32,6 @@ mod tests {
 This page contains the help of every command. See also the
 [configuration keys](keys.md).
 ";
-
-    /// Returns the help of a command as a Markdown code block.
-    fn help_block(command: &Command) -> String {
-        // Use the compact layout of `-h`, with the full description of `--help`.
-        let mut compact = command.clone().term_width(100);
-        if let Some(description) = command.get_long_about() {
-            compact = compact.about(description.clone());
-        }
-        let help = compact.render_help().to_string();
-        let lines: Vec<&str> = help.trim_end().lines().map(str::trim_end).collect();
-        format!("\n```text\n{}\n```\n", lines.join("\n"))
-    }
-
-    /// Appends one section for each subcommand that has no subcommands of its own.
-    fn add_sections(page: &mut String, parent: &Command, heading: &str) {
-        for command in parent
-            .get_subcommands()
-            .filter(|command| command.get_name() != "help")
-        {
-            let heading = format!("{heading} {}", command.get_name());
-            if command.has_subcommands() {
-                add_sections(page, command, &heading);
-            } else {
-                *page += &format!("\n{heading}`\n{}", help_block(command));
-            }
-        }
-    }
 
     #[test]
     fn reference_page_matches_the_help() {
@@ -71,13 +43,6 @@ This page contains the help of every command. See also the
         add_sections(&mut page, &program, "## `keepright");
         page += "\n## Commands of the shell\n";
         add_sections(&mut page, &shell, "### `keepright shell");
-        let path = support::root().join("docs/src/reference/keepright.md");
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            fs::write(&path, &page).unwrap();
-        }
-        assert!(
-            fs::read_to_string(&path).unwrap() == page,
-            "the command reference is out of date; run this test with UPDATE_DOCS=1"
-        );
+        assert_up_to_date("keepright.md", &page);
     }
 }

@@ -1,7 +1,7 @@
-//! The model of the service, to be walked at random.
+//! Random walks over the service model.
 
 use super::rng::Rng;
-use super::swarm::{Goals, Kind, Swarm, Walked, kinds};
+use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
 use crate::service::Mutant;
 use crate::service::bounds::Bounds;
 use crate::service::state::World;
@@ -12,45 +12,42 @@ use smallvec::smallvec;
 kinds! {
     step Connect: "a client connects",
     step Send: "a client sends a request",
-    step Hear: "a client hears from its server",
-    step Arrive: "a late request arrives",
+    step Receive: "a client receives a message",
+    step DeliverLate: "a late request arrives",
     step Forward: "Forward arrives",
     step Accepted: "Accepted arrives",
-    step Refused: "Refused arrives",
+    step StreamRejected: "StreamRejected arrives",
     step Touch: "Touch arrives",
-    step Zab: "a message of Zab arrives",
+    step Zab: "a Zab message arrives",
     step Commit: "a proposal is committed",
-    step Tell: "a server is told of a commit",
+    step LearnCommit: "a server learns of a commit",
     step Follow: "a server follows the leader",
     step Restart: "a server starts",
-    step Retransmit: "a server sends again",
-    step Break: "a client sees its server gone",
-    fault Cut: "a client drops its connection",
+    step Retransmit: "a server retransmits",
+    step DetectCrash: "a client detects a crashed server",
+    fault Disconnect: "a client drops its connection",
     fault Elect: "a leader is elected",
-    fault Lose: "a server loses its leader",
-    fault Snap: "a server is sent a snapshot",
+    fault LoseLeader: "a server loses its leader",
+    fault InstallSnapshot: "a server is sent a snapshot",
     fault Crash: "a server crashes",
     fault Expire: "a session expires",
-    fault Sweep: "the leader looks for what nobody uses",
+    fault Sweep: "the leader deletes unused znodes",
 }
 
-/// A variant of the service.
-pub struct Clients {
+/// Generates service models with random bounds.
+pub struct ServiceSwarm {
     pub variant: Mutant,
-    /// Those that are asked, by id.
+    /// The ids of the invariants to check.
     pub invariants: Vec<&'static str>,
 }
 
-impl Swarm for Clients {
+impl Swarm for ServiceSwarm {
     type Model = Model;
 
     fn draw(&self, rng: &mut Rng) -> Model {
         let scenario = rng.pick(script::ALL);
         let servers = *rng.pick(&[3, 3, 3, 4, 5]);
-        let mut fault = |most: u8| match rng.one_in(2) {
-            true => 0,
-            false => rng.few(most),
-        };
+        let mut fault = |most: u8| if rng.one_in(2) { 0 } else { rng.few(most) };
         let (elections, crashes, reconnects) = (fault(8), fault(6), fault(8));
         let (expirations, snapshots, sweeps) = (fault(2), fault(4), fault(4));
         let bounds = Bounds {
@@ -63,51 +60,51 @@ impl Swarm for Clients {
     }
 
     fn expects(&self, kind: usize) -> bool {
-        // What obsolete messages there are is said in `models/service/successors.rs`, `is_obsolete`.
-        ![Name::Touch, Name::Zab]
+        // The model drops these messages as obsolete.
+        ![Event::Touch, Event::Zab]
             .iter()
             .any(|name| *name as usize == kind)
     }
 
     fn goals(&self) -> &'static [&'static str] {
-        &["epochs", "transactions committed", "requests answered"]
+        &["epochs", "transactions committed", "requests completed"]
     }
 }
 
-impl Walked for Model {
-    fn kinds() -> &'static [Kind] {
+impl RandomWalk for Model {
+    fn kinds() -> &'static [EventKind] {
         KINDS
     }
 
     fn kind(action: &Action) -> usize {
         let name = match action {
-            Action::Connect { .. } => Name::Connect,
-            Action::Send { .. } => Name::Send,
-            Action::Receive { .. } => Name::Hear,
-            Action::Disconnect { .. } => Name::Cut,
-            Action::DetectCrash(_) => Name::Break,
-            Action::DeliverLate { .. } => Name::Arrive,
+            Action::Connect { .. } => Event::Connect,
+            Action::Send { .. } => Event::Send,
+            Action::Receive { .. } => Event::Receive,
+            Action::Disconnect { .. } => Event::Disconnect,
+            Action::DetectCrash(_) => Event::DetectCrash,
+            Action::DeliverLate { .. } => Event::DeliverLate,
             Action::Deliver(envelope) => match envelope.message {
-                PeerMsg::Forward(_) => Name::Forward,
-                PeerMsg::Accepted { .. } => Name::Accepted,
-                PeerMsg::StreamRejected { .. } => Name::Refused,
-                // No tree differs but in a mutant, and nobody asks for another leader.
+                PeerMsg::Forward(_) => Event::Forward,
+                PeerMsg::Accepted { .. } => Event::Accepted,
+                PeerMsg::StreamRejected { .. } => Event::StreamRejected,
+                // Digests differ only in mutants, and the model has no leadership transfer.
                 PeerMsg::Touch { .. }
                 | PeerMsg::DigestMismatch { .. }
-                | PeerMsg::DeclineLeadership { .. } => Name::Touch,
-                PeerMsg::Zab(_) => Name::Zab,
+                | PeerMsg::DeclineLeadership { .. } => Event::Touch,
+                PeerMsg::Zab(_) => Event::Zab,
             },
-            Action::Commit(_) => Name::Commit,
-            Action::LearnCommit { .. } => Name::Tell,
-            Action::Elect { .. } => Name::Elect,
-            Action::Follow(_) => Name::Follow,
-            Action::LoseLeader(_) => Name::Lose,
-            Action::InstallSnapshot(_) => Name::Snap,
-            Action::Crash(_) => Name::Crash,
-            Action::Restart(_) => Name::Restart,
-            Action::Expire(_) => Name::Expire,
-            Action::Sweep => Name::Sweep,
-            Action::Retransmit(_) => Name::Retransmit,
+            Action::Commit(_) => Event::Commit,
+            Action::LearnCommit { .. } => Event::LearnCommit,
+            Action::Elect { .. } => Event::Elect,
+            Action::Follow(_) => Event::Follow,
+            Action::LoseLeader(_) => Event::LoseLeader,
+            Action::InstallSnapshot(_) => Event::InstallSnapshot,
+            Action::Crash(_) => Event::Crash,
+            Action::Restart(_) => Event::Restart,
+            Action::Expire(_) => Event::Expire,
+            Action::Sweep => Event::Sweep,
+            Action::Retransmit(_) => Event::Retransmit,
         };
         name as usize
     }
@@ -154,11 +151,11 @@ impl Walked for Model {
             | Action::Restart(_)
             | Action::Expire(_)
             | Action::Sweep
-            | Action::Retransmit(_) => u32::MAX, // Listed client by client and server by server.
+            | Action::Retransmit(_) => u32::MAX, // The model already lists these in a fixed order.
         }
     }
 
-    fn offers(&self, world: &World, _: &mut Rng, actions: &mut Vec<Action>) {
+    fn enabled(&self, world: &World, _: &mut Rng, actions: &mut Vec<Action>) {
         stateright::Model::actions(self, world, actions);
     }
 
@@ -169,14 +166,14 @@ impl Walked for Model {
     }
 
     fn goals(&self, world: &World) -> Goals {
-        let answered = world
+        let completed = world
             .clients
             .iter()
             .map(|client| client.completed.count_ones());
         smallvec![
             u64::from(world.log.epoch.0),
             world.log.committed.len() as u64,
-            u64::from(answered.sum::<u32>()),
+            u64::from(completed.sum::<u32>()),
         ]
     }
 }

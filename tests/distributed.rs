@@ -1,4 +1,4 @@
-//! One search by several processes: the numbers are the same, and a search whose process was killed goes on where it stood.
+//! Tests distributed search: it gives the same counts as one process, and resumes after a crash.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-/// `check run` with these options.
+/// Builds a `check run --json` command with these options.
 fn check(options: &str) -> Command {
     let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
     program.arg("run").args(options.split(' ')).arg("--json");
@@ -16,7 +16,7 @@ fn check(options: &str) -> Command {
     program
 }
 
-/// What is said of each search, but for the time that it took.
+/// Returns the report of each search without its timing fields.
 fn found(output: &Output) -> Vec<Value> {
     let report: Value = serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
@@ -29,43 +29,43 @@ fn found(output: &Output) -> Vec<Value> {
 }
 
 #[test]
-fn what_is_counted_does_not_depend_on_how_many_processes_search() {
+fn state_counts_do_not_depend_on_the_number_of_workers() {
     for options in [
         "zab --writes 1 --timeouts 2 --crashes 1",
         "unbounded --epochs 2",
         "service --scenario locks --expirations 1",
     ] {
-        let alone = found(&check(options).output().expect("it can be started"));
-        assert_eq!(alone[0]["end"], "complete", "{options}");
+        let single = found(&check(options).output().expect("check starts"));
+        assert_eq!(single[0]["end"], "complete", "{options}");
         let workers = format!("{options} --workers 3");
-        let together = check(&workers).output().expect("it can be started");
-        let told = String::from_utf8_lossy(&together.stderr);
-        assert!(told.contains("3 processes sent"), "{told}");
-        assert!(told.contains("of memory"), "{told}");
-        assert_eq!(found(&together), alone, "{options}");
+        let distributed = check(&workers).output().expect("check starts");
+        let stderr = String::from_utf8_lossy(&distributed.stderr);
+        assert!(stderr.contains("3 processes sent"), "{stderr}");
+        assert!(stderr.contains("of memory"), "{stderr}");
+        assert_eq!(found(&distributed), single, "{options}");
     }
 }
 
 #[test]
-fn what_is_exercised_does_not_depend_on_how_many_processes_search() {
-    // The numbers do: a step that two come upon counts twice.
+fn coverage_does_not_depend_on_the_number_of_workers() {
+    // Compare only which cells are non-zero: a step that two workers reach is counted twice.
     let exercised = |options: &str| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
         let run = "run zab --writes 1 --timeouts 1 --crashes 1 --coverage".split(' ');
         let output = program.args(run).args(options.split(' ')).output();
-        let text = String::from_utf8(output.expect("it can be started").stdout).expect("text");
+        let text = String::from_utf8(output.expect("check starts").stdout).expect("text");
         let cells = text
             .split_whitespace()
             .filter(|cell| *cell == "." || cell.contains('/'));
         let happened = cells.map(|cell| cell.split('/').map(|steps| steps != "0").collect());
         happened.collect::<Vec<Vec<_>>>()
     };
-    let alone = exercised("--threads 1");
-    assert!(alone.len() > 100, "{alone:?}");
-    assert_eq!(exercised("--workers 4"), alone);
+    let single = exercised("--threads 1");
+    assert!(single.len() > 100, "{single:?}");
+    assert_eq!(exercised("--workers 4"), single);
 }
 
-/// Two processes that search together, with these options beside.
+/// Starts two workers of one search, with `options` followed by `directory`.
 fn start_both(options: &str, directory: &Path) -> [Child; 2] {
     let free = [(), ()].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let addresses = free.map(|port| port.local_addr().expect("bound").to_string());
@@ -78,34 +78,37 @@ fn start_both(options: &str, directory: &Path) -> [Child; 2] {
             &index.to_string(),
         ]);
         program.args(options.split(' ')).arg(directory);
-        program.spawn().expect("it can be started")
+        program.spawn().expect("check starts")
     })
 }
 
 #[test]
-fn a_search_whose_process_was_killed_says_so_and_goes_on_later() {
+fn killed_worker_is_reported_and_the_search_can_be_resumed() {
     let directory = tempfile::tempdir().expect("a directory");
-    let kept = directory.path().join("kept");
-    let [first, mut second] = start_both("--checkpoint-interval 0 --checkpoint", &kept);
-    let is_under_way = || {
-        let searches = std::fs::read_dir(&kept).into_iter().flatten().flatten();
+    let checkpoints = directory.path().join("checkpoints");
+    let [first, mut second] = start_both("--checkpoint-interval 0 --checkpoint", &checkpoints);
+    let both_have_checkpoints = || {
+        let searches = std::fs::read_dir(&checkpoints)
+            .into_iter()
+            .flatten()
+            .flatten();
         let files =
             searches.flat_map(|search| std::fs::read_dir(search.path()).into_iter().flatten());
         let names = files.flatten().map(|file| file.file_name());
         let names: Vec<_> = names
             .map(|name| name.into_string().expect("text"))
             .collect();
-        let is_kept = |process: &str| {
+        let has_checkpoint = |process: &str| {
             let mut own = names.iter().filter(|name| name.starts_with(process));
             own.any(|name| !name.ends_with("unfinished"))
         };
-        is_kept("0-of-2") && is_kept("1-of-2")
+        has_checkpoint("0-of-2") && has_checkpoint("1-of-2")
     };
     let started = Instant::now();
-    while !is_under_way() {
+    while !both_have_checkpoints() {
         assert!(
             started.elapsed() < Duration::from_secs(120),
-            "nothing is kept"
+            "no checkpoint was written"
         );
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -124,22 +127,22 @@ fn a_search_whose_process_was_killed_says_so_and_goes_on_later() {
     );
 
     let mut others = check("zab --writes 2 --timeouts 2 --crashes 1");
-    let others = others.arg("--resume").arg(&kept).output();
-    let others = others.expect("it can be started");
+    let others = others.arg("--resume").arg(&checkpoints).output();
+    let others = others.expect("check starts");
     assert!(!others.status.success());
-    let told = String::from_utf8_lossy(&others.stderr);
+    let stderr = String::from_utf8_lossy(&others.stderr);
     for difference in [
         "timeouts: 1 in the checkpoint, 2 now",
         "processes: 2 in the checkpoint, 1 now",
         "check run zab --servers 3 --writes 2",
     ] {
-        assert!(told.contains(difference), "{told}");
+        assert!(stderr.contains(difference), "{stderr}");
     }
 
-    let both =
-        start_both("--resume", &kept).map(|process| process.wait_with_output().expect("it ends"));
+    let both = start_both("--resume", &checkpoints)
+        .map(|process| process.wait_with_output().expect("it ends"));
     let expected = check("zab --writes 2 --timeouts 1 --crashes 1").output();
-    let expected = found(&expected.expect("it can be started"));
+    let expected = found(&expected.expect("check starts"));
     for process in both {
         assert_eq!(found(&process), expected);
     }

@@ -1,7 +1,7 @@
-//! The models of the protocol, to be walked at random.
+//! Random walks over the Zab models.
 
 use super::rng::Rng;
-use super::swarm::{Goals, Kind, Swarm, Walked, kinds};
+use super::swarm::{EventKind, Goals, RandomWalk, Swarm, kinds};
 use crate::mutants::cases;
 use crate::zab::bounds::{Bounds, Reconfiguration, Weights};
 use crate::zab::catalogue::Spec;
@@ -26,15 +26,15 @@ kinds! {
     step Inform: "Inform arrives",
     step Reject: "Reject arrives",
     step Flush: "a save becomes durable",
-    step Elect: "an election says whom to follow",
+    step Elect: "the election oracle picks a leader",
     step Finalize: "a server ends its election",
     step Write: "a client writes",
     step Restart: "a server starts",
     step Snapshot: "a server takes a snapshot",
-    step Heartbeat: "a server repeats its status",
+    step Heartbeat: "a server sends a heartbeat",
     fault Timeout: "a server times out",
-    fault Silence: "a link is cut",
-    fault Links: "a server finds other links",
+    fault PeerTimeout: "a leader loses a peer",
+    fault Links: "a server's links change",
     fault Crash: "a server crashes",
     fault Outage: "all servers crash at once",
     fault DiskError: "a disk fails",
@@ -42,59 +42,79 @@ kinds! {
     fault Alone: "a server runs alone",
 }
 
-/// A model of the catalogue, of a variant of the protocol.
-pub struct Protocol {
+/// Generates one kind of Zab model with random bounds.
+pub struct ZabSwarm {
     pub spec: &'static Spec,
     pub variant: Mutant,
-    /// Those that are asked, by id.
+    /// The ids of the invariants to check.
     pub invariants: Vec<&'static str>,
 }
 
-impl Swarm for Protocol {
+impl Swarm for ZabSwarm {
     type Model = Environment;
 
     fn draw(&self, rng: &mut Rng) -> Environment {
-        let bounds = self.with_its_disks(draw_bounds(rng), rng);
-        let setting = Setting {
-            symmetry: false, // No two states are compared.
-            ..self.spec.setting
+        let bounds = draw_bounds(rng);
+        self.model(bounds, rng)
+    }
+
+    fn draw_for_crash_points(&self, rng: &mut Rng) -> Option<Environment> {
+        if self.spec.setting.election_alone {
+            return None;
+        }
+        // Many leader changes and outages, in the smallest ensemble in which a server can lag
+        // behind.
+        let bounds = Bounds {
+            outages: 30,
+            ..Bounds::new(3, 60, 60, rng.few(10)).with_pending_saves()
         };
-        cases::environment(setting, bounds, self.variant, &self.invariants, true)
+        Some(self.model(bounds, rng))
     }
 
     fn expects(&self, kind: usize) -> bool {
         let alone = self.spec.setting.election_alone;
         let held = self.spec.setting.elections == Elections::Held;
         let disks = self.spec.setting.disks;
-        let of_elections = [Name::Notification, Name::Finalize];
-        let of_election_alone = [Name::Timeout, Name::Crash, Name::Outage, Name::Restart];
-        let is = |names: &[Name]| names.iter().any(|name| *name as usize == kind);
+        let of_elections = [Event::Notification, Event::Finalize];
+        let of_election_alone = [Event::Timeout, Event::Crash, Event::Outage, Event::Restart];
+        let is = |names: &[Event]| names.iter().any(|name| *name as usize == kind);
         match () {
-            () if is(&[Name::Reject, Name::Alone]) => disks == Disks::UsedAlone,
-            () if is(&[Name::Links]) => self.spec.setting.links,
-            () if is(&[Name::Silence]) => !self.spec.setting.links && !alone,
-            () if is(&[Name::Inform]) => disks == Disks::Intact && !alone,
-            () if is(&[Name::Wipe]) => disks != Disks::UsedAlone && !alone,
+            () if is(&[Event::Reject, Event::Alone]) => disks == Disks::UsedAlone,
+            () if is(&[Event::Links]) => self.spec.setting.links,
+            () if is(&[Event::PeerTimeout]) => !self.spec.setting.links && !alone,
+            () if is(&[Event::Inform]) => disks == Disks::Intact && !alone,
+            () if is(&[Event::Wipe]) => disks != Disks::UsedAlone && !alone,
             () if is(&of_elections) => held,
-            () if is(&[Name::Elect]) => !held,
+            () if is(&[Event::Elect]) => !held,
             () => !alone || is(&of_election_alone),
         }
     }
 
     fn goals(&self) -> &'static [&'static str] {
-        match self.spec.setting.election_alone {
-            true => &["servers that lead at a time"],
-            false => &[
+        if self.spec.setting.election_alone {
+            &["simultaneous leaders"]
+        } else {
+            &[
                 "epochs with an established leader",
                 "transactions committed",
-            ],
+            ]
         }
     }
 }
 
-impl Protocol {
-    /// These bounds, where disks do not stay with their servers: those of voters, of whom nobody joins or leaves.
-    fn with_its_disks(&self, bounds: Bounds, rng: &mut Rng) -> Bounds {
+impl ZabSwarm {
+    fn model(&self, bounds: Bounds, rng: &mut Rng) -> Environment {
+        let bounds = self.for_disk_model(bounds, rng);
+        let setting = Setting {
+            symmetry: false, // A walk never compares states.
+            ..self.spec.setting
+        };
+        cases::environment(setting, bounds, self.variant, &self.invariants, true)
+    }
+
+    /// Adapts `bounds` to a model in which the disks of voters are replaced or used standalone.
+    /// Such a model has a fixed membership without observers.
+    fn for_disk_model(&self, bounds: Bounds, rng: &mut Rng) -> Bounds {
         let wipes = match self.spec.setting.disks {
             Disks::Intact => return bounds,
             Disks::Replaced => 1 + rng.few(3),
@@ -111,13 +131,15 @@ impl Protocol {
     }
 }
 
-/// Most ensembles are small: there a quorum is hit soonest. Half of all kinds of faults are left out, and now and then
-/// all, or all but one. Some runs are long.
+/// Draws the bounds of a normal run.
+///
+/// Most ensembles are small, because there faults affect a quorum soonest. Each kind of fault is
+/// disabled in half of the runs, and some runs have at most one kind. Some runs are long.
 fn draw_bounds(rng: &mut Rng) -> Bounds {
     let servers = *rng.pick(&[2, 3, 3, 3, 3, 3, 4, 4, 5, 5]);
     let observers = *rng.pick(&[0, 0, 0, 1, 2]);
     let length = *rng.pick(&[1, 1, 2, 4]);
-    let only = rng.one_in(4).then(|| rng.below(FAULTS + 2));
+    let only = rng.one_in(4).then(|| rng.below(FAULT_KINDS + 2));
     let mut fault = |number: u64, most: u8| match only {
         Some(only) if only == number => most * 2,
         Some(_) => 0,
@@ -126,10 +148,11 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
     };
     let (crashes, outages, disk_errors) = (fault(0, 12), fault(1, 4), fault(2, 6));
     let (wipes, link_failures) = (fault(3, 4), fault(4, 8));
-    // Without timeouts the first wrong election is the last: rarely.
-    let timeouts = match rng.one_in(8) {
-        true => 0,
-        false => 1 + rng.few(20 * length),
+    // Without timeouts, a run cannot recover from a failed election, so this is rare.
+    let timeouts = if rng.one_in(8) {
+        0
+    } else {
+        1 + rng.few(20 * length)
     };
     let pending_saves = rng.one_in(2);
     let mut bounds = Bounds {
@@ -149,7 +172,7 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
         },
         pending_saves,
         malformed_votes: u8::from(rng.one_in(8)),
-        unreduced: rng.one_in(2), // A reduction must not assume what it is to check.
+        unreduced: rng.one_in(2), // Half of the runs do not rely on the reductions.
         por: false,
         weights: Weights::EQUAL,
         reconfigure: None,
@@ -160,53 +183,54 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
         let first = 1 + rng.below(4) as u8;
         let last = first + rng.below(3) as u8;
         bounds.reconfigure = Some(Reconfiguration::of_range(write, first, last));
-        bounds.wipes = 0; // Of servers that never vote.
+        bounds.wipes = 0; // Wipes apply only to servers that never vote.
     }
-    // An outage of many servers with many pending saves leaves more than can be listed for the explorer.
+    // With many servers and pending saves, an outage has too many outcomes for the explorer to
+    // list.
     if pending_saves && bounds.size() > 4 {
         bounds.outages = 0;
     }
     bounds
 }
 
-/// How many kinds of faults there are, beside timeouts.
-const FAULTS: u64 = 5;
+/// The number of kinds of fault, excluding timeouts.
+const FAULT_KINDS: u64 = 5;
 
-impl Walked for Environment {
-    fn kinds() -> &'static [Kind] {
+impl RandomWalk for Environment {
+    fn kinds() -> &'static [EventKind] {
         KINDS
     }
 
     fn kind(action: &Action) -> usize {
         let name = match action {
             Action::Deliver(envelope) => match envelope.message {
-                Message::Notification(_) => Name::Notification,
-                Message::FollowerInfo(_) => Name::FollowerInfo,
-                Message::NewEpoch(_) => Name::NewEpoch,
-                Message::AckEpoch(_) => Name::AckEpoch,
-                Message::Sync(_) => Name::Sync,
-                Message::NewLeader(_) => Name::NewLeader,
-                Message::Propose(_) => Name::Propose,
-                Message::Ack(_) => Name::Ack,
-                Message::Commit(_) => Name::Commit,
-                Message::Inform(_) => Name::Inform,
-                Message::Reject(_) => Name::Reject,
+                Message::Notification(_) => Event::Notification,
+                Message::FollowerInfo(_) => Event::FollowerInfo,
+                Message::NewEpoch(_) => Event::NewEpoch,
+                Message::AckEpoch(_) => Event::AckEpoch,
+                Message::Sync(_) => Event::Sync,
+                Message::NewLeader(_) => Event::NewLeader,
+                Message::Propose(_) => Event::Propose,
+                Message::Ack(_) => Event::Ack,
+                Message::Commit(_) => Event::Commit,
+                Message::Inform(_) => Event::Inform,
+                Message::Reject(_) => Event::Reject,
             },
-            Action::Flush(_) => Name::Flush,
-            Action::Elect { .. } => Name::Elect,
-            Action::Finalize(_) => Name::Finalize,
-            Action::Write(_) => Name::Write,
-            Action::Timeout(_) => Name::Timeout,
-            Action::PeerTimeout { .. } => Name::Silence,
-            Action::Links { .. } => Name::Links,
-            Action::Crash { .. } => Name::Crash,
-            Action::Outage(_) => Name::Outage,
-            Action::DiskError { .. } => Name::DiskError,
-            Action::Wipe(_) => Name::Wipe,
-            Action::Alone(_) => Name::Alone,
-            Action::Restart(_) => Name::Restart,
-            Action::Snapshot(_) => Name::Snapshot,
-            Action::Heartbeat(_) => Name::Heartbeat,
+            Action::Flush(_) => Event::Flush,
+            Action::Elect { .. } => Event::Elect,
+            Action::Finalize(_) => Event::Finalize,
+            Action::Write(_) => Event::Write,
+            Action::Timeout(_) => Event::Timeout,
+            Action::PeerTimeout { .. } => Event::PeerTimeout,
+            Action::Links { .. } => Event::Links,
+            Action::Crash { .. } => Event::Crash,
+            Action::Outage(_) => Event::Outage,
+            Action::DiskError { .. } => Event::DiskError,
+            Action::Wipe(_) => Event::Wipe,
+            Action::Alone(_) => Event::Alone,
+            Action::Restart(_) => Event::Restart,
+            Action::Snapshot(_) => Event::Snapshot,
+            Action::Heartbeat(_) => Event::Heartbeat,
         };
         name as usize
     }
@@ -250,11 +274,11 @@ impl Walked for Environment {
             | Action::Alone(_)
             | Action::Restart(_)
             | Action::Snapshot(_)
-            | Action::Heartbeat(_) => u32::MAX, // Listed server by server.
+            | Action::Heartbeat(_) => u32::MAX, // The model already lists these in a fixed order.
         }
     }
 
-    fn offers(&self, world: &World, rng: &mut Rng, actions: &mut Vec<Action>) {
+    fn enabled(&self, world: &World, rng: &mut Rng, actions: &mut Vec<Action>) {
         self.actions_of_servers(world, actions);
         let outage = faults::random_outage(self, world, |count| rng.below(count as u64) as usize);
         actions.extend(outage.map(Action::Outage));
@@ -267,6 +291,26 @@ impl Walked for Environment {
         let mut all = Vec::new();
         self.actions_of_servers(world, &mut all);
         all.contains(action)
+    }
+
+    /// A crash point is a crash or an outage that keeps only part of the saves with which a server
+    /// adopts
+    /// an epoch.
+    fn is_crash_point(&self, world: &World, action: &Action) -> bool {
+        let interrupts_adoption = |server: ServerId, left: crate::zab::action::CrashOutcome| {
+            let process = &world.server(server).get().process;
+            let adopts_epoch = process
+                .unsaved
+                .iter()
+                .any(|save| save.current_epoch != process.disk.current_epoch);
+            adopts_epoch && (1..process.unsaved.len()).contains(&usize::from(left.kept))
+        };
+        if let Action::Outage(outage) = action {
+            return outage
+                .of_servers()
+                .any(|(server, left)| interrupts_adoption(server, left));
+        }
+        matches!(action, Action::Crash { server, left } if interrupts_adoption(*server, *left))
     }
 
     fn goals(&self, world: &World) -> Goals {
