@@ -103,7 +103,8 @@ pub struct HttpAddress {
     pub host: Option<String>,
     /// The TCP port.
     pub port: u16,
-    /// Whether the configuration sets the port explicitly, which suggests that a tool depends on it.
+    /// Whether the configuration sets the port explicitly, which suggests that a tool depends on
+    /// it.
     pub is_explicit: bool,
     /// The configuration key that sets the port.
     pub key: &'static str,

@@ -78,7 +78,8 @@ pub struct ServiceOptions {
     pub reads_through_quorum: bool,
     /// Whether the leader of an ensemble serves clients (`leaderServes`).
     pub leader_serves: bool,
-    /// Whether new sessions are known only to the server that creates them (`localSessionsEnabled`).
+    /// Whether new sessions are known only to the server that creates them
+    /// (`localSessionsEnabled`).
     pub local_sessions: bool,
     /// Whether a local session may be upgraded to a global one (`localSessionsUpgradingEnabled`).
     pub local_sessions_upgrading: bool,
@@ -95,7 +96,8 @@ pub struct ServiceOptions {
     pub keeper_operations: bool,
     /// The maximum size of a request, in bytes (`jute.maxbuffer`).
     pub max_request: usize,
-    /// The time within which a new connection must request a session (`nio.sessionlessCnxnTimeout`).
+    /// The time within which a new connection must request a session
+    /// (`nio.sessionlessCnxnTimeout`).
     pub sessionless_timeout: Duration,
 }
 

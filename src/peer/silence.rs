@@ -22,8 +22,8 @@ pub struct SilenceMonitor {
 }
 
 impl SilenceMonitor {
-    /// Records that this server currently receives from the members in `receiving_from`. Returns the members
-    /// in `others` whose silence is now due to be reported.
+    /// Records that this server currently receives from the members in `receiving_from`. Returns
+    /// the members in `others` whose silence is now due to be reported.
     pub fn update(
         &mut self,
         now: Instant,

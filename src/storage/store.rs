@@ -22,8 +22,8 @@
 //!    removed. Recovery first completes any replacement whose marker it finds, so no old log tail
 //!    survives.
 //!
-//! `verification::torn` lists the intermediate states, for the tests of this module and for the model
-//! checker.
+//! `verification::torn` lists the intermediate states, for the tests of this module and for the
+//! model checker.
 //!
 //! Consecutive saves that only append share one flush. A newer snapshot of the same history delays
 //! no save, because the log still covers it (see [`crate::writer`]).
@@ -105,8 +105,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Makes the saves durable with one final flush, and returns their number.
     ///
-    /// `wait_for_snapshots` is called before transactions are removed. It must wait until no snapshot write is
-    /// in flight.
+    /// `wait_for_snapshots` is called before transactions are removed. It must wait until no
+    /// snapshot write is in flight.
     pub(crate) fn save_all(
         &mut self,
         saves: impl Iterator<Item = Save<P>>,

@@ -65,8 +65,8 @@ impl PemFile<'_> {
         }
     }
 
-    /// Reads the file, and rejects other key store formats and encrypted keys. `convert_flag` is the
-    /// `openssl pkcs12` flag that the error suggests.
+    /// Reads the file, and rejects other key store formats and encrypted keys. `convert_flag` is
+    /// the `openssl pkcs12` flag that the error suggests.
     fn read(&self, convert_flag: &'static str) -> Result<Vec<u8>, PemProblem> {
         let bytes = fs::read(self.path).map_err(PemProblem::Unreadable)?;
         match &bytes[..] {

@@ -493,8 +493,8 @@ impl Channels {
         std::mem::take(&mut self.outbox)
     }
 
-    /// Logs a failed handshake, at most once per [`LOG_INTERVAL`] and peer. `peer` is only the id that
-    /// the sender claims.
+    /// Logs a failed handshake, at most once per [`LOG_INTERVAL`] and peer. `peer` is only the id
+    /// that the sender claims.
     fn log_failure(
         &mut self,
         now: Instant,

@@ -103,8 +103,8 @@ impl LinkLayer {
         }
     }
 
-    /// Sends a message from the actor, unless the send filter drops it. `is_retransmission` is true if a
-    /// retransmission timer produced the message.
+    /// Sends a message from the actor, unless the send filter drops it. `is_retransmission` is true
+    /// if a retransmission timer produced the message.
     pub fn send(
         &mut self,
         now: Instant,

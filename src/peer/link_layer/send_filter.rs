@@ -35,8 +35,8 @@ pub struct SendFilter {
 }
 
 impl SendFilter {
-    /// Returns whether a message is worth sending. `is_retransmission` is true if a retransmission timer
-    /// produced it.
+    /// Returns whether a message is worth sending. `is_retransmission` is true if a retransmission
+    /// timer produced it.
     pub fn passes(
         &self,
         state: &State<ZooKeeper>,

@@ -1,7 +1,7 @@
 //! The failure detector, which tracks the links between this server and its peers.
 //!
-//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the servers it receives
-//! from. A link is up while both ends receive from each other.
+//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the servers it
+//! receives from. A link is up while both ends receive from each other.
 //!
 //! A pause of this server must not look like silence of its peers. Time is therefore measured in
 //! this server's own heartbeat intervals, and a long loop iteration counts as one interval.
