@@ -15,12 +15,12 @@ if ! command -v valgrind > /dev/null; then
 fi
 export CARGO_INCREMENTAL=0
 program="$(cargo test --locked --no-run --color never 2>&1 | sed -n 's|.*Executable unittests lib.rs (\(.*/simulation-[0-9a-f]*\))|\1|p')"
-said="$(valgrind --tool=cachegrind --cache-sim=no --cachegrind-out-file=/dev/null "$program" the_io_cost_of_writes 2>&1)" || true
-if ! echo "$said" | grep -q 'ok. 1 passed'; then
-    echo "$said"
+output="$(valgrind --tool=cachegrind --cache-sim=no --cachegrind-out-file=/dev/null "$program" the_io_cost_of_writes 2>&1)" || true
+if ! echo "$output" | grep -q 'ok. 1 passed'; then
+    echo "$output"
     exit 1
 fi
-count="$(echo "$said" | sed -n 's/.*I  *refs: *//p' | tr -d ,)"
+count="$(echo "$output" | sed -n 's/.*I  *refs: *//p' | tr -d ,)"
 key="$(rustc --version | cut -d ' ' -f 2)-$(uname -m)"
 if [ "${1:-}" = --record ]; then
     echo "$key $count" | sort --stable --unique --key 1,1 --output "$record" - "$record"

@@ -22,21 +22,22 @@ parts=(
     "models: check --all"
     "bugs: check bugs"
     "mutants: check mutants"
-    "convergence: check live"
+    "liveness: check live"
     "induction: check induct"
     "walks: check simulate"
-    "power-cuts: simulate --seed 3 --power-loss"
-    "trials: simulate --seed 1 --single-faults && simulate --seed 1 --single-faults --tree 1000"
+    "power-loss: simulate --seed 3 --power-loss"
+    "single-faults: simulate --seed 1 --single-faults && simulate --seed 1 --single-faults --tree 1000"
     "regressions: python3 tests/regressions/run.py"
     "seeds: simulate --runs 10000"
     "kills: tests/kill/kill9.sh 200"
     "fuzzing: tests/fuzz/run.sh"
-    "changes-of-zab: mutate"
-    "changes-of-service: mutate --crate service"
-    "changes-of-storage: mutate --crate storage"
-    "changes-of-transport: mutate --crate transport"
-    "changes-of-channel: mutate --crate channel"
-    "changes-of-port: mutate --crate port"
+    "mutation-zab: mutate"
+    "mutation-verification: mutate --crate verification"
+    "mutation-service: mutate --crate service"
+    "mutation-storage: mutate --crate storage"
+    "mutation-transport: mutate --crate transport"
+    "mutation-channel: mutate --crate channel"
+    "mutation-port: mutate --crate port"
 )
 
 if [ "${1:-}" = --list ]; then
@@ -45,7 +46,7 @@ if [ "${1:-}" = --list ]; then
 fi
 for name in "$@"; do
     if [[ " ${parts[*]%%:*} " != *" $name "* ]]; then
-        echo "error: there is no part $name; there are: ${parts[*]%%:*}" >&2
+        echo "error: unknown part $name; expected one of: ${parts[*]%%:*}" >&2
         exit 2
     fi
 done

@@ -25,7 +25,7 @@ tests:
       - {series: 'earliest_certificate_expiry{job="keepright", instance="a"}', values: 1300000x40}
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 0x40}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 0+50000x40}
-      - {series: 'up{job="somebody", instance="c"}', values: 0x40}
+      - {series: 'up{job="other", instance="c"}', values: 0x40}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 10m, exp_samples: []}
       - {expr: 'ALERTS', eval_time: 3m30s, exp_samples: []}

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Runs the `check` and `keepright` commands of the README and the book.
 
-    tests/book/commands.py DIRECTORY [--patience SECONDS]
+    tests/book/commands.py DIRECTORY [--timeout SECONDS]
 
 DIRECTORY contains both programs. Each page gets an empty working directory, and its commands run in
 order. A command must exit with code 0. A search or a server that is still running after the given
-time is interrupted and reported as "started". Use a large --patience to let the searches finish.
+time is interrupted and reported as "started". Use a large --timeout to let the searches finish.
 
 The operator pages name machines and directories that do not exist here. They run against a local
 ensemble, with the replacements in `Ensemble.replacements`. tests/deploy/tour.sh runs the tutorial,
@@ -63,7 +63,7 @@ def stop(process):
             pass
 
 
-def run(command, directory, patience):
+def run(command, directory, timeout):
     """Returns the command's exit code, or None if it was interrupted, and its output."""
     with tempfile.TemporaryFile("w+") as output:
         process = subprocess.Popen(
@@ -75,7 +75,7 @@ def run(command, directory, patience):
             start_new_session=True,
         )
         try:
-            code = process.wait(patience)
+            code = process.wait(timeout)
         except subprocess.TimeoutExpired:
             code = None
         stop(process)
@@ -150,13 +150,13 @@ class Ensemble:
             stop(server)
 
 
-def run_page(page, scratch, patience):
+def run_page(page, scratch, timeout):
     """Runs the commands of one page and returns the number of failures."""
     lines = list(commands(page))
     work = Path(tempfile.mkdtemp(dir=scratch))
     os.environ["TMPDIR"] = str(work)
     ensemble = Ensemble(work / "ensemble") if lines and page.parent.name == "operators" else None
-    failures = 0
+    failures, code = 0, 0
     try:
         if ensemble:
             ensemble.prepare(work)
@@ -174,7 +174,7 @@ def run_page(page, scratch, patience):
                 ensemble.wait_until_healthy()
                 for old, new in ensemble.replacements():
                     line = line.replace(old, new)
-            code, output = run(line, work, patience)
+            code, output = run(line, work, timeout)
             # A search with a time limit may end as INCOMPLETE.
             limited = code == 1 and "--max-time" in line and "INCOMPLETE" in output
             if code in (0, None) or limited:
@@ -191,7 +191,7 @@ def run_page(page, scratch, patience):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("programs", type=Path, help="the directory with check and keepright")
-    parser.add_argument("--patience", type=float, default=3, help="seconds per command")
+    parser.add_argument("--timeout", type=float, default=3, help="seconds per command")
     parser.add_argument("--page", default="", help="run only pages whose path contains this text")
     options = parser.parse_args()
     os.environ["PATH"] = f"{options.programs.resolve()}{os.pathsep}{os.environ['PATH']}"
@@ -199,7 +199,7 @@ def main():
     pages = [page for page in [ROOT / "README.md", *sorted(book)] if page.name != "tour.md"]
     pages = [page for page in pages if options.page in str(page.relative_to(ROOT))]
     with tempfile.TemporaryDirectory() as scratch:
-        failures = sum(run_page(page, scratch, options.patience) for page in pages)
+        failures = sum(run_page(page, scratch, options.timeout) for page in pages)
     print(f"{failures} commands failed")
     sys.exit(1 if failures else 0)
 

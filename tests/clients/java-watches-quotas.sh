@@ -28,7 +28,7 @@ report() {
 }
 
 expect() {
-    grep -q -- "$1" "$DIR/output" || { cat "$DIR/output"; echo "not output: $1"; exit 1; }
+    grep -q -- "$1" "$DIR/output" || { cat "$DIR/output"; echo "missing from the output: $1"; exit 1; }
 }
 
 report <<'COMMANDS'

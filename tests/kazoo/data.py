@@ -110,7 +110,7 @@ def a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(binary):
         wait_for("the others serve", lambda: None not in (servers.mode(2), servers.mode(3)))
         expected = of(("before", 5), ("together", 9))
         assert [servers.names(sid) for sid in (2, 3)] == [expected] * 2
-        assert servers.names(1) is None, "it serves anonymous"
+        assert servers.names(1) is None, "server 1 must not serve clients"
         # The result is the same when all servers start together.
         servers.stop(1, 2, 3)
         servers.start_all()
@@ -127,7 +127,7 @@ def a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(binary):
 
 
 @step
-def a_server_alone_with_data_becomes_one_of_three(binary):
+def a_standalone_server_with_data_grows_into_an_ensemble(binary):
     servers = Disks(binary)
     servers.alone.add(1)
     servers.start(1)
@@ -142,7 +142,7 @@ def a_server_alone_with_data_becomes_one_of_three(binary):
 
 
 @step
-def an_emptied_voter_decides_nothing_and_counts_again_when_it_has_caught_up(binary):
+def a_wiped_voter_counts_toward_a_quorum_only_after_it_has_caught_up(binary):
     servers = Disks(binary)
     servers.start_all()
     servers.wait_serving()
@@ -162,7 +162,7 @@ def an_emptied_voter_decides_nothing_and_counts_again_when_it_has_caught_up(bina
     expected = of(("first", 3), ("second", 5))
     assert [servers.names(sid) for sid in servers.ids] == [expected] * 3
     # The server soon counts toward a quorum even without writes, so another server may stop.
-    wait_for("server 2 remembers", lambda: "Disk: " not in servers.word(2, "quor"))
+    wait_for("server 2 counts toward a quorum", lambda: "Disk: " not in servers.word(2, "quor"))
     servers.kill(3)
     wait_for("two are a quorum", lambda: servers.leader() and servers.names(2) == expected)
     servers.write(2, "third", 2)

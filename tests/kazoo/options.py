@@ -52,14 +52,14 @@ def metric(ensemble, sid, name):
 def a_leader_that_must_not_serve_sends_clients_to_the_others(ensemble):
     leader = ensemble.leader()
     others = [sid for sid in ensemble.ids if sid != leader]
-    untrusted = KazooClient(hosts=ensemble.host(leader), timeout=10)
+    new_client = KazooClient(hosts=ensemble.host(leader), timeout=10)
     try:
-        untrusted.start(timeout=3)
+        new_client.start(timeout=3)
         raise AssertionError("the leader serves a client")
     except KazooTimeoutError:
         pass
     finally:
-        close(untrusted)
+        close(new_client)
     # The client tries the leader first.
     client = connect(",".join(ensemble.host(sid) for sid in [leader, *others]))
     client.create("/e", b"mine", ephemeral=True)

@@ -63,7 +63,7 @@ class Writer(threading.Thread):
         if missing := self.acknowledged - present:
             return f"{len(missing)} of {len(self.acknowledged)} lost below {self.root}: {sorted(missing)[:5]}"
         if strange := {number for number in present if number > self.attempted}:
-            return f"anonymous wrote {sorted(strange)[:5]} below {self.root}"
+            return f"no client wrote {sorted(strange)[:5]} below {self.root}"
         value = int(reader.get(self.root)[0])
         if value < self.counted:
             return f"{self.root} holds {value}, but {self.counted} was acknowledged"

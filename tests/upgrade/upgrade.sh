@@ -1,6 +1,8 @@
 #!/bin/sh
 # Performs a rolling upgrade of an ensemble to another build under load, and then a rollback.
-#   tests/upgrade/upgrade.sh [OTHER [BINARY]]     OTHER takes over from BINARY; if none is given, the release build from itself
+#   tests/upgrade/upgrade.sh [OTHER [BINARY]]
+# The servers are upgraded from BINARY to OTHER. BINARY defaults to the release build, and OTHER to
+# BINARY.
 set -eu
 OTHER="${1:-}"
 BINARY="${2:-}"

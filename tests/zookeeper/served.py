@@ -55,9 +55,9 @@ KEEPER = {
     506: HERE + b"\0\0\1\1",
     507: HERE + number(9),
 }
-WORDS = "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs".split()
+COMMANDS = "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs".split()
 
-REFUSED = re.compile("is not (served|executed)")
+REFUSED = re.compile("is not (supported|executed)")
 # One metric has up to nine lines.
 METRIC_SUFFIX = re.compile("^zk_((avg|min|max|cnt|sum|p[0-9]+)_)?")
 
@@ -93,7 +93,7 @@ def look(command):
     try:
         Client(server.port, None).ask(1, HERE + text(b"") + access(OPEN) + number(0))
         operations, keeper = ([kind for kind, body in all.items() if is_served(server.port, (kind, body))] for all in (OPERATIONS, KEEPER))
-        responses = {name: word(server.port, name) for name in WORDS}
+        responses = {name: word(server.port, name) for name in COMMANDS}
         words = [name for name, response in responses.items() if not REFUSED.search(response)]
         metrics = {METRIC_SUFFIX.sub("", line.split("\t")[0]) for line in responses["mntr"].splitlines() if "\t" in line}
         metrics = {name for name in metrics if not name.endswith("_per_namespace")}
@@ -107,7 +107,7 @@ def main():
     java = ["java", "-Dzookeeper.extendedTypesEnabled=true", "-Dzookeeper.4lw.commands.whitelist=*"]
     zookeeper = look([*java, "-cp", os.environ["ZOOKEEPER_CLASSPATH"], "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
     keepright = look([binary, "server", "-Dkeeper.operations=true", "-D4lw.commands.whitelist=*", "--config"])
-    asked = [OPERATIONS, KEEPER, WORDS, zookeeper[3]]
+    asked = [OPERATIONS, KEEPER, COMMANDS, zookeeper[3]]
     names = ["operations of ZooKeeper", "operations of ClickHouse Keeper", "four-letter words", "metrics of ZooKeeper's mntr"]
     for name, all, theirs, ours in zip(names, asked, zookeeper, keepright):
         missing = [str(one) for one in sorted(set(theirs) - set(ours))]

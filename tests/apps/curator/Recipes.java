@@ -139,7 +139,7 @@ public class Recipes {
         try (var second = new LeaderLatch(other, "/latch", "second")) {
             try (var first = new LeaderLatch(client, "/latch", "first")) {
                 first.start();
-                check(first.await(LIMIT, TimeUnit.SECONDS), "anonymous leads");
+                check(first.await(LIMIT, TimeUnit.SECONDS), "no client became the leader");
                 second.start();
                 eventually(() -> second.getParticipants().size() == 2, "the second has not come");
                 check(!second.hasLeadership() && second.getLeader().getId().equals("first"), "two lead");
@@ -155,7 +155,7 @@ public class Recipes {
         there.readLock().release();
         check(!there.writeLock().acquire(1, TimeUnit.SECONDS), "one writes while another reads");
         here.readLock().release();
-        check(there.writeLock().acquire(LIMIT, TimeUnit.SECONDS), "anonymous can write");
+        check(there.writeLock().acquire(LIMIT, TimeUnit.SECONDS), "the write lock was not acquired");
         there.writeLock().release();
         var lease = new InterProcessSemaphoreV2(client, "/semaphore", 1).acquire();
         var semaphore = new InterProcessSemaphoreV2(other, "/semaphore", 1);

@@ -119,9 +119,9 @@ int main(void) {
     wait_for("proved", &authenticated, ZOK);
     expect("create", ZOK, zoo_create(owner, "/mine", "m", 1, &ZOO_CREATOR_ALL_ACL, 0, name, sizeof name));
     length = sizeof data;
-    expect("a untrusted's sync", ZOK, zoo_exists(zh, "/a", 0, &stat));
-    expect("a untrusted's set", ZNOAUTH, zoo_set(zh, "/mine", "x", 1, -1));
-    expect("a untrusted's get", ZNOAUTH, zoo_get(zh, "/mine", 0, data, &length, &stat));
+    expect("sync without credentials", ZOK, zoo_exists(zh, "/a", 0, &stat));
+    expect("set without credentials", ZNOAUTH, zoo_set(zh, "/mine", "x", 1, -1));
+    expect("get without credentials", ZNOAUTH, zoo_get(zh, "/mine", 0, data, &length, &stat));
     length = sizeof data;
     expect("the owner's get", ZOK, zoo_get(owner, "/mine", 0, data, &length, &stat));
     zookeeper_close(owner);
