@@ -52,7 +52,7 @@ async def main():
                 told.set_result(struct.unpack_from("!q", request, 8)[0])
             answer(struct.pack("!iqi", xid, ZXID, 0) + (struct.pack("!i", 0) + STAT if kind == 4 else b""))
             if len(sessions) == 1:
-                break  # The connection is lost after the first answer.
+                break  # Drop the connection after the first response.
         await writer.drain()
         writer.close()
 

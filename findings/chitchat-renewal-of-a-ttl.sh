@@ -29,7 +29,8 @@ use chitchat::transport::ChannelTransport;
 use chitchat::{ChitchatConfig, ChitchatId, ProtocolVersion, spawn_chitchat};
 use std::time::Duration;
 
-/// How often an entry is gone that lives for a quarter of an hour, and that is set each second for one hour.
+/// Counts how often an entry is missing. It has a TTL of 15 minutes and is set every second for an
+/// hour.
 async fn gone(value: impl Fn(u32) -> String) -> u32 {
     let address = ([127, 0, 0, 1], 1).into();
     let config = ChitchatConfig {

@@ -27,7 +27,8 @@ cat > "$dir/src/main.rs" <<'RUST'
 use commitlog::{CommitLog, LogOptions};
 use std::fs::File;
 
-/// Appends entries to a log in a folder, and flushes it; with a second argument, also does what it should do.
+/// Appends entries to a log in a directory and flushes it. With a second argument, it also syncs
+/// the segment file, as `flush` should.
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let folder = arguments.next().expect("a folder");
@@ -42,7 +43,7 @@ fn main() {
 }
 RUST
 cargo build --quiet --manifest-path "$dir/Cargo.toml" --target-dir "$dir/target"
-# synced NAME ARGUMENTS...: what the program has brought to the disk.
+# synced NAME ARGUMENTS...: counts the sync calls that the program makes.
 synced() {
     name="$1"
     shift

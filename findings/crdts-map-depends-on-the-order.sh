@@ -32,7 +32,7 @@ fn write(replica: &mut Registers, actor: u8, key: &'static str, value: &'static 
     replica.apply(replica.update(key, context, |register, context| register.write(value, context)));
 }
 
-/// What is under "leader" when the replicas have been merged in this order.
+/// Merges the replicas in this order and returns the values of the key "leader".
 fn merged(replicas: [&Registers; 3]) -> Vec<&'static str> {
     let mut all = Registers::new();
     replicas.into_iter().for_each(|replica| all.merge(replica.clone()));

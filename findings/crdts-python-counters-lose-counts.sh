@@ -17,7 +17,7 @@ from crdts import CounterSet, PNCounter
 
 
 def counted(counter, names):
-    """What two replicas have counted after each of them has added one ten times, and has heard of what the other did."""
+    """Increment two replicas ten times each, exchange the updates, and return both counts."""
     replicas = [counter, type(counter).unpack(counter.pack())]
     for _ in range(10):
         updates = [replica.increase(*name) for replica, name in zip(replicas, names)]

@@ -48,7 +48,7 @@ public class Finding {
         return client;
     }
 
-    /** Lets a client go to an address, and waits for what it says of that. */
+    /** Points a client at an address and waits until it reports the expected state. */
     static void go(CuratorFramework client, String address, ConnectionState expected) throws Exception {
         client.getZookeeperClient().getZooKeeper().updateServerList(address);
         while (states.poll(30, TimeUnit.SECONDS) != expected) {}

@@ -59,7 +59,7 @@ public class Finding {
                         return;
                     }
                     losesTheNextAnswer = false;
-                    // The same write, from nobody who would get an answer.
+                    // Apply the same write without a connection, so that no response is sent.
                     super.processRequest(new Request(
                             request.sessionId, request.cxid, request.type, request.getHdr(), request.getTxn(), request.zxid));
                     request.cnxn.close(DisconnectReason.CLOSE_ALL_CONNECTIONS_FORCED);

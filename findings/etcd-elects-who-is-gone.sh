@@ -170,7 +170,7 @@ port = server.etcd(sys.argv[1])
 
 
 def elected_by_node():
-    """What three candidates say when the first one resigns, after the second one was cut off for some seconds."""
+    """Disconnect the second of three candidates, let the first resign, and return their output."""
     link = server.Link(port)
     command = ["node", sys.argv[2], str(port), str(link.port)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as candidates:
@@ -184,13 +184,14 @@ def elected_by_node():
 
 
 def ask(what, **request):
-    """Ask etcd by its JSON gateway."""
+    """Send a request to etcd's JSON gateway."""
     with urlopen(Request(f"http://127.0.0.1:{port}/v3/{what}", json.dumps(request).encode())) as answer:
         return json.load(answer)
 
 
 def elected_by_etcd():
-    """Whether the key exists with which each of two candidates was elected, when the first one resigns. One has lost its lease."""
+    """Return whether each of two waiting candidates still has its key when it is elected. The lease
+    of one expires before the leader resigns."""
     name = base64.b64encode(b"name").decode()
     first, second, third = (ask("lease/grant", TTL=ttl)["ID"] for ttl in (600, 5, 600))
     leader = ask("election/campaign", name=name, lease=first)["leader"]
@@ -199,7 +200,7 @@ def elected_by_etcd():
         for lease in second, third:
             campaigns.append(threads.submit(ask, "election/campaign", name=name, lease=lease))
             while "keys" not in ask("lease/timetolive", ID=lease, keys=True):
-                time.sleep(0.1)  # Until it stands in line.
+                time.sleep(0.1)  # Wait until the candidate is queued.
         while ask("lease/timetolive", ID=second).get("TTL") != "-1":
             time.sleep(0.5)
         ask("election/resign", leader=leader)

@@ -74,22 +74,22 @@ from urllib.request import Request, urlopen
 import server
 
 port = server.etcd(sys.argv[1])
-LOCK, ELECTION = (base64.b64encode(name).decode() for name in (b"lock", b"election"))  # With one name they would be one.
+LOCK, ELECTION = (base64.b64encode(name).decode() for name in (b"lock", b"election"))  # With the same name, they would share a queue.
 
 
 def ask(what, **request):
-    """Ask etcd by its JSON gateway."""
+    """Send a request to etcd's JSON gateway."""
     with urlopen(Request(f"http://127.0.0.1:{port}/v3/{what}", json.dumps(request).encode())) as answer:
         return json.load(answer)
 
 
 def is_there(key):
-    """Whether the key exists that says who is the owner."""
+    """Return whether the owner's key exists."""
     return "kvs" in ask("kv/range", key=key)
 
 
 def lock():
-    """Take the lock, and never give it back."""
+    """Acquire the lock and never release it."""
     return ask("lock/lock", name=LOCK)["key"]
 
 

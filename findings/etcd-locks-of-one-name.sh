@@ -85,7 +85,7 @@ port = server.etcd(f"{folder}/etcd/bin/etcd")
 
 
 def ask(*command):
-    """Start a program that keeps the lock; its first line, or that it waits."""
+    """Start a program that acquires and holds the lock, and return its first line of output."""
     program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     programs.append(program)
     return program.stdout.readline().strip()

@@ -76,14 +76,14 @@ port = server.etcd(sys.argv[1])
 
 
 def with_etcd3gw():
-    """Whether the first and the second one have the lock, both inside of their `with`."""
+    """Return whether each of two clients holds the lock while both are in their `with` block."""
     client = etcd3gw.client(port=port)
     with client.lock("one", ttl=60) as first, client.lock("one", ttl=60) as second:
         return first.is_acquired(), second.is_acquired()
 
 
 async def with_aetcd():
-    """The same."""
+    """Run the same check with aetcd."""
     async with aetcd.Client(port=port) as client:
         async with client.lock(b"two", ttl=60) as first, client.lock(b"two", ttl=60) as second:
             return await first.is_acquired(), await second.is_acquired()

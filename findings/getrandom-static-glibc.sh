@@ -27,7 +27,7 @@ fn main() {
 }
 RUST
 target="$(rustc -vV | sed -n 's/^host: //p')"
-# without_dev NAME FLAGS: what the program says that is built with these flags.
+# without_dev NAME FLAGS: builds the program with these flags and runs it with an empty /dev.
 without_dev() {
     RUSTFLAGS="$2" cargo build --quiet --target "$target" --target-dir "$dir/$1" --manifest-path "$dir/Cargo.toml"
     unshare --map-root-user --mount sh -c 'mount -t tmpfs none /dev && exec "$0"' "$dir/$1/$target/debug/chance"

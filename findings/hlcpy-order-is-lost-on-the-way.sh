@@ -24,7 +24,7 @@ time.time_ns = lambda: now
 
 
 def stamp(clock):
-    """The clock's next timestamp."""
+    """Return the clock's next timestamp."""
     clock.sync()
     return HLC.from_str(str(clock))
 
@@ -34,7 +34,7 @@ def compare(first, second):
 
 
 clock = HLC.from_now()
-clock.merge(HLC(nanos=START + 200_000))  # From somebody whose clock is 0.1 ms ahead.
+clock.merge(HLC(nanos=START + 200_000))  # A timestamp from a node whose clock is 0.1 ms ahead.
 stamps = []
 for microseconds in (110, 300, 400):
     now = START + microseconds * 1000

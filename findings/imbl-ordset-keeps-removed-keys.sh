@@ -26,7 +26,7 @@ cat > src/main.rs <<'END'
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How many keys are still held after `remove`.
+/// Counts the keys that are still referenced after `remove`.
 fn kept(mut insert_and_remove: impl FnMut(Arc<u32>, bool)) -> usize {
     let keys: Vec<Arc<u32>> = (0..1000).map(Arc::new).collect();
     keys.iter().for_each(|key| insert_and_remove(key.clone(), true));

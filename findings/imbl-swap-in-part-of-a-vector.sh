@@ -25,7 +25,7 @@ TOML
 cat > "$dir/src/main.rs" <<'RUST'
 use imbl::Vector;
 
-/// The places whose elements have changed, in a vector whose elements were their places.
+/// Applies `change` to the vector `0..len` and returns the indices whose elements changed.
 fn changed(len: usize, change: impl Fn(&mut Vector<usize>)) -> Vec<usize> {
     let mut vector = (0..len).collect();
     change(&mut vector);

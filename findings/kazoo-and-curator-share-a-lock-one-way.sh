@@ -71,7 +71,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -89,7 +89,8 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
 public class Mutex {
-    /** Takes a lock if it can be had within five seconds, says so, and holds it until its input ends. */
+    /** Tries for five seconds to acquire a lock, prints the result, and holds the lock until its
+     * input ends. */
     public static void main(String[] serverAndPath) throws Exception {
         CuratorFramework client = CuratorFrameworkFactory.newClient(serverAndPath[0], new ExponentialBackoffRetry(100, 5));
         client.start();
@@ -116,7 +117,7 @@ client.start()
 
 
 class Readable(Lock):
-    """A lock whose znodes have the names of Curator's."""
+    """A lock that names its znodes as Curator does."""
 
     _NODE_NAME = "-lock-"
     _EXCLUDE_NAMES = ["-lock-"]
@@ -130,7 +131,8 @@ def kazoo_gets(lock):
 
 
 def both(path, lock, is_kazoo_first):
-    """Whether the two get one lock, in the order in which they ask for it."""
+    """Return whether kazoo and Curator each acquire the same lock, in the order of their
+    attempts."""
     got = [kazoo_gets(lock)] if is_kazoo_first else []
     command = ["java", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], sys.argv[1], f"127.0.0.1:{port}", path]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as curator:

@@ -70,7 +70,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -91,7 +91,7 @@ port = server.zookeeper()
 
 
 def shares(path, names):
-    """What each of the members holds after ten seconds."""
+    """Return the partitions that each member holds after ten seconds."""
     held = {}
 
     def work(number, name):
@@ -99,7 +99,7 @@ def shares(path, names):
         client.start()
         partitioner = client.SetPartitioner(path, set=("a", "b", "c", "d"), identifier=name, time_boundary=1)
         end = time.monotonic() + 10
-        while time.monotonic() < end:  # As kazoo's documentation has it.
+        while time.monotonic() < end:  # This loop follows kazoo's documentation.
             if partitioner.release:
                 partitioner.release_set()
             elif partitioner.allocating:

@@ -72,7 +72,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -96,7 +96,7 @@ writer.ensure_path("/app")
 
 
 def within(seconds, condition):
-    """Whether it becomes true in that time."""
+    """Return whether the condition becomes true within this time."""
     end = time.monotonic() + seconds
     while not condition() and time.monotonic() < end:
         time.sleep(0.05)
@@ -104,7 +104,7 @@ def within(seconds, condition):
 
 
 def sees(hosts, root, path):
-    """Whether a cache sees a znode when it is created, when it is deleted, and when it is created again."""
+    """Return whether a cache notices that a znode is created, deleted and created again."""
     client = KazooClient(hosts)
     client.start()
     cache = TreeCache(client, root)

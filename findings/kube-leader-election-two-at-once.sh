@@ -131,13 +131,13 @@ async fn main() {
     let server = std::env::args().nth(1).expect("a server").parse().expect("a URL");
     let client = kube::Client::try_from(kube::Config::new(server)).expect("a client");
     assert!(leads(&candidate(&client, "old")).await);
-    tokio::time::sleep(Duration::from_secs(5)).await; // The old leader has died, and its time is over.
+    tokio::time::sleep(Duration::from_secs(5)).await; // The old leader stops renewing, and its lease expires.
     let [first, second] = ["first", "second"].map(|name| candidate(&client, name));
     let both = tokio::join!(leads(&first), leads(&second));
     println!("two candidates ask at the same time, and are told that they lead: {both:?}");
 }
 RUST
-# The package takes any newer version of k8s-openapi, and does not compile with another one than kube has.
+# The package accepts any newer k8s-openapi, but compiles only with the version that kube uses.
 cargo generate-lockfile --quiet --manifest-path "$dir/Cargo.toml"
 newer="$(sed -n '/^name = "k8s-openapi"$/{n;s/version = "\(.*\)"/\1/p}' "$dir/Cargo.lock" | grep -v '^0\.28\.0$' || true)"
 [ -z "$newer" ] || cargo update --quiet --manifest-path "$dir/Cargo.toml" --package "k8s-openapi@$newer" --precise 0.28.0
@@ -152,7 +152,7 @@ folder = sys.argv[1]
 api = f"https://127.0.0.1:{server.kubernetes(folder)}"
 port = server.free_port()
 kubectl = [f"{folder}/servers/bin/kubectl", "--server", api, "--token", "token", "--insecure-skip-tls-verify"]
-server.run_beside([*kubectl, "proxy", "--port", str(port)])  # So that the program needs no TLS.
+server.run_beside([*kubectl, "proxy", "--port", str(port)])  # With the proxy, the program does not need TLS.
 server.until_it_listens(port)
 program = [f"{folder}/target/debug/finding", f"http://127.0.0.1:{port}"]
 found = subprocess.run(program, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()

@@ -169,7 +169,7 @@ from kubernetes.leaderelection.leaderelection import LeaderElection
 from kubernetes.leaderelection.resourcelock.leaselock import LeaseLock
 
 folder = sys.argv[1]
-warnings.simplefilter("ignore")  # The server's certificate is its own.
+warnings.simplefilter("ignore")  # The server's certificate is self-signed.
 failures = {}
 threading.excepthook = lambda failure: failures.update({failure.thread.name: failure.exc_type.__name__})
 link = server.Link(server.kubernetes(folder))
@@ -181,7 +181,7 @@ told = []
 
 
 def stand(name, seconds):
-    """Start a candidate in a thread of its own, and give it some time."""
+    """Start a candidate in its own thread and wait for the given time."""
     config = Config(
         LeaseLock("job", "default", name),
         lease_duration=6,
@@ -195,7 +195,8 @@ def stand(name, seconds):
 
 
 def be_away_until_it_is_noticed(*names):
-    """Cut the candidates off for a second, or for some more on a busy machine, where they ask less often."""
+    """Disconnect the candidates for a second at a time until each has failed. A busy machine may
+    need several attempts."""
     while not failures.keys() >= set(names):
         link.cut(seconds=1)
 
@@ -203,10 +204,10 @@ def be_away_until_it_is_noticed(*names):
 stand("first", 3)
 stand("second", 3)
 be_away_until_it_is_noticed("first", "second")
-time.sleep(12)  # Twice what the lease lasts.
+time.sleep(12)  # Wait for twice the lease duration.
 ended, alone = dict(failures), list(told)
 stand("third", 12)
-be_away_until_it_is_noticed("third")  # No thread may be busy at the end.
+be_away_until_it_is_noticed("third")  # End this thread too, so that none runs at exit.
 print(f"ended: {ended}; told until then: {alone}, and when a third candidate has come: {told}")
 assert ended == {"first": "MaxRetryError", "second": "MaxRetryError"}, "the client behaves differently now"
 assert (alone, told) == (["first starts"], ["first starts", "third starts"]), "the client behaves differently now"

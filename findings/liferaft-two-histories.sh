@@ -23,7 +23,7 @@ const members = new Map();
 const away = new Set();
 
 class Member extends Raft {
-  /** Called for a packet to this address, of the member that has it as its `sender`. */
+  /** Delivers a packet from the member `sender` to the member at this address. */
   write(packet, callback) {
     if (away.has(this.sender) || away.has(this.address)) callback(new Error('no connection'));
     else members.get(this.address).emit('data', structuredClone(packet), (answer) => callback(undefined, answer));
@@ -33,7 +33,7 @@ class Member extends Raft {
 for (const address of ['a', 'b', 'c']) {
   const times = { 'election min': '2 s', 'election max': '6 s', heartbeat: '200 ms' };
   const member = new Member({ address, ...times, Log, adapter: memdown, path: address });
-  member.done = new Set(); // A leader tells of some commands twice.
+  member.done = new Set(); // A leader reports some commands twice.
   member.on('commit', (command) => member.done.add(command));
   member.on('error', () => {});
   members.set(address, member);

@@ -51,7 +51,8 @@ PYTHON
 micromamba create --yes --quiet --root-prefix "$dir/mamba" --prefix "$dir/mongodb" --channel conda-forge mongodb=8.3.7 > "$dir/log"
 npm install --silent --no-fund --no-audit --prefix "$dir" mongo-leader@1.6.7 mongodb@6.21.0
 cat > "$dir/leaders.js" <<'JS'
-// Two candidates for half a minute: how often one was elected, and for how many tenths of a second both led.
+// Runs two candidates for 30 seconds. Prints the number of elections, and for how many tenths of a
+// second both were the leader.
 const { setTimeout: sleep } = require('timers/promises');
 const { MongoClient } = require('mongodb');
 const { Leader } = require('mongo-leader');

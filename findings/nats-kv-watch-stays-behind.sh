@@ -127,7 +127,7 @@ async function main() {
   watch(watched, 'all', KvWatchInclude.LastValue);
   watch(watched, 'new', KvWatchInclude.UpdatesOnly);
   setTimeout(() => console.log('watching'), 3000);
-  // Each line of the input is a change. What has been heard a while later is the answer.
+  // Each input line is a change. After the given delay, print all events received so far.
   require('readline').createInterface({ input: process.stdin }).on('line', async (line) => {
     const [key, value, seconds] = line.split(' ');
     await bucket.put(key, value);
@@ -157,7 +157,7 @@ watcher = subprocess.Popen(
 
 
 def change(key, value, seconds, is_lost):
-    """Change something, and return what the two watches have heard of all changes some seconds later."""
+    """Change a key, wait some seconds, and return all events that the two watches have received."""
     link.drops_responses = is_lost
     print(key, value, seconds, file=watcher.stdin, flush=True)
     assert watcher.stdout.readline() == "done\n"
@@ -169,7 +169,7 @@ def change(key, value, seconds, is_lost):
 
 try:
     assert watcher.stdout.readline() == "watching\n"
-    later = change("light", "on", 70, is_lost=True)  # There is a heartbeat every 30 seconds.
+    later = change("light", "on", 70, is_lost=True)  # The server sends a heartbeat every 30 seconds.
     last = change("door", "open", 5, is_lost=False)
 finally:
     watcher.kill()

@@ -73,7 +73,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -144,7 +144,7 @@ const zookeeper = require('node-zookeeper-client');
 const client = zookeeper.createClient(process.argv[2], { sessionTimeout: 6000 });
 client.on('state', (state) => console.log(state.name));
 client.once('connected', () => client.create('/leader', null, zookeeper.CreateMode.EPHEMERAL, (error) => console.log(error || 'leads')));
-// Each line asks for the state.
+// Print the client's state for each input line.
 process.stdin.on('data', () => console.log('still ' + client.getState().name));
 client.connect();
 JS

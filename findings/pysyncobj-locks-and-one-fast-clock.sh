@@ -16,7 +16,8 @@ trap 'rm -rf "$dir"' EXIT
 python3 -m venv "$dir/venv"
 "$dir/venv/bin/python" -m pip install --quiet --disable-pip-version-check pysyncobj==0.3.17
 cat > "$dir/member.py" <<'PYTHON'
-"""A member: its name, how many seconds its clock is ahead, and the addresses, its own first. Each line asks for the lock."""
+"""A member that tries to acquire the lock for each input line. Its arguments are its name, its
+clock offset in seconds, its own address and the other members' addresses."""
 import sys
 import time
 
@@ -24,7 +25,7 @@ name, ahead, own, *others = sys.argv[1:]
 right = time.time
 time.time = lambda: right() + float(ahead)
 
-from pysyncobj import SyncObj  # noqa: E402 (after the clock was set)
+from pysyncobj import SyncObj  # noqa: E402 (must follow the clock change)
 from pysyncobj.batteries import ReplLockManager  # noqa: E402
 
 locks = ReplLockManager(autoUnlockTime=10, selfID=name)
@@ -44,7 +45,8 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit("it took too long"))
 
 
 def who_gets_the_lock(ahead):
-    """What the first and the second member are told that ask for one lock, if the clock of the third is ahead."""
+    """Return whether the first and the second member each acquire the same lock, if the third
+    member's clock is `ahead` seconds fast."""
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
     addresses = ["127.0.0.1:%d" % one.getsockname()[1] for one in sockets]
     for one in sockets:
@@ -61,7 +63,7 @@ def who_gets_the_lock(ahead):
         for member in members[:2]:
             print("?", file=member.stdin, flush=True)
             told.append(member.stdout.readline().strip())
-            time.sleep(5)  # Half of the time that a lock lives without its holder.
+            time.sleep(5)  # Wait for half of autoUnlockTime.
         return told
     finally:
         for member in members:

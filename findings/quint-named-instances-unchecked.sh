@@ -37,7 +37,7 @@ module repeated {
 }
 QUINT
 for module in flat named repeated; do
-    # The seed changes nothing here: each state has one successor. A violation makes the exit code 1.
+    # The seed has no effect, because each state has one successor. A violation gives exit code 1.
     "$dir/node_modules/.bin/quint" run --backend=typescript --seed=1 --main="$module" "$dir/counter.qnt" > "$dir/log" 2>&1 || true
     verdict="$(grep -o -E '^\[(ok|violation)\] [A-Za-z ]*[a-z]' "$dir/log")"
     echo "$module: $verdict; $(grep -c -E 'n: 5 ' "$dir/log") state with n = 5" >> "$dir/found"

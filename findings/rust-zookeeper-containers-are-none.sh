@@ -72,7 +72,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -80,7 +80,7 @@ def zookeeper(*keys):
         time.sleep(0.1)
     sys.exit("the server does not serve")
 PYTHON
-export JAVA_TOOL_OPTIONS=-Dznode.container.checkIntervalMs=500 # A minute, if nothing is said.
+export JAVA_TOOL_OPTIONS=-Dznode.container.checkIntervalMs=500 # The default is one minute.
 mkdir "$dir/src"
 cat > "$dir/Cargo.toml" <<'TOML'
 [package]
@@ -111,7 +111,8 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
 
-/** The same as the other program. Its last argument says which znodes are to be shown, after three seconds. */
+/** Does the same as the Rust program, waits three seconds, and prints which containers still exist.
+ * */
 public class Container {
     public static void main(String[] server) throws Exception {
         ZooKeeper client = new ZooKeeper(server[0], 10000, event -> {});
@@ -139,7 +140,7 @@ address = f"127.0.0.1:{port}"
 
 
 def mismatches():
-    """How often the server has found that its data are not what they should be."""
+    """Return the number of digest mismatches that the server has detected."""
     with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.sendall(b"mntr")
         said = b"".join(iter(lambda: connection.recv(65536), b""))
@@ -147,7 +148,8 @@ def mismatches():
 
 
 def containers():
-    """Which containers are still there, three seconds after their last child, one more of Java's included."""
+    """Run the Java program, and return which containers exist three seconds after it has deleted
+    its child znode."""
     command = ["java", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], sys.argv[2], address]
     lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True).stdout.splitlines()
     return dict(line.split() for line in lines)

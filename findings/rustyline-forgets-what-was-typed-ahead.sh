@@ -61,7 +61,7 @@ os.kill(program, 9)
 os.waitpid(program, 0)
 print(" ".join(re.findall(r"got (\w+)", said.decode())))
 PYTHON
-# gets FEATURES: the lines that the program gets.
+# gets FEATURES: prints the lines that the program reads if it is built with these features.
 gets() {
     cargo build --quiet --manifest-path "$dir/Cargo.toml" --target-dir "$dir/target" --features "$1"
     python3 "$dir/types.py" "$dir/target/debug/asks"

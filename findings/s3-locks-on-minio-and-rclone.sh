@@ -67,7 +67,7 @@ LOCK = {"Bucket": "locks", "Key": "lock"}
 
 
 def start(program, address, *arguments):
-    """Start a server; a client that has made a bucket there."""
+    """Start a server, create a bucket on it, and return the client."""
     port = server.free_port()
     os.mkdir(f"{folder}/{program}")
     server.run_beside([f"{folder}/servers/bin/{program}", *arguments, f"{folder}/{program}", f"{address}=127.0.0.1:{port}"])
@@ -83,13 +83,14 @@ def start(program, address, *arguments):
         try:
             client.create_bucket(Bucket=LOCK["Bucket"])
             return client
-        except (BotoCoreError, ClientError):  # It listens before it serves.
+        except (BotoCoreError, ClientError):  # The port opens before the server is ready.
             time.sleep(0.5)
     sys.exit(f"{program} does not serve")
 
 
 def accepted(client):
-    """What a server carries out of four requests whose conditions do not hold."""
+    """Send four requests whose preconditions do not hold, and return those that the server
+    executes."""
     found = []
 
     def attempt(what, request, **arguments):

@@ -64,7 +64,7 @@ client = redis.Redis(port=port)
 
 
 def ask(expire):
-    """Whether the first and the second one get a lock, while nobody gives it back."""
+    """Return whether each of two clients acquires the same lock, which neither releases."""
     locks = [RedisLock(f"lock-{expire}", client=client, expire=expire) for _ in range(2)]
     return [lock.acquire(blocking=False) for lock in locks]
 

@@ -15,12 +15,12 @@ npm install --silent --no-fund --no-audit --prefix "$dir" happn-swim@1.0.3
 cat > "$dir/members.js" <<'JS'
 const Swim = require('happn-swim');
 
-// How many different checksums there are among members that have all heard of each other.
+// Returns the number of distinct checksums among members that all know each other.
 function checksums(hosts) {
   return new Set(hosts.map((host) => {
     const swim = new Swim({ local: { host } });
     for (const other of hosts.filter((one) => one !== host)) {
-      swim.membership.onUpdate({ host: other, state: 0, incarnation: 0 }); // What a message from the network calls.
+      swim.membership.onUpdate({ host: other, state: 0, incarnation: 0 }); // A network message would make this call.
     }
     return swim.checksum();
   })).size;

@@ -134,7 +134,7 @@ link = server.Link(port)
 
 
 def start(name, port):
-    """A member whose leases last for four seconds, with a thread that renews them."""
+    """Return a member with four-second leases and a thread that renews them."""
     member = coordination.get_coordinator(f"etcd3+http://127.0.0.1:{port}?api_version=v3&timeout=4", name)
     member.start(start_heart=True)
     return member
@@ -150,7 +150,7 @@ assert lock.acquire(blocking=False) and not same.acquire(blocking=False)
 before = sorted(other.get_members(b"workers").get())
 
 link.cut(seconds=12)
-time.sleep(12)  # Three times what a lease lasts, with a connection.
+time.sleep(12)  # Stay connected for three times the lease duration.
 after = sorted(other.get_members(b"workers").get())
 locks = same.acquire(blocking=False), lock.heartbeat(), lock.acquired
 print(f"groups: {groups}; members: {before}, and after a while without and one with a connection: {after}")

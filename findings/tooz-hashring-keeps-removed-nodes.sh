@@ -18,7 +18,7 @@ from tooz.hashring import HashRing
 
 
 def share():
-    """How many of 10,000 objects are those of the node "old"."""
+    """Return how many of 10,000 objects are assigned to the node "old"."""
     return sum("old" in ring.get_nodes(b"object %d" % number) for number in range(10000))
 
 

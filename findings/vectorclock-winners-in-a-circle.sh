@@ -20,7 +20,7 @@ from vectorclock.vectorclock import VectorClock
 
 versions = {
     "a": VectorClock({"paris": 2}),
-    "b": VectorClock({"paris": 2, "berlin": 1}),  # Written by somebody who had seen a.
+    "b": VectorClock({"paris": 2, "berlin": 1}),  # The writer of b had seen a.
     "c": VectorClock({"berlin": 2}),
 }
 found = {}

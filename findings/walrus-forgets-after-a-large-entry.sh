@@ -27,7 +27,8 @@ TOML
 cat > "$dir/src/main.rs" <<'RUST'
 use walrus_rust::Walrus;
 
-/// Opens the log, and does what each argument says: TOPIC=TEXT is written, and of TOPIC all is read that is new.
+/// Opens the log and runs each argument: TOPIC=TEXT appends an entry, and TOPIC reads all new
+/// entries.
 fn main() {
     let log = Walrus::new().expect("a log");
     for argument in std::env::args().skip(1) {
@@ -49,7 +50,7 @@ fn main() {
 }
 RUST
 export WALRUS_QUIET=1
-# log FOLDER ARGUMENTS...: a start of the program.
+# log FOLDER ARGUMENTS...: runs the program once on this data directory.
 log() {
     folder="$1"
     shift

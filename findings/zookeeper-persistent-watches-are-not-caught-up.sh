@@ -74,7 +74,7 @@ def zookeeper(*keys):
     main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
     run_beside(["java", "-Xmx300m", "-Dlog4j2.level=OFF", "-cp", os.environ["ZOOKEEPER"], main, f"{folder}/zoo.cfg"])
     until_it_listens(port)
-    for _ in range(600):  # It listens before it serves.
+    for _ in range(600):  # The port opens before the server is ready.
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(b"srvr")
             if b"Mode: " in connection.recv(4096):
@@ -156,7 +156,7 @@ cat > "$dir/src/main.rs" <<'RUST'
 use std::time::Duration;
 use zookeeper_client::{AddWatchMode, Client, EventType};
 
-/// Watches two znodes, one of them for good, and prints which of them have changed.
+/// Sets a persistent and an ordinary watch on two znodes, and prints which of them fire.
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let address = std::env::args().nth(1).expect("an address");
@@ -185,7 +185,7 @@ import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.Watcher.Event.EventType;
 import org.apache.zookeeper.ZooKeeper;
 
-/** The same as the other program. */
+/** Does the same as the Rust program. */
 public class Watches {
     static Watcher say(String name) {
         return event -> {
@@ -222,7 +222,8 @@ for path in "/persistent", "/ordinary":
 
 
 def heard(*command):
-    """What a client hears of two changes: one while it has no connection, and one when it has one again."""
+    """Return the events that a client receives for a change while it is disconnected, and for
+    another one after it has reconnected."""
     link = server.Link(port)
     with subprocess.Popen([*command, f"127.0.0.1:{link.port}"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as client:
         assert client.stdout.readline() == "ready\n"
