@@ -1,4 +1,4 @@
-//! The mutants, as cargo-mutants lists them.
+//! Lists the mutants: those of cargo-mutants, and those of [`syntax`].
 
 use crate::syntax;
 use serde::Deserialize;
@@ -7,10 +7,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// One change of the source.
+/// One change to the source code.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Mutant {
-    /// Its number among those that are listed, from 1; no number means the original.
+    /// The position in the list, from 1. The id 0 selects the unmodified code.
     #[serde(skip)]
     pub id: usize,
     pub name: String,
@@ -18,10 +18,11 @@ pub struct Mutant {
     pub genre: Genre,
     pub span: Span,
     pub replacement: String,
-    /// The change with the lines around it.
+    /// The change with its surrounding lines.
     pub diff: String,
 }
 
+/// The kind of a change. The first six are defined by cargo-mutants, and the others by [`syntax`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Genre {
     BinaryOperator,
@@ -30,44 +31,43 @@ pub enum Genre {
     MatchArm,
     MatchArmGuard,
     StructField,
-    // Those of `syntax`.
-    /// A statement is left out.
+    /// A statement is deleted.
     Statement,
-    /// A statement comes before the one before it.
+    /// A statement is swapped with the preceding one.
     Swap,
-    /// A condition among others is not asked.
+    /// One operand of `&&` or `||` is ignored.
     Condition,
-    /// A value is taken from another place.
+    /// A value is replaced by another variable or field of the same type.
     Value,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Span {
-    pub start: Place,
-    pub end: Place,
+    pub start: Position,
+    pub end: Position,
 }
 
-/// Both from 1.
+/// A position in a source file. Lines and columns start at 1.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub struct Place {
+pub struct Position {
     pub line: usize,
     pub column: usize,
 }
 
 impl Mutant {
-    /// The name without the place, which moves when something above is edited.
+    /// Returns the name without the line and column, which change when the file is edited.
     pub fn short_name(&self) -> String {
         let mut parts = self.name.splitn(4, ':');
         let file = parts.next().unwrap_or_default();
-        let what = parts.nth(2).unwrap_or_default();
-        format!("{file}:{what}")
+        let description = parts.nth(2).unwrap_or_default();
+        format!("{file}:{description}")
     }
 
-    /// What stays the same as long as the code around it does.
+    /// Returns an identifier that stays the same until the surrounding code changes.
     pub fn key(&self) -> String {
         let lines = self.diff.lines().filter(|line| !line.starts_with("@@"));
         let text: String = lines.collect::<Vec<_>>().join("\n");
-        // FNV-1a: no more than a short name for the text.
+        // FNV-1a is sufficient, because the hash only abbreviates the text.
         let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -75,13 +75,16 @@ impl Mutant {
     }
 }
 
-/// All mutants of these sources of the workspace in a folder, or those that further options of `cargo mutants` leave; and those of [`syntax`] in the same files.
+/// Lists the mutants of `files` in the workspace at `package`. The `options` are passed to
+/// `cargo mutants` and may narrow the list.
 pub fn mutants(package: &Path, files: &[&str], options: &[String]) -> Result<Vec<Mutant>, String> {
-    // In the configuration this would count beside the files that the options name, and not in their place.
+    // cargo-mutants combines all file options, so the default files must be omitted if the user
+    // names any.
     let names_files = |option: &String| option == "-f" || option.starts_with("--file");
-    let whole = match options.iter().any(names_files) {
-        true => Vec::new(),
-        false => files.iter().map(|file| format!("--file={file}")).collect(),
+    let whole = if options.iter().any(names_files) {
+        Vec::new()
+    } else {
+        files.iter().map(|file| format!("--file={file}")).collect()
     };
     let output = Command::new("cargo")
         .args(["mutants", "--list", "--json", "--dir"])
@@ -93,7 +96,7 @@ pub fn mutants(package: &Path, files: &[&str], options: &[String]) -> Result<Vec
     if !output.status.success() {
         let error = String::from_utf8_lossy(&output.stderr);
         return Err(format!(
-            "cargo mutants --list fails; it is installed by: cargo install cargo-mutants\n{error}"
+            "cargo mutants --list failed; to install it, run: cargo install cargo-mutants\n{error}"
         ));
     }
     let mut mutants: Vec<Mutant> = serde_json::from_slice(&output.stdout)
@@ -118,10 +121,10 @@ pub fn mutants(package: &Path, files: &[&str], options: &[String]) -> Result<Vec
     Ok(mutants)
 }
 
-/// The option that leaves the mutants of the lines that a diff has added.
+/// The option that selects the mutants on the lines that a diff adds.
 const IN_DIFF: &str = "--in-diff";
 
-/// The numbers of the lines that a diff adds to each file.
+/// Returns the numbers of the lines that a diff adds to each file.
 fn added_by(diff: &str) -> BTreeMap<String, BTreeSet<usize>> {
     let mut added: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
     let (mut file, mut line) = (String::new(), 0);
@@ -129,7 +132,7 @@ fn added_by(diff: &str) -> BTreeMap<String, BTreeSet<usize>> {
         if let Some(path) = text.strip_prefix("+++ ") {
             file = path.strip_prefix("b/").unwrap_or(path).to_owned();
         } else if let Some(hunk) = text.strip_prefix("@@ ") {
-            // As in `-12,3 +14,5 @@`.
+            // A hunk header continues like `-12,3 +14,5 @@`.
             let begin = hunk.split_once('+').map(|(_, rest)| rest);
             let begin = begin.and_then(|rest| rest.split([',', ' ']).next());
             line = begin.and_then(|begin| begin.parse().ok()).unwrap_or(0);
@@ -148,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lines_that_a_diff_adds_are_counted_in_the_new_file() {
+    fn added_lines_are_numbered_in_the_new_file() {
         let diff = "--- a/src/x.rs\n+++ b/src/x.rs\n@@ -1,3 +1,3 @@\n one\n-two\n+2\n three\n@@ -9 +9,2 @@ fn f()\n nine\n+ten";
         let known = BTreeMap::from([("src/x.rs".to_owned(), BTreeSet::from([2, 10]))]);
         assert_eq!(added_by(diff), known);

@@ -1,20 +1,19 @@
-//! Source-level mutation of `src/zab` and `src/service`: does any test or model notice when a piece of the protocol, or of the service, is
-//! changed?
+//! Mutation testing: checks that some test or model fails when the source code is changed.
 //!
-//! cargo-mutants says what to change. To compile the package anew for each change would take many hours, so all of them
-//! are woven into one copy of the package, and a number in the environment says which one is real. README.md says
-//! how to run it. What it must never do: write outside `target/mutation`.
+//! cargo-mutants lists the changes. Compiling the workspace once for each would take many hours, so
+//! this program weaves all of them into one copy of the workspace, and an environment variable
+//! selects the active one. It writes only below `target/mutation`. See `README.md` for usage.
 
-#![allow(clippy::disallowed_methods)] // A program with files of its own.
+#![allow(clippy::disallowed_methods)] // This tool accesses the file system directly.
 
-mod judge;
 mod list;
 mod order;
+mod report;
+mod runner;
+mod suites;
 mod syntax;
-mod table;
-mod tree;
-mod trial;
 mod weave;
+mod workspace;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -31,10 +30,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// The option that leaves out what is listed as equivalent: it takes the longest to judge.
+/// The option that skips the mutants listed as equivalent. They are the slowest, because every test
+/// runs on them.
 const UNLISTED: &str = "--unlisted";
 
-/// `Ok(false)` if a mutant is neither caught nor listed.
+/// Tests the mutants and prints the report. Returns whether the run passed.
 fn run() -> Result<bool, String> {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     let root = root
@@ -42,14 +42,14 @@ fn run() -> Result<bool, String> {
         .map_err(|error| format!("{}: {error}", root.display()))?;
     let out = root.join("target/mutation");
     let mut options: Vec<String> = std::env::args().skip(1).collect();
-    let is_short = options.iter().any(|option| option == UNLISTED);
+    let skips_listed = options.iter().any(|option| option == UNLISTED);
     options.retain(|option| option != UNLISTED);
-    let subject = subject(&mut options)?;
-    let wanted = suites(subject, &mut options)?;
+    let subject = parse_subject(&mut options)?;
+    let wanted = parse_suites(subject, &mut options)?;
     let targets = wanted.iter().map(|suite| suite.target).collect();
-    let tree = tree::Tree::grow(&root, &out, subject, &targets)?;
+    let workspace = workspace::Workspace::build(&root, &out, subject, &targets)?;
     let chosen = list::mutants(&out.join("plain"), subject.files, &options)?;
-    let chosen: Vec<_> = tree
+    let chosen: Vec<_> = workspace
         .mutants
         .iter()
         .filter(|mutant| chosen.iter().any(|c| c.name == mutant.name))
@@ -58,19 +58,20 @@ fn run() -> Result<bool, String> {
     let text = std::fs::read_to_string(&listed).unwrap_or_default();
     let viable = chosen.iter().copied();
     let viable: Vec<_> = viable
-        .filter(|mutant| !tree.unviable.contains(&mutant.id))
+        .filter(|mutant| !workspace.unviable.contains(&mutant.id))
         .collect();
-    let left_out = match is_short {
-        true => table::listed(&text, &viable),
-        false => BTreeSet::new(),
+    let left_out = if skips_listed {
+        report::listed(&text, &viable)
+    } else {
+        BTreeSet::new()
     };
-    let judged = viable.into_iter();
-    let judged: Vec<_> = judged.filter(|m| !left_out.contains(&m.id)).collect();
-    let ledger = judge::judge(&tree, &judged, &wanted, &out.join("ledger"))?;
-    table::print(&tree, &chosen, &ledger, subject.suites, &listed)
+    let selected = viable.into_iter();
+    let selected: Vec<_> = selected.filter(|m| !left_out.contains(&m.id)).collect();
+    let ledger = suites::test_mutants(&workspace, &selected, &wanted, &out.join("ledger"))?;
+    report::print(&workspace, &chosen, &ledger, subject.suites, &listed)
 }
 
-/// Takes an option and its value out of those that go to `cargo mutants --list`.
+/// Removes an option and its value, so that they are not passed to `cargo mutants --list`.
 fn take(option: &str, options: &mut Vec<String>) -> Result<Option<String>, String> {
     let Some(at) = options.iter().position(|known| known == option) else {
         return Ok(None);
@@ -81,21 +82,29 @@ fn take(option: &str, options: &mut Vec<String>) -> Result<Option<String>, Strin
     Ok(options.drain(at..at + 2).next_back())
 }
 
-/// `--crate NAME`.
-fn subject(options: &mut Vec<String>) -> Result<&'static judge::Subject, String> {
+/// Parses `--crate NAME`.
+fn parse_subject(options: &mut Vec<String>) -> Result<&'static suites::Subject, String> {
     let Some(name) = take("--crate", options)? else {
-        return Ok(&judge::SUBJECTS[0]);
+        return Ok(&suites::SUBJECTS[0]);
     };
-    let known: Vec<_> = judge::SUBJECTS.iter().map(|subject| subject.name).collect();
-    let found = judge::SUBJECTS.iter().find(|subject| subject.name == name);
-    found.ok_or_else(|| format!("no part {name} to mutate; there are {}", known.join(", ")))
+    let known: Vec<_> = suites::SUBJECTS
+        .iter()
+        .map(|subject| subject.name)
+        .collect();
+    let found = suites::SUBJECTS.iter().find(|subject| subject.name == name);
+    found.ok_or_else(|| {
+        format!(
+            "unknown crate {name}; expected one of: {}",
+            known.join(", ")
+        )
+    })
 }
 
-/// `--suites a,b`.
-fn suites(
-    subject: &'static judge::Subject,
+/// Parses `--suites NAME,...`.
+fn parse_suites(
+    subject: &'static suites::Subject,
     options: &mut Vec<String>,
-) -> Result<Vec<&'static judge::Suite>, String> {
+) -> Result<Vec<&'static suites::Suite>, String> {
     let all = subject.suites;
     let Some(names) = take("--suites", options)? else {
         return Ok(all.iter().collect());
@@ -103,7 +112,12 @@ fn suites(
     let suite = |name: &str| {
         let known: Vec<_> = all.iter().map(|suite| suite.name).collect();
         let found = all.iter().find(|suite| suite.name == name);
-        found.ok_or_else(|| format!("no suite {name}; there are {}", known.join(", ")))
+        found.ok_or_else(|| {
+            format!(
+                "unknown suite {name}; expected one of: {}",
+                known.join(", ")
+            )
+        })
     };
     names.split(',').map(suite).collect()
 }

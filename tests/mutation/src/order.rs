@@ -1,26 +1,28 @@
-//! Whether anybody could notice that two statements have changed places.
+//! Decides whether swapping two statements could have an observable effect.
 //!
-//! What it must never do: say no where it does not know what a statement touches.
+//! The analysis is conservative: if it cannot determine what a statement accesses, the order
+//! matters.
 
 use quote::ToTokens;
 use std::collections::BTreeSet;
 use syn::visit_mut::{self, VisitMut};
 use syn::{BinOp, Expr, Stmt};
 
-/// Whether the order of two neighbours may matter: one leaves the function, or changes what the other touches. `by_value` are
-/// the parameters of the function that are no references.
+/// Returns whether the order of two adjacent statements may matter: one may exit the function, or
+/// modifies something that the other accesses. `by_value` names the function's parameters that are
+/// not references.
 pub fn matters(one: &Stmt, other: &Stmt, by_value: &BTreeSet<String>) -> bool {
-    let (one, other) = (Touched::by(one, by_value), Touched::by(other, by_value));
+    let (one, other) = (Accesses::by(one, by_value), Accesses::by(other, by_value));
     let is_changed =
-        |path: &String, by: &Touched| by.changed.iter().any(|known| overlap(known, path));
-    let changes = |by: &Touched, of: &Touched| {
+        |path: &String, by: &Accesses| by.changed.iter().any(|known| overlap(known, path));
+    let changes = |by: &Accesses, of: &Accesses| {
         let mut all = of.read.iter().chain(&of.changed);
         all.any(|path| is_changed(path, by))
     };
-    one.leaves || other.leaves || changes(&one, &other) || changes(&other, &one)
+    one.may_exit || other.may_exit || changes(&one, &other) || changes(&other, &one)
 }
 
-/// Whether one of two paths of fields is a part of the other.
+/// Returns whether one field path is a prefix of the other.
 fn overlap(one: &str, other: &str) -> bool {
     let is_part = |whole: &str, part: &str| {
         let rest = part.strip_prefix(whole);
@@ -29,40 +31,40 @@ fn overlap(one: &str, other: &str) -> bool {
     is_part(one, other) || is_part(other, one)
 }
 
-/// The variables that a statement touches, and the fields, such as `self.tree`.
-struct Touched<'a> {
+/// The variables and fields, such as `self.tree`, that a statement accesses.
+struct Accesses<'a> {
     by_value: &'a BTreeSet<String>,
     read: BTreeSet<String>,
-    /// What it may change, as far as its form says.
+    /// The paths that the statement may modify, judging by its syntax.
     changed: BTreeSet<String>,
-    /// Whether it may leave the function or the loop, or is not understood.
-    leaves: bool,
+    /// Whether the statement may exit the function or loop, or cannot be analyzed.
+    may_exit: bool,
 }
 
-impl<'a> Touched<'a> {
+impl<'a> Accesses<'a> {
     fn by(statement: &Stmt, by_value: &'a BTreeSet<String>) -> Self {
         let mut touched = Self {
             by_value,
             read: BTreeSet::new(),
             changed: BTreeSet::new(),
-            leaves: false,
+            may_exit: false,
         };
         touched.visit_stmt_mut(&mut statement.clone());
         touched
     }
 
-    fn change(&mut self, place: &mut Expr) {
-        match path(place) {
+    fn change(&mut self, position: &mut Expr) {
+        match path(position) {
             Some(path) => drop(self.changed.insert(path)),
-            None => self.visit_expr_mut(place),
+            None => self.visit_expr_mut(position),
         }
-        if let Expr::Index(it) = place {
+        if let Expr::Index(it) = position {
             self.visit_expr_mut(&mut it.index);
         }
     }
 
-    /// What is given to a function may be a reference through which it changes something.
-    fn give(&mut self, argument: &mut Expr) {
+    /// Records a function argument. It may be a reference through which the callee modifies data.
+    fn pass_argument(&mut self, argument: &mut Expr) {
         match path(argument) {
             Some(path) if !self.by_value.contains(&path) => drop(self.changed.insert(path)),
             _ => self.visit_expr_mut(argument),
@@ -70,15 +72,15 @@ impl<'a> Touched<'a> {
     }
 }
 
-impl VisitMut for Touched<'_> {
+impl VisitMut for Accesses<'_> {
     fn visit_macro_mut(&mut self, _: &mut syn::Macro) {
-        self.leaves = true;
+        self.may_exit = true;
     }
 
     fn visit_expr_mut(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Return(_) | Expr::Break(_) | Expr::Continue(_) | Expr::Try(_) => {
-                self.leaves = true
+                self.may_exit = true
             }
             Expr::Assign(it) => {
                 self.change(&mut it.left);
@@ -90,9 +92,14 @@ impl VisitMut for Touched<'_> {
             }
             Expr::MethodCall(it) => {
                 self.change(&mut it.receiver);
-                it.args.iter_mut().for_each(|argument| self.give(argument));
+                it.args
+                    .iter_mut()
+                    .for_each(|argument| self.pass_argument(argument));
             }
-            Expr::Call(it) => it.args.iter_mut().for_each(|argument| self.give(argument)),
+            Expr::Call(it) => it
+                .args
+                .iter_mut()
+                .for_each(|argument| self.pass_argument(argument)),
             Expr::Reference(it) if it.mutability.is_some() => self.change(&mut it.expr),
             expr => match path(expr) {
                 Some(path) => drop(self.read.insert(path)),
@@ -110,7 +117,7 @@ fn assigns(operator: BinOp) -> bool {
         )
 }
 
-/// A variable, or a field of one, as a path. An element stands for all of its collection.
+/// Returns the path of a variable or field. An indexed element counts as its whole collection.
 fn path(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Path(it) => it.path.get_ident().map(ToString::to_string),
@@ -136,13 +143,13 @@ mod tests {
     }
 
     #[test]
-    fn the_order_matters_if_one_changes_what_the_other_touches() {
+    fn order_matters_if_one_statement_modifies_what_the_other_accesses() {
         for (one, other) in [
             ("self.a = 1;", "self.b = self.a;"),
             ("self.a.b = 1;", "self.a.clear();"),
             ("self.close();", "self.a = 1;"),
             ("self.a.insert(x);", "self.b.insert(x);"),
-            ("tell(env);", "env.tell();"),
+            ("send(env);", "env.send();"),
             ("if self.a { return; }", "self.b = 1;"),
             ("assert!(self.a);", "self.b = 1;"),
             ("head[0] = 1;", "head[at] = 2;"),

@@ -1,9 +1,10 @@
-//! Mutants that cargo-mutants does not make: a statement is missing or comes too early, a condition is not asked, a value is taken
-//! from the wrong place.
+//! Generates mutants that cargo-mutants lacks: deleted and swapped statements, ignored conditions,
+//! and values taken from the wrong variable or field.
 //!
-//! What it must never do: find a place that [`weave`](crate::weave) does not find; both go by the functions at the end.
+//! This module and [`weave`](crate::weave) must find the same positions, so both use the functions
+//! at the end of this file. Macros are not mutated, which excludes the `zab::mutant!` hooks.
 
-use crate::list::{Genre, Mutant, Place, Span};
+use crate::list::{Genre, Mutant, Position, Span};
 use crate::order;
 use quote::ToTokens;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,18 +14,25 @@ use syn::spanned::Spanned;
 use syn::visit_mut::{self, VisitMut};
 use syn::{BinOp, Block, Expr, FnArg, Item, Member, Pat, Signature, Stmt, Type};
 
-/// The types of which one value is easily taken for another. All can be copied.
-const TYPES: [&str; 6] = ["Epoch", "Zxid", "ServerId", "Round", "ServerSet", "Recency"];
-
-/// What the state of a server holds of a type.
-const OF_STATE: [(&str, &str); 4] = [
-    ("Epoch", "s.storage.accepted_epoch"),
-    ("Epoch", "s.storage.current_epoch"),
-    ("Zxid", "s.committed"),
-    ("Zxid", "s.storage.history.last_zxid()"),
+/// The types whose values are easily confused. All of them are `Copy`.
+const TYPES: [&str; 6] = [
+    "Epoch",
+    "Zxid",
+    "ServerId",
+    "Round",
+    "ServerSet",
+    "StateSummary",
 ];
 
-/// All mutants of these files of a package.
+/// The values in a Zab server's state that may be confused with a parameter, with their types.
+const STATE_VALUES: [(&str, &str); 4] = [
+    ("Epoch", "storage.accepted_epoch"),
+    ("Epoch", "storage.current_epoch"),
+    ("Zxid", "committed"),
+    ("Zxid", "storage.history.last_zxid()"),
+];
+
+/// Lists the mutants of `files` in the workspace at `package`.
 pub fn mutants(package: &Path, files: &BTreeSet<String>) -> Result<Vec<Mutant>, String> {
     let mut trees = BTreeMap::new();
     for file in files {
@@ -51,14 +59,14 @@ pub fn mutants(package: &Path, files: &BTreeSet<String>) -> Result<Vec<Mutant>, 
     Ok(found)
 }
 
-/// Each field of a struct with another one of the same type.
+/// Returns all pairs of a struct's fields that have the same type from [`TYPES`].
 fn siblings(item: &Item) -> Vec<(String, String)> {
     let Item::Struct(it) = item else {
         return Vec::new();
     };
     let fields = it.fields.iter().filter_map(|field| {
-        let of_type = name_of_type(&field.ty)?;
-        Some((field.ident.as_ref()?.to_string(), of_type))
+        let type_name = name_of_type(&field.ty)?;
+        Some((field.ident.as_ref()?.to_string(), type_name))
     });
     let fields: Vec<_> = fields.collect();
     let pairs = fields
@@ -70,21 +78,22 @@ fn siblings(item: &Item) -> Vec<(String, String)> {
         .collect()
 }
 
-fn name_of_type(of: &Type) -> Option<String> {
-    let name = of.to_token_stream().to_string();
+fn name_of_type(ty: &Type) -> Option<String> {
+    let name = ty.to_token_stream().to_string();
     TYPES.contains(&name.as_str()).then_some(name)
 }
 
-/// The function that is looked at.
+/// The function that is being visited.
 #[derive(Default)]
 struct Function {
     name: String,
     text: String,
-    /// Its parameters of the types above.
+    /// The names and types of the parameters whose type is in [`TYPES`].
     parameters: Vec<(String, String)>,
-    /// Its parameters that are no references: what is done with them nobody else sees.
+    /// The parameters that are not references. The caller cannot see changes to them.
     by_value: BTreeSet<String>,
-    has_state: bool,
+    /// The expression through which the function reaches the server's state, if it can.
+    state: Option<&'static str>,
 }
 
 struct Finder<'a> {
@@ -106,70 +115,82 @@ impl Finder<'_> {
             _ => None,
         });
         let named: Vec<_> = named.collect();
-        let is_state = |(name, of): &(String, &Type)| {
-            name == "s" && of.to_token_stream().to_string().contains("State")
+        let is_state = |(name, ty): &(String, &Type)| {
+            name == "state" && ty.to_token_stream().to_string().contains("State")
+        };
+        let state = if named.iter().any(is_state) {
+            Some("state")
+        } else if self.owner.starts_with("Step<") && signature.receiver().is_some() {
+            Some("self.state")
+        } else {
+            None
         };
         self.function = Function {
             name: format!("{}{}", self.owner, signature.ident),
             text: body.to_token_stream().to_string(),
-            has_state: named.iter().any(is_state),
+            state,
             by_value: named
                 .iter()
-                .filter(|(_, of)| !matches!(**of, Type::Reference(_)))
+                .filter(|(_, ty)| !matches!(**ty, Type::Reference(_)))
                 .map(|(name, _)| name.clone())
                 .collect(),
             parameters: named
                 .into_iter()
-                .filter_map(|(name, of)| Some((name, name_of_type(of)?)))
+                .filter_map(|(name, ty)| Some((name, name_of_type(ty)?)))
                 .collect(),
         };
     }
 
-    fn add(&mut self, genre: Genre, at: &impl Spanned, replacement: &str, what: &str) {
+    fn add(&mut self, genre: Genre, at: &impl Spanned, replacement: &str, description: &str) {
         let (start, end) = (at.span().start(), at.span().end());
         let (line, column) = (start.line, start.column + 1);
         let Function { name, text, .. } = &self.function;
-        let place = format!("{}:{line}:{column}", self.file);
-        // The same words may stand in a function twice.
-        let nth = self.found.iter().filter(|m| m.diff.starts_with(what));
+        let position = format!("{}:{line}:{column}", self.file);
+        // The same code may occur more than once in a function.
+        let nth = self
+            .found
+            .iter()
+            .filter(|m| m.diff.starts_with(description));
         let nth = nth.count();
         self.found.push(Mutant {
             id: 0,
-            name: format!("{place}: {what} in {name}"),
+            name: format!("{position}: {description} in {name}"),
             file: self.file.to_owned(),
             genre,
             span: Span {
-                start: Place { line, column },
-                end: Place {
+                start: Position { line, column },
+                end: Position {
                     line: end.line,
                     column: end.column + 1,
                 },
             },
             replacement: replacement.to_owned(),
-            diff: format!("{what}\n{nth}\n{name}\n{text}"),
+            diff: format!("{description}\n{nth}\n{name}\n{text}"),
         });
     }
 
-    /// What could stand in the place of a value by mistake.
-    fn instead_of(&self, value: &Expr) -> Vec<String> {
-        let of_the_same = |name: &str| {
+    /// Returns the expressions that a programmer could write by mistake instead of `value`.
+    fn replacements(&self, value: &Expr) -> Vec<String> {
+        let same_type = |name: &str| {
             let function = &self.function;
             let known = function.parameters.iter().find(|(known, _)| known == name);
-            let of_type = known.map(|(_, of_type)| of_type.as_str());
+            let type_name = known.map(|(_, type_name)| type_name.as_str());
             let others = function.parameters.iter();
-            let others = others.filter(|(other, of)| other != name && Some(of.as_str()) == of_type);
-            let of_state = OF_STATE.iter().filter(|_| function.has_state);
-            let of_state = of_state.filter(|(of, _)| Some(*of) == of_type);
-            let others = others.map(|(other, _)| other.clone());
+            let others =
+                others.filter(|(other, ty)| other != name && Some(ty.as_str()) == type_name);
+            let from_state = STATE_VALUES.iter().filter(|(ty, _)| Some(*ty) == type_name);
+            let from_state =
+                from_state.filter_map(|(_, path)| Some(format!("{}.{path}", function.state?)));
             others
-                .chain(of_state.map(|(_, value)| (*value).to_owned()))
+                .map(|(other, _)| other.clone())
+                .chain(from_state)
                 .collect()
         };
         match value {
             Expr::Path(path) => path
                 .path
                 .get_ident()
-                .map_or_else(Vec::new, |name| of_the_same(&name.to_string())),
+                .map_or_else(Vec::new, |name| same_type(&name.to_string())),
             Expr::Field(field) => {
                 let Member::Named(name) = &field.member else {
                     return Vec::new();
@@ -192,7 +213,9 @@ impl VisitMut for Finder<'_> {
             Item::Impl(it) => &it.attrs,
             _ => return,
         };
-        let mut attributes = attributes.iter().map(short);
+        // Skip test code. A doc comment may contain "test" too, as in "latest".
+        let attributes = attributes.iter().filter(|it| !it.path().is_ident("doc"));
+        let mut attributes = attributes.map(short);
         if attributes.any(|attribute| attribute.contains("test")) {
             return;
         }
@@ -200,12 +223,12 @@ impl VisitMut for Finder<'_> {
     }
 
     fn visit_item_impl_mut(&mut self, it: &mut syn::ItemImpl) {
-        let of = it
+        let ty = it
             .trait_
             .as_ref()
             .and_then(|(_, path, _)| path.segments.last());
-        // How things look to people.
-        if of.is_some_and(|of| of.ident == "Display" || of.ident == "Debug") {
+        // Formatting does not affect behaviour.
+        if ty.is_some_and(|ty| ty.ident == "Display" || ty.ident == "Debug") {
             return;
         }
         self.owner = short(&it.self_ty) + "::";
@@ -214,9 +237,6 @@ impl VisitMut for Finder<'_> {
     }
 
     fn visit_impl_item_fn_mut(&mut self, it: &mut syn::ImplItemFn) {
-        if it.sig.ident.to_string().starts_with(OF_VARIANTS) {
-            return;
-        }
         self.enter(&it.sig, &it.block);
         visit_mut::visit_impl_item_fn_mut(self, it);
     }
@@ -228,53 +248,40 @@ impl VisitMut for Finder<'_> {
 
     fn visit_block_mut(&mut self, block: &mut Block) {
         for (index, statement) in block.stmts.iter().enumerate() {
-            if !can_go(&block.stmts, index) {
+            if !can_delete(&block.stmts, index) {
                 continue;
             }
-            let words = short(statement);
-            self.add(
-                Genre::Statement,
-                statement,
-                "",
-                &format!("delete `{words}`"),
-            );
-            let is_noticed =
+            let code = short(statement);
+            self.add(Genre::Statement, statement, "", &format!("delete `{code}`"));
+            let order_matters =
                 |before: &Stmt| order::matters(before, statement, &self.function.by_value);
-            if index > 0 && can_go(&block.stmts, index - 1) && is_noticed(&block.stmts[index - 1]) {
-                let what = format!("`{words}` before `{}`", short(&block.stmts[index - 1]));
-                self.add(Genre::Swap, statement, "", &what);
+            if index > 0
+                && can_delete(&block.stmts, index - 1)
+                && order_matters(&block.stmts[index - 1])
+            {
+                let description = format!("`{code}` before `{}`", short(&block.stmts[index - 1]));
+                self.add(Genre::Swap, statement, "", &description);
             }
         }
         visit_mut::visit_block_mut(self, block);
     }
 
     fn visit_expr_mut(&mut self, expr: &mut Expr) {
-        if let Expr::If(it) = expr
-            && needs_variant(&it.cond)
-        {
-            if let Some((_, otherwise)) = &mut it.else_branch {
-                self.visit_expr_mut(otherwise);
-            }
-            return;
-        }
         for (operand, neutral) in operands(expr) {
-            if asks_for_variant(operand) {
-                continue;
-            }
-            let what = format!("replace `{}` with {neutral}", short(operand));
-            self.add(Genre::Condition, operand, neutral, &what);
+            let description = format!("replace `{}` with {neutral}", short(operand));
+            self.add(Genre::Condition, operand, neutral, &description);
         }
         for value in values(expr) {
-            for other in self.instead_of(value) {
-                let what = format!("replace `{}` with `{other}`", short(value));
-                self.add(Genre::Value, value, &other, &what);
+            for other in self.replacements(value) {
+                let description = format!("replace `{}` with `{other}`", short(value));
+                self.add(Genre::Value, value, &other, &description);
             }
         }
         visit_mut::visit_expr_mut(self, expr);
     }
 }
 
-/// A piece of source on one line, cut if it is long.
+/// Formats source code on one line, truncated to 70 characters.
 fn short(piece: &impl ToTokens) -> String {
     let text = piece.to_token_stream().to_string();
     let text = [
@@ -288,42 +295,9 @@ fn short(piece: &impl ToTokens) -> String {
     }
 }
 
-/// How the methods are called that only the wrong variants of the protocol and of the service need. Without them these are as good
-/// as the faithful one, and `check mutants` says so.
-const OF_VARIANTS: &str = "variant_";
-
-/// Whether something is there for the wrong variants alone.
-fn is_of_variants(expr: &Expr) -> bool {
-    match expr {
-        Expr::MethodCall(call) => call.method.to_string().starts_with(OF_VARIANTS),
-        Expr::If(it) => it.else_branch.is_none() && needs_variant(&it.cond),
-        _ => false,
-    }
-}
-
-/// Whether a condition asks which variant runs: `variant == Variant::X` or the opposite.
-fn asks_for_variant(expr: &Expr) -> bool {
-    let is_variant = |side: &Expr| matches!(side, Expr::Path(it) if it.path.segments.len() > 1 && it.path.segments[0].ident == "Variant");
-    matches!(expr, Expr::Binary(it) if is_comparison(it.op) && (is_variant(&it.left) || is_variant(&it.right)))
-}
-
-/// Whether a condition is true of a wrong variant alone.
-fn needs_variant(condition: &Expr) -> bool {
-    match condition {
-        Expr::Binary(it) if matches!(it.op, BinOp::And(_)) => {
-            needs_variant(&it.left) || needs_variant(&it.right)
-        }
-        Expr::Binary(it) => matches!(it.op, BinOp::Eq(_)) && asks_for_variant(condition),
-        _ => false,
-    }
-}
-
-/// Whether a statement can be left out, as far as its form says.
-pub fn can_go(statements: &[Stmt], index: usize) -> bool {
+/// Returns whether the syntax allows deleting the statement at `index`.
+pub fn can_delete(statements: &[Stmt], index: usize) -> bool {
     let is_last = index + 1 == statements.len();
-    if matches!(&statements[index], Stmt::Expr(expr, _) if is_of_variants(expr)) {
-        return false;
-    }
     match &statements[index] {
         Stmt::Expr(Expr::Return(_) | Expr::Break(_) | Expr::Continue(_), _) => false,
         Stmt::Expr(_, Some(_)) => true,
@@ -332,7 +306,7 @@ pub fn can_go(statements: &[Stmt], index: usize) -> bool {
     }
 }
 
-/// The conditions of a chain of `&&` or `||`, each with the value that lets the others decide.
+/// Returns the operands of `&&` or `||`, each with the operator's neutral value.
 pub fn operands(expr: &Expr) -> Vec<(&Expr, &'static str)> {
     let Expr::Binary(binary) = expr else {
         return Vec::new();
@@ -352,10 +326,10 @@ pub fn operands(expr: &Expr) -> Vec<(&Expr, &'static str)> {
         .collect()
 }
 
-/// The values that an expression reads as they are: arguments, what is compared, and what becomes a field.
+/// Returns the values that an expression reads directly: arguments, compared operands and field
+/// initializers.
 pub fn values(expr: &Expr) -> Vec<&Expr> {
     match expr {
-        call if is_of_variants(call) => Vec::new(),
         Expr::Call(call) => call.args.iter().collect(),
         Expr::MethodCall(call) => call.args.iter().collect(),
         Expr::Binary(it) if is_comparison(it.op) => vec![&it.left, &it.right],
@@ -372,7 +346,7 @@ fn is_comparison(operator: BinOp) -> bool {
     matches!(operator, Eq(_) | Ne(_) | Lt(_) | Le(_) | Gt(_) | Ge(_))
 }
 
-/// The same as [`operands`], to be changed.
+/// Returns both operands of a binary expression for modification. See [`operands`].
 pub fn operands_mut(expr: &mut Expr) -> Vec<&mut Expr> {
     match expr {
         Expr::Binary(it) => vec![&mut it.left, &mut it.right],
@@ -380,7 +354,7 @@ pub fn operands_mut(expr: &mut Expr) -> Vec<&mut Expr> {
     }
 }
 
-/// The same as [`values`], to be changed.
+/// Returns the values of an expression for modification. See [`values`].
 pub fn values_mut(expr: &mut Expr) -> Vec<&mut Expr> {
     match expr {
         Expr::Call(call) => call.args.iter_mut().collect(),

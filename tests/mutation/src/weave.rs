@@ -1,7 +1,8 @@
-//! Puts every mutant of a file into that file, each behind a question: is it you that was chosen?
+//! Inserts all mutants into a source file, each behind a check of whether it is active.
 //!
-//! `a > b` with the mutants 7 (`==`) and 8 (`<`) becomes `if is(7) { a == b } else if is(8) { a < b } else { a > b }`,
-//! so one compilation serves all mutants. What it must never do: change what the file means when no mutant is chosen.
+//! For example, `a > b` with the mutants 7 (`==`) and 8 (`<`) becomes
+//! `if is(7) { a == b } else if is(8) { a < b } else { a > b }`, so one build serves all mutants.
+//! If no mutant is active, the file must behave like the original.
 
 use crate::list::{Genre, Mutant};
 use crate::syntax;
@@ -13,12 +14,12 @@ use syn::visit::Visit;
 use syn::visit_mut::{self, VisitMut};
 use syn::{Arm, BinOp, Block, Expr, ExprIf, Stmt, UnOp, parse_quote};
 
-/// The file with its mutants inside, and which of them could not be put in.
+/// Returns the source with the mutants inserted, and the ids of those that could not be inserted.
 pub fn weave(source: &str, mutants: &[&Mutant]) -> (String, BTreeSet<usize>) {
     let mut file = syn::parse_file(source).expect("the sources of the crate parse");
     let mut weaver = Weaver {
         mutants,
-        has_rest: false,
+        has_catch_all: false,
         woven: BTreeSet::new(),
     };
     weaver.visit_file_mut(&mut file);
@@ -27,10 +28,10 @@ pub fn weave(source: &str, mutants: &[&Mutant]) -> (String, BTreeSet<usize>) {
     (prettyplease::unparse(&file), left_out)
 }
 
-/// The mutant whose own code, in a woven file, stands at that place: the innermost one.
+/// Returns the innermost mutant whose code is at this position of a woven file.
 pub fn mutant_at(woven: &syn::File, line: usize, column: usize) -> Option<usize> {
     let mut finder = Finder {
-        place: LineColumn { line, column },
+        position: LineColumn { line, column },
         found: None,
     };
     finder.visit_file(woven);
@@ -39,13 +40,13 @@ pub fn mutant_at(woven: &syn::File, line: usize, column: usize) -> Option<usize>
 
 struct Weaver<'a> {
     mutants: &'a [&'a Mutant],
-    /// Whether the innermost match has an arm for whatever is left: without one no arm can be deleted.
-    has_rest: bool,
+    /// Whether the innermost `match` has a catch-all arm. Without one, no arm can be deleted.
+    has_catch_all: bool,
     woven: BTreeSet<usize>,
 }
 
 impl<'a> Weaver<'a> {
-    /// The mutants of a kind that begin at a place, which are woven in from now on.
+    /// Returns the mutants of one kind that start at `span`, and marks them as woven.
     fn take(&mut self, genre: Genre, span: Span) -> Vec<&'a Mutant> {
         self.take_if(genre, span, |_| true)
     }
@@ -58,8 +59,8 @@ impl<'a> Weaver<'a> {
     ) -> Vec<&'a Mutant> {
         let LineColumn { line, column } = span.start();
         let here = |m: &&&Mutant| {
-            let place = (m.span.start.line, m.span.start.column);
-            m.genre == genre && place == (line, column + 1) && wanted(m)
+            let position = (m.span.start.line, m.span.start.column);
+            m.genre == genre && position == (line, column + 1) && wanted(m)
         };
         let found: Vec<_> = self.mutants.iter().filter(here).copied().collect();
         self.woven.extend(found.iter().map(|mutant| mutant.id));
@@ -71,7 +72,7 @@ fn is(id: usize) -> Expr {
     parse_quote!(crate::mutant::is(#id))
 }
 
-/// Whether an expression is a chain of conditions with an `if let` among them.
+/// Returns whether an expression is a chain of conditions that contains a `let`.
 fn has_let(expr: &Expr) -> bool {
     match expr {
         Expr::Binary(binary) => has_let(&binary.left) || has_let(&binary.right),
@@ -80,7 +81,7 @@ fn has_let(expr: &Expr) -> bool {
     }
 }
 
-/// Chooses between the alternatives and the original.
+/// Builds an expression that evaluates the active alternative, or else the original.
 fn choose(alternatives: Vec<(usize, Expr)>, original: Expr) -> Expr {
     let mut chosen = original;
     for (id, alternative) in alternatives.into_iter().rev() {
@@ -120,7 +121,7 @@ impl VisitMut for Weaver<'_> {
     }
 
     fn visit_expr_mut(&mut self, expr: &mut Expr) {
-        // Places are those of the original, so they are asked for before anything inside changes.
+        // Positions refer to the original source, so look them up before modifying subexpressions.
         let mutants = match &*expr {
             Expr::Binary(binary) if !has_let(expr) => {
                 self.take(Genre::BinaryOperator, binary.op.span())
@@ -140,8 +141,8 @@ impl VisitMut for Weaver<'_> {
                 .collect(),
             _ => Vec::new(),
         };
-        let conditions = self.of_conditions(expr);
-        let values = self.of_values(expr);
+        let conditions = self.condition_mutants(expr);
+        let values = self.value_mutants(expr);
         visit_mut::visit_expr_mut(self, expr);
         for (operand, mutants) in syntax::operands_mut(expr).into_iter().zip(conditions) {
             for mutant in mutants {
@@ -193,28 +194,29 @@ impl VisitMut for Weaver<'_> {
         }
     }
 
-    /// A constant cannot ask which mutant was chosen.
+    /// Skips constants, which cannot check the active mutant at run time.
     fn visit_item_const_mut(&mut self, _: &mut syn::ItemConst) {}
 
-    /// How often something is repeated is a constant, too.
+    /// Skips the length in `[value; length]`, which is also a constant.
     fn visit_expr_repeat_mut(&mut self, repeat: &mut syn::ExprRepeat) {
         self.visit_expr_mut(&mut repeat.expr);
     }
 
     fn visit_expr_match_mut(&mut self, node: &mut syn::ExprMatch) {
-        let takes_rest = |arm: &Arm| {
+        let is_catch_all = |arm: &Arm| {
             arm.guard.is_none() && matches!(arm.pat, syn::Pat::Wild(_) | syn::Pat::Ident(_))
         };
-        let has_rest = node.arms.iter().any(takes_rest);
-        let outer = std::mem::replace(&mut self.has_rest, has_rest);
+        let has_catch_all = node.arms.iter().any(is_catch_all);
+        let outer = std::mem::replace(&mut self.has_catch_all, has_catch_all);
         visit_mut::visit_expr_match_mut(self, node);
-        self.has_rest = outer;
+        self.has_catch_all = outer;
     }
 
     fn visit_arm_mut(&mut self, arm: &mut Arm) {
-        let deleted = match self.has_rest {
-            true => self.take(Genre::MatchArm, arm.span()),
-            false => Vec::new(),
+        let deleted = if self.has_catch_all {
+            self.take(Genre::MatchArm, arm.span())
+        } else {
+            Vec::new()
         };
         let guards = match &arm.guard {
             Some((_, guard)) => self.take(Genre::MatchArmGuard, guard.span()),
@@ -241,21 +243,21 @@ impl VisitMut for Weaver<'_> {
     }
 
     fn visit_item_fn_mut(&mut self, item: &mut syn::ItemFn) {
-        let mutants = self.of_body(&item.block);
+        let mutants = self.body_mutants(&item.block);
         visit_mut::visit_item_fn_mut(self, item);
         early_returns(&mut item.block, &mutants);
     }
 
     fn visit_impl_item_fn_mut(&mut self, item: &mut syn::ImplItemFn) {
-        let mutants = self.of_body(&item.block);
+        let mutants = self.body_mutants(&item.block);
         visit_mut::visit_impl_item_fn_mut(self, item);
         early_returns(&mut item.block, &mutants);
     }
 }
 
 impl<'a> Weaver<'a> {
-    /// The mutants of each operand of `&&` or `||`.
-    fn of_conditions(&mut self, expr: &Expr) -> Vec<Vec<&'a Mutant>> {
+    /// Returns the mutants of each operand of `&&` or `||`.
+    fn condition_mutants(&mut self, expr: &Expr) -> Vec<Vec<&'a Mutant>> {
         let found = syntax::operands(expr);
         let Expr::Binary(binary) = expr else {
             return Vec::new();
@@ -274,23 +276,24 @@ impl<'a> Weaver<'a> {
         .collect()
     }
 
-    /// What else each value of an expression could be.
-    fn of_values(&mut self, expr: &Expr) -> Vec<Vec<(usize, Expr)>> {
+    /// Returns the replacements for each value that an expression reads.
+    fn value_mutants(&mut self, expr: &Expr) -> Vec<Vec<(usize, Expr)>> {
         let found = syntax::values(expr);
         let other = |mutant: &Mutant| Some((mutant.id, syn::parse_str(&mutant.replacement).ok()?));
         let is_simple = |value: &Expr| matches!(value, Expr::Path(_) | Expr::Field(_));
         let all = found.into_iter().map(|value| {
-            let mutants = match is_simple(value) {
-                true => self.take(Genre::Value, value.span()),
-                false => Vec::new(),
+            let mutants = if is_simple(value) {
+                self.take(Genre::Value, value.span())
+            } else {
+                Vec::new()
             };
             mutants.into_iter().filter_map(other).collect()
         });
         all.collect()
     }
 
-    /// The mutants that replace what a function does by a value.
-    fn of_body(&mut self, body: &Block) -> Vec<&'a Mutant> {
+    /// Returns the mutants that replace a function's body with a value.
+    fn body_mutants(&mut self, body: &Block) -> Vec<&'a Mutant> {
         match body.stmts.first() {
             Some(first) => self.take(Genre::FnValue, first.span()),
             None => Vec::new(),
@@ -309,7 +312,8 @@ fn early_returns(body: &mut Block, mutants: &[&Mutant]) {
             .strip_prefix(ONCE)
             .and_then(|rest| rest.strip_suffix(')'));
         if replacement == EMPTY || only.is_some() {
-            // An iterator of a type without a name keeps its type: none of its items, and then the other.
+            // All paths must return the same `impl Iterator` type, so drop the original items and
+            // chain the replacement.
             if let Some(Stmt::Expr(items, None)) = body.stmts.last_mut() {
                 *items = parse_quote!((#items).take(if #is { 0 } else { usize::MAX }));
                 if let Some(item) = only.and_then(|item| syn::parse_str::<Expr>(item).ok()) {
@@ -326,8 +330,8 @@ fn early_returns(body: &mut Block, mutants: &[&Mutant]) {
     }
 }
 
-/// `is(7)` in `is(7)` and in `!is(7)`.
-fn question(condition: &Expr) -> &Expr {
+/// Extracts `is(7)` from the condition `is(7)` or `!is(7)`.
+fn selector(condition: &Expr) -> &Expr {
     match condition {
         Expr::Unary(unary) => &unary.expr,
         condition => condition,
@@ -335,17 +339,17 @@ fn question(condition: &Expr) -> &Expr {
 }
 
 struct Finder {
-    place: LineColumn,
+    position: LineColumn,
     found: Option<usize>,
 }
 
 impl<'ast> Visit<'ast> for Finder {
     fn visit_expr_if(&mut self, it: &'ast ExprIf) {
         let span = it.then_branch.span();
-        let here =
-            it.span().start() == self.place || (span.start()..=span.end()).contains(&self.place);
+        let here = it.span().start() == self.position
+            || (span.start()..=span.end()).contains(&self.position);
         if here
-            && let Expr::Call(call) = question(&it.cond)
+            && let Expr::Call(call) = selector(&it.cond)
             && let Some(Expr::Lit(literal)) = call.args.first()
             && let syn::Lit::Int(id) = &literal.lit
         {

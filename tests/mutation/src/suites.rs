@@ -1,11 +1,10 @@
-//! Runs the suites on each mutant, the cheapest first, until one fails.
+//! Defines what is mutated and which test suites run on it, and runs the suites, fastest first.
 //!
-//! What is caught is written down at once, so that an interrupted run goes on where it was. What it must never do: take a
-//! mutant for caught by a suite that fails without any.
+//! Each caught mutant is recorded immediately, so that an interrupted run can resume.
 
 use crate::list::Mutant;
-use crate::tree::Tree;
-use crate::trial::Trial;
+use crate::runner::SuiteRunner;
+use crate::workspace::Workspace;
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -14,45 +13,51 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-/// Tests of one target that judge together.
+/// A group of tests from one test program.
 pub struct Suite {
+    /// The name for `--suites`.
     pub name: &'static str,
-    pub about: &'static str,
+    /// The description in the report.
+    pub description: &'static str,
+    /// The kind and name of the Cargo target, such as `lib zab`.
     pub target: &'static str,
+    /// The filters that select the tests.
     pub arguments: &'static [&'static str],
-    /// Seconds of processor time after which any of its tests hangs, which is a failure: many times what they take without any mutant.
-    pub patience: u64,
+    /// The CPU time after which a test counts as hanging, which catches the mutant. It is many
+    /// times what the tests need on the unmodified code.
+    pub timeout_s: u64,
 }
 
-/// A part of the repository that is mutated, with those who judge it.
+/// A set of source files to mutate, with the suites that test them.
 pub struct Subject {
-    /// As the command line has it.
+    /// The name for `--crate`.
     pub name: &'static str,
+    /// The package that contains the suites' targets.
     pub package: &'static str,
-    /// The root of its crate.
+    /// The root file of the mutated crate.
     pub root: &'static str,
-    /// The sources that are changed, as cargo-mutants takes them.
+    /// The files to mutate, as globs for cargo-mutants.
     pub files: &'static [&'static str],
-    /// Cheapest first.
+    /// The suites, fastest first.
     pub suites: &'static [Suite],
 }
 
 impl Subject {
-    /// The sources of all that is mutated in the same crate: they are compiled together.
+    /// Returns the files of all subjects in the same crate, which are compiled together.
     pub fn files_of_crate(&self) -> Vec<&'static str> {
         let same = SUBJECTS.iter().filter(|other| other.root == self.root);
         same.flat_map(|other| other.files.iter().copied()).collect()
     }
 }
 
-/// What can be mutated; the first is, if nothing else is said.
+/// All subjects. The first is the default.
 pub const SUBJECTS: &[Subject] = &[
     Subject {
         name: "zab",
         package: "keepright-zab",
         root: "src/zab/lib.rs",
         files: &["src/zab/**"],
-        suites: OF_ZAB,
+        suites: ZAB_SUITES,
     },
     Subject {
         name: "verification",
@@ -60,14 +65,14 @@ pub const SUBJECTS: &[Subject] = &[
         package: "keepright-zab",
         root: "models/verification/lib.rs",
         files: &["models/verification/**"],
-        suites: OF_ZAB,
+        suites: ZAB_SUITES,
     },
     Subject {
         name: "service",
         package: "keepright-service",
         root: "src/service/lib.rs",
         files: &["src/service/**"],
-        suites: OF_SERVICE,
+        suites: SERVICE_SUITES,
     },
     Subject {
         name: "transport",
@@ -82,14 +87,14 @@ pub const SUBJECTS: &[Subject] = &[
             "src/peer/link_layer/gap_repair.rs",
             "src/peer/resend.rs",
         ],
-        suites: OF_TRANSPORT,
+        suites: TRANSPORT_SUITES,
     },
     Subject {
         name: "channel",
         package: "keepright-peer",
         root: "src/peer/lib.rs",
         files: &["src/peer/channel/**"],
-        suites: OF_CHANNEL,
+        suites: CHANNEL_SUITES,
     },
     Subject {
         name: "storage",
@@ -112,7 +117,7 @@ pub const SUBJECTS: &[Subject] = &[
             "src/storage/store.rs",
             "src/storage/writer.rs",
         ],
-        suites: OF_STORAGE,
+        suites: STORAGE_SUITES,
     },
     Subject {
         name: "port",
@@ -124,17 +129,17 @@ pub const SUBJECTS: &[Subject] = &[
             "src/port/throttle.rs",
             "src/port/scheduler.rs",
         ],
-        suites: OF_PORT,
+        suites: PORT_SUITES,
     },
 ];
 
-/// The test program of the models.
-pub const OF_MODELS: &str = "lib checker";
+/// The unit test program of the model checker.
+pub const CHECKER_TARGET: &str = "lib checker";
 
-const OF_TRANSPORT: &[Suite] = &[
+const TRANSPORT_SUITES: &[Suite] = &[
     Suite {
         name: "units",
-        about: "unit tests of the same files",
+        description: "unit tests",
         target: "lib peer",
         arguments: &[
             "transport::",
@@ -149,21 +154,21 @@ const OF_TRANSPORT: &[Suite] = &[
             "--skip",
             FLOODS[3],
         ],
-        patience: 10,
+        timeout_s: 10,
     },
     Suite {
         name: "floods",
-        about: "those unit tests that send very much",
+        description: "unit tests that send much data",
         target: "lib peer",
         arguments: FLOODS,
-        patience: 30,
+        timeout_s: 30,
     },
     Suite {
-        name: "edge",
-        about: "simulated ensembles that catch up and fail over",
+        name: "ensembles",
+        description: "simulated ensembles that catch up and fail over",
         target: "lib simulation",
         arguments: &["peer_links::catching_up", "peer_links::failover"],
-        patience: 120,
+        timeout_s: 120,
     },
 ];
 
@@ -174,10 +179,10 @@ const FLOODS: &[&str] = &[
     "thousands_of_messages_of_two_fragments",
 ];
 
-const OF_CHANNEL: &[Suite] = &[
+const CHANNEL_SUITES: &[Suite] = &[
     Suite {
         name: "units",
-        about: "unit tests of the same files",
+        description: "unit tests",
         target: "lib peer",
         arguments: &[
             "channel::",
@@ -189,48 +194,48 @@ const OF_CHANNEL: &[Suite] = &[
             "--skip",
             LONG[2],
         ],
-        patience: 10,
+        timeout_s: 10,
     },
     Suite {
         name: "long",
-        about: "those unit tests that make hundreds of handshakes",
+        description: "unit tests with hundreds of handshakes",
         target: "lib peer",
         arguments: LONG,
-        patience: 60,
+        timeout_s: 60,
     },
 ];
 
 const LONG: &[&str] = &[
     "unauthenticated_handshakes_use_bounded_resources_and_block_no_member",
-    "handshakes_bear_loss",
+    "handshakes_tolerate_loss",
     "keys_are_renewed_and_rotated_without_losing_a_heartbeat",
 ];
 
-const OF_STORAGE: &[Suite] = &[
+const STORAGE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
-        about: "unit tests of the same files",
+        description: "unit tests",
         target: "lib storage",
         arguments: &[
             "--skip", FAULTS, "--skip", STARTS[0], "--skip", STARTS[1], "--skip", STARTS[2],
             "--skip", STARTS[3], "--skip", STARTS[4], "--skip", STARTS[5], "--skip", STARTS[6],
-            "--skip", STARTS[7],
+            "--skip", STARTS[7], "--skip", STARTS[8],
         ],
-        patience: 10,
+        timeout_s: 10,
     },
     Suite {
         name: "starts",
-        about: "those unit tests that start servers dozens of times, or wait",
+        description: "unit tests that recover a directory many times, or that wait",
         target: "lib storage",
         arguments: STARTS,
-        patience: 20,
+        timeout_s: 20,
     },
     Suite {
         name: "faults",
-        about: "whatever call of the disk fails, wherever the power is cut, whatever byte changes",
+        description: "I/O errors, power loss and corruption at every position",
         target: "lib storage",
         arguments: &[FAULTS],
-        patience: 120,
+        timeout_s: 120,
     },
 ];
 
@@ -247,48 +252,48 @@ const STARTS: &[&str] = &[
     "saves_that_share_a_flush_become_durable_in_order",
 ];
 
-const OF_PORT: &[Suite] = &[Suite {
+const PORT_SUITES: &[Suite] = &[Suite {
     name: "units",
-    about: "unit tests of the same files",
+    description: "unit tests",
     target: "lib port",
     arguments: &[],
-    patience: 30,
+    timeout_s: 30,
 }];
 
-const OF_SERVICE: &[Suite] = &[
+const SERVICE_SUITES: &[Suite] = &[
     Suite {
         name: "units",
-        about: "unit tests of the crate",
+        description: "unit tests",
         target: "lib service",
         arguments: &[
             "--skip", LARGE[0], "--skip", LARGE[1], "--skip", LARGE[2], "--skip", LARGE[3],
             "--skip", LARGE[4],
         ],
-        patience: 5,
+        timeout_s: 5,
     },
     Suite {
         name: "large",
-        about: "those unit tests that take as long as all the others: many inputs, or large ones",
+        description: "unit tests with many or large inputs",
         target: "lib service",
         arguments: LARGE,
-        patience: 15,
+        timeout_s: 15,
     },
     Suite {
         name: "pairs",
-        about: "each kind of write, then each kind of request",
-        target: OF_MODELS,
+        description: "each kind of write followed by each kind of request",
+        target: CHECKER_TARGET,
         arguments: &["service::tests::pairs"],
-        patience: 120,
+        timeout_s: 120,
     },
     Suite {
         name: "counts",
-        about: "numbers of states of the model of the service",
-        target: OF_MODELS,
+        description: "state counts of the service model",
+        target: CHECKER_TARGET,
         arguments: &[
             "service_state_counts_are_as_recorded",
             "recorded_service_rows_match",
         ],
-        patience: 300,
+        timeout_s: 300,
     },
 ];
 
@@ -300,18 +305,18 @@ const LARGE: &[&str] = &[
     "listing_larger_than_64_mib",
 ];
 
-const OF_ZAB: &[Suite] = &[
+const ZAB_SUITES: &[Suite] = &[
     Suite {
         name: "units",
-        about: "unit tests of the crate",
+        description: "unit tests",
         target: "lib zab",
-        // A test that wants a panic cannot be used where the first panic decides.
+        // Skip the tests that expect a panic, because the first panic ends the program.
         arguments: &["--skip", "_transaction_panics"],
-        patience: 15,
+        timeout_s: 15,
     },
     Suite {
         name: "tests",
-        about: "scenarios, tests/zab",
+        description: "scenarios in tests/zab",
         target: "test zab",
         arguments: &[
             "--skip",
@@ -333,99 +338,108 @@ const OF_ZAB: &[Suite] = &[
             "--skip",
             MESSAGES,
         ],
-        patience: 15,
+        timeout_s: 15,
     },
     Suite {
         name: "histories",
-        about: "what holds for any history, tests/zab",
+        description: "properties of histories in tests/zab",
         target: "test zab",
         arguments: &["history::", "--skip", SHOULD_PANIC],
-        patience: 60,
+        timeout_s: 60,
     },
     Suite {
-        name: "laws",
-        about: "what holds for any message and any names of the servers, tests/zab",
+        name: "properties",
+        description: "message encoding and symmetry in tests/zab",
         target: "test zab",
         arguments: &["codec::", "symmetry::"],
-        patience: 60,
+        timeout_s: 60,
     },
     Suite {
         name: "counts",
-        about: "numbers of states of small models",
-        target: OF_MODELS,
+        description: "state counts of small models",
+        target: CHECKER_TARGET,
         arguments: COUNTS,
-        patience: 120,
+        timeout_s: 120,
     },
     Suite {
         name: "witnesses",
-        about: "what makes the premise of each invariant true, in as many steps as recorded",
-        target: OF_MODELS,
+        description: "the recorded depth of each invariant's witness",
+        target: CHECKER_TARGET,
         arguments: &[WITNESSES],
-        patience: 60,
+        timeout_s: 60,
     },
     Suite {
         name: "walks",
-        about: "random walks of the protocol, whom a server listens to, tests/zab",
+        description: "random walks and peer timers in tests/zab",
         target: "test zab",
         arguments: &["walk::walks_reach", "peer_timers::"],
-        patience: 60,
+        timeout_s: 60,
     },
     Suite {
         name: "schedules",
-        about: "random schedules in virtual time, obsolete messages, tests/zab",
+        description: "random schedules in virtual time and obsolete messages in tests/zab",
         target: "test zab",
         arguments: &["random::", "obsolete::", MEMBERSHIPS, MESSAGES],
-        patience: 120,
+        timeout_s: 120,
     },
     Suite {
-        name: "variants",
-        about: "random walks of the broken variants, tests/zab",
+        name: "mutant-walks",
+        description: "random walks of the hand-written mutants in tests/zab",
         target: "test zab",
         arguments: &["walk::walks_detect_mutants"],
-        patience: 60,
+        timeout_s: 60,
     },
     Suite {
         name: "mutants",
-        about: "check mutants, check bugs",
-        target: OF_MODELS,
-        arguments: &[FOUND],
-        patience: 300,
+        description: "check mutants, check bugs",
+        target: CHECKER_TARGET,
+        arguments: &[MUTANTS_AND_BUGS],
+        timeout_s: 300,
     },
     Suite {
         name: "models",
-        about: "the other tests of the models, in small bounds",
-        target: OF_MODELS,
+        description: "the other model tests, with small bounds",
+        target: CHECKER_TARGET,
         arguments: &[
-            "--skip", COUNTS[0], "--skip", COUNTS[1], "--skip", FOUND, "--skip", WITNESSES,
+            "--skip",
+            COUNTS[0],
+            "--skip",
+            COUNTS[1],
+            "--skip",
+            MUTANTS_AND_BUGS,
+            "--skip",
+            WITNESSES,
         ],
-        patience: 900,
+        timeout_s: 900,
     },
     Suite {
         name: "default",
-        about: "models in their default bounds",
-        target: OF_MODELS,
-        arguments: &["--ignored"],
-        patience: 3600,
+        description: "state counts with the default bounds",
+        target: CHECKER_TARGET,
+        arguments: &["--ignored", "large_recorded_counts_are_correct"],
+        timeout_s: 3600,
     },
 ];
 
-const FOUND: &str = "every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded";
+const MUTANTS_AND_BUGS: &str =
+    "every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded";
 const WITNESSES: &str = "every_witness_is_found_after_as_many_steps_as_recorded";
 const COUNTS: &[&str] = &[
     "the_numbers_of_states_are_as_recorded",
-    "the_record_is_of_the_default_bounds_and_its_small_counts_are_right",
+    "small_recorded_counts_are_correct",
 ];
 
 const MEMBERSHIPS: &str = "ensemble_recovers_after_random_reconfigurations";
 const MESSAGES: &str = "no_well_formed_message_panics";
 const SHOULD_PANIC: &str = "appending_out_of_order_panics";
 
-/// By [`Mutant::key`]: the suite that caught it, and the test if it is known.
+/// The suite and the test that caught each mutant, by [`Mutant::key`].
 pub type Ledger = BTreeMap<String, (String, String)>;
 
-/// Judges the mutants that the ledger in a file does not know as caught, as many at a time as there are processors.
-pub fn judge(
-    tree: &Tree,
+/// Runs the suites on the mutants that the ledger in `file` does not record as caught, with one
+/// thread per CPU. Returns the updated ledger.
+pub fn test_mutants(
+    workspace: &Workspace,
     mutants: &[&Mutant],
     suites: &[&'static Suite],
     file: &Path,
@@ -438,17 +452,17 @@ pub fn judge(
     for suite in suites {
         let known = locked(&ledger).clone();
         let left = mutants.iter().filter(|mutant| {
-            !tree.unviable.contains(&mutant.id) && !known.contains_key(&mutant.key())
+            !workspace.unviable.contains(&mutant.id) && !known.contains_key(&mutant.key())
         });
         let left: Vec<_> = left.collect();
         if left.is_empty() {
             break;
         }
-        let trial = Trial::new(tree, suite)?;
+        let runner = SuiteRunner::new(workspace, suite)?;
         let next = AtomicUsize::new(0);
         let work = || {
             while let Some(mutant) = left.get(next.fetch_add(1, Relaxed)) {
-                let caught = trial.catches(mutant)?;
+                let caught = runner.catches(mutant)?;
                 let verdict = caught.as_deref().unwrap_or("-");
                 println!("{}: {} [{verdict}]", suite.name, mutant.name);
                 if let Some(by) = caught {
@@ -464,16 +478,17 @@ pub fn judge(
             let workers: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
             let ended = workers.into_iter().map(|worker| worker.join());
             ended
-                .map(|end| end.unwrap_or_else(|_| Err("a worker has panicked".to_owned())))
+                .map(|end| end.unwrap_or_else(|_| Err("a worker panicked".to_owned())))
                 .collect()
         });
         results.into_iter().collect::<Result<(), _>>()?;
-        println!("{}: {} mutants judged", suite.name, left.len());
+        println!("{}: {} mutants tested", suite.name, left.len());
     }
     let ledger = locked(&ledger).clone();
     Ok(ledger)
 }
 
+/// Locks a mutex, even if it is poisoned.
 pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -481,8 +496,8 @@ pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 fn read(file: &Path) -> Ledger {
     let text = fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().filter_map(|line| {
-        let mut words = line.split('\t').map(str::to_owned);
-        Some((words.next()?, (words.next()?, words.next()?)))
+        let mut fields = line.split('\t').map(str::to_owned);
+        Some((fields.next()?, (fields.next()?, fields.next()?)))
     });
     lines.collect()
 }

@@ -1,15 +1,16 @@
-//! The outcome: which suite caught how many, and what is left.
+//! Prints the report: how many mutants each suite caught, and which mutants survived.
 
-use crate::judge::{Ledger, Suite};
 use crate::list::Mutant;
-use crate::tree::Tree;
+use crate::suites::{Ledger, Suite};
+use crate::workspace::Workspace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// Prints it. `Ok(false)` if a mutant is neither caught nor listed in the file of the equivalent ones, or that lists one that is not there.
+/// Prints the report. Returns `false` if a mutant is neither caught nor listed as equivalent in the
+/// file `listed`, or if that file lists a mutant that no longer exists.
 pub fn print(
-    tree: &Tree,
+    workspace: &Workspace,
     mutants: &[&Mutant],
     ledger: &Ledger,
     suites: &[Suite],
@@ -18,11 +19,11 @@ pub fn print(
     let text =
         fs::read_to_string(listed).map_err(|error| format!("{}: {error}", listed.display()))?;
     let mut listed = listed_in(&text);
-    let (mut unviable, mut excused) = (0, 0);
+    let (mut unviable, mut equivalent) = (0, 0);
     let mut by_suite: BTreeMap<&str, usize> = BTreeMap::new();
     let mut missed = Vec::new();
     for mutant in mutants {
-        if tree.unviable.contains(&mutant.id) {
+        if workspace.unviable.contains(&mutant.id) {
             unviable += 1;
         } else if let Some((suite, _)) = ledger.get(&mutant.key()) {
             *by_suite.entry(suite).or_default() += 1;
@@ -31,65 +32,70 @@ pub fn print(
             .filter(|left| **left > 0)
         {
             *left -= 1;
-            excused += 1;
+            equivalent += 1;
         } else {
             missed.push(&mutant.name);
         }
     }
     let caught: usize = by_suite.values().sum();
-    println!("\n{:>5}  mutants of {}", mutants.len(), tree.subject.name);
+    println!(
+        "\n{:>5}  mutants of {}",
+        mutants.len(),
+        workspace.subject.name
+    );
     println!("{unviable:>5}  do not compile");
     println!("{caught:>5}  caught:");
     for suite in suites {
         let count = by_suite.get(suite.name).copied().unwrap_or_default();
-        println!("{count:>12}  by {:8} {}", suite.name, suite.about);
+        println!("{count:>12}  by {:12} {}", suite.name, suite.description);
     }
-    println!("{excused:>5}  listed in spec/mutants.md");
+    println!("{equivalent:>5}  listed in spec/mutants.md");
     println!("{:>5}  neither caught nor listed", missed.len());
     for name in &missed {
         println!("       {name}");
     }
-    let stale = stale(listed.keys(), tree);
-    println!("{:>5}  listed, and the code has changed", stale.len());
+    let stale = stale(listed.keys(), workspace);
+    println!("{:>5}  listed, but no longer in the code", stale.len());
     for name in &stale {
         println!("       {name}");
     }
     Ok(missed.is_empty() && stale.is_empty())
 }
 
-/// The names in the list, of this crate, that no mutant has any more.
-fn stale<'a>(listed: impl Iterator<Item = &'a String>, tree: &Tree) -> Vec<&'a String> {
-    let all: BTreeSet<_> = tree.mutants.iter().map(Mutant::short_name).collect();
-    let folders = tree.subject.files.iter();
+/// Returns the listed names that belong to the subject but match no mutant.
+fn stale<'a>(listed: impl Iterator<Item = &'a String>, workspace: &Workspace) -> Vec<&'a String> {
+    let all: BTreeSet<_> = workspace.mutants.iter().map(Mutant::short_name).collect();
+    let folders = workspace.subject.files.iter();
     let folders: Vec<_> = folders.map(|file| file.trim_end_matches('*')).collect();
-    let is_of_it = |name: &String| folders.iter().any(|folder| name.starts_with(folder));
-    let stale = listed.filter(|name| is_of_it(name) && !all.contains(*name));
+    let is_in_subject = |name: &String| folders.iter().any(|folder| name.starts_with(folder));
+    let stale = listed.filter(|name| is_in_subject(name) && !all.contains(*name));
     stale.collect()
 }
 
-/// Which mutants the file of the equivalent ones lists. If it lists fewer than there are places with that name, nobody can tell which are
-/// meant: then none is.
+/// Returns the ids of the mutants that `text` lists as equivalent. If a name is listed less often
+/// than it occurs, the entries are ambiguous and none of them counts.
 pub fn listed(text: &str, mutants: &[&Mutant]) -> BTreeSet<usize> {
-    let mut places: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+    let mut ids_by_name: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
     for mutant in mutants {
-        places
+        ids_by_name
             .entry(mutant.short_name())
             .or_default()
             .insert(mutant.id);
     }
     for (name, count) in listed_in(text) {
-        if let Some(known) = places.get_mut(&name)
+        if let Some(known) = ids_by_name.get_mut(&name)
             && known.len() <= count
         {
             known.clear();
         }
     }
-    let unlisted: BTreeSet<_> = places.into_values().flatten().collect();
+    let unlisted: BTreeSet<_> = ids_by_name.into_values().flatten().collect();
     let ids = mutants.iter().map(|mutant| mutant.id);
     ids.filter(|id| !unlisted.contains(id)).collect()
 }
 
-/// How often each mutant is listed: as the code at the beginning of an item, in one backquote or, if it has some itself, in two.
+/// Counts how often each name is listed. A name is the code span at the start of a list item. It is
+/// enclosed in double backticks if it contains backticks.
 fn listed_in(text: &str) -> BTreeMap<String, usize> {
     let mut listed = BTreeMap::new();
     for line in text.lines() {
@@ -104,10 +110,10 @@ fn listed_in(text: &str) -> BTreeMap<String, usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::list::{Genre, Place, Span};
+    use crate::list::{Genre, Position, Span};
 
     #[test]
-    fn a_mutant_is_listed_by_its_name_with_its_own_backquotes() {
+    fn listed_names_may_contain_backticks() {
         let text = "- `a: b`: because of `c`\n- `` a: delete `b` in c ``: why\n- `a: b`\nnone";
         let listed = listed_in(text);
         let known =
@@ -116,18 +122,18 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_listed_for_fewer_places_than_have_it_is_not_left_out() {
+    fn name_that_is_listed_less_often_than_it_occurs_is_not_skipped() {
         let mutant = |id, name: &str| Mutant {
             id,
             name: format!("src/x.rs:{id}:1: {name}"),
             file: "src/x.rs".to_owned(),
             genre: Genre::Swap,
             span: Span {
-                start: Place {
+                start: Position {
                     line: id,
                     column: 1,
                 },
-                end: Place {
+                end: Position {
                     line: id,
                     column: 9,
                 },

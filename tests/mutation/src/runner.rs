@@ -1,10 +1,12 @@
-//! Runs the tests of a suite one by one: on a mutant only those that reach it, and first those that are likely to catch it soon.
+//! Runs the tests of a suite on a mutant, one at a time.
 //!
-//! What it must never do: take a mutant for caught by a test that fails without any, or because the machine is busy.
+//! Only the tests that reach the mutant run, starting with those that are likely to catch it
+//! quickly. A test that fails on the unmodified code, or is slow because the machine is busy, never
+//! counts as catching a mutant.
 
-use crate::judge::{Suite, locked};
 use crate::list::Mutant;
-use crate::tree::Tree;
+use crate::suites::{Suite, locked};
+use crate::workspace::Workspace;
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -12,72 +14,75 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// A test hangs if it takes so many times as long as without a mutant.
-const SLOWER: u32 = 10;
-/// Mutants are neighbours if no more lines than this lie between them.
-const NEAR: usize = 12;
-/// How `timeout` says that the time is over.
+/// A test counts as hanging if it takes this many times as long as on the unmodified code.
+const MAX_SLOWDOWN: u32 = 10;
+/// Two mutants are neighbours if they are at most this many lines apart.
+const NEIGHBOUR_LINES: usize = 12;
+/// The exit code of `timeout` when the limit expires.
 const TIMED_OUT: Option<i32> = Some(124);
 
-/// A suite whose tests have passed without a mutant.
-pub struct Trial<'a> {
+/// Runs a suite whose tests have passed on the unmodified code.
+pub struct SuiteRunner<'a> {
     program: &'a Path,
     folder: &'a Path,
-    patience: u64,
+    timeout_s: u64,
     tests: Vec<Test<'a>>,
 }
 
 struct Test<'a> {
     name: String,
-    took: Duration,
+    duration: Duration,
     reaches: BTreeSet<usize>,
     caught: Mutex<Vec<&'a Mutant>>,
 }
 
-impl<'a> Trial<'a> {
-    /// Runs each test without a mutant.
-    pub fn new(tree: &'a Tree, suite: &Suite) -> Result<Self, String> {
-        let program = tree.programs.get(suite.target);
-        let mut trial = Self {
+impl<'a> SuiteRunner<'a> {
+    /// Runs each test on the unmodified code, and records its duration and the mutants that it
+    /// reaches.
+    pub fn new(workspace: &'a Workspace, suite: &Suite) -> Result<Self, String> {
+        let program = workspace.programs.get(suite.target);
+        let mut runner = Self {
             program: program.ok_or_else(|| format!("there is no test program {}", suite.target))?,
-            folder: &tree.folder,
-            patience: suite.patience,
+            folder: &workspace.folder,
+            timeout_s: suite.timeout_s,
             tests: Vec::new(),
         };
-        let mut names = trial.list(suite.arguments)?;
+        let mut names = runner.list(suite.arguments)?;
         if !suite.arguments.contains(&"--ignored") {
-            names = &names - &trial.list(&["--ignored"])?;
+            names = &names - &runner.list(&["--ignored"])?;
         }
         for name in names {
             let begin = Instant::now();
-            let output = trial.run_test(&name, 0, trial.patience)?;
+            let output = runner.run_test(&name, 0, runner.timeout_s)?;
             if !output.status.success() {
                 let why = String::from_utf8_lossy(&output.stdout);
-                return Err(format!("{name} fails without any mutant:\n{why}"));
+                return Err(format!("{name} fails on the unmodified code:\n{why}"));
             }
-            let said = String::from_utf8_lossy(&output.stderr);
+            let stderr = String::from_utf8_lossy(&output.stderr);
             let reached = |line: &str| line.strip_prefix("reached ")?.parse().ok();
-            trial.tests.push(Test {
+            runner.tests.push(Test {
                 name,
-                took: begin.elapsed(),
-                reaches: said.lines().filter_map(reached).collect(),
+                duration: begin.elapsed(),
+                reaches: stderr.lines().filter_map(reached).collect(),
                 caught: Mutex::default(),
             });
         }
-        Ok(trial)
+        Ok(runner)
     }
 
-    /// The test that fails with that mutant, if one does.
+    /// Returns the name of a test that fails with this mutant, if there is one.
     pub fn catches(&self, mutant: &'a Mutant) -> Result<Option<String>, String> {
         let tests = self.tests.iter();
         let mut tests: Vec<_> = tests.filter(|t| t.reaches.contains(&mutant.id)).collect();
         tests.sort_by_cached_key(|test| test.cost(mutant));
         for test in tests {
-            let seconds = self.patience.min(2 + (SLOWER * test.took).as_secs());
+            let seconds = self
+                .timeout_s
+                .min(2 + (MAX_SLOWDOWN * test.duration).as_secs());
             let status = self.run_test(&test.name, mutant.id, seconds)?.status;
-            // The limit of processor time ends a program by SIGKILL, and `timeout` passes that on.
+            // The CPU time limit sends SIGKILL, which `timeout` passes on.
             if [TIMED_OUT, Some(137)].contains(&status.code()) || status.signal() == Some(9) {
-                return Ok(Some(format!("{}, which does not end", test.name)));
+                return Ok(Some(format!("{} (timed out)", test.name)));
             }
             if !status.success() {
                 locked(&test.caught).push(mutant);
@@ -88,13 +93,14 @@ impl<'a> Trial<'a> {
     }
 
     fn list(&self, arguments: &[&str]) -> Result<BTreeSet<String>, String> {
-        let output = self.run(&[&["--list"], arguments].concat(), 0, self.patience)?;
+        let output = self.run(&[&["--list"], arguments].concat(), 0, self.timeout_s)?;
         let text = String::from_utf8_lossy(&output.stdout);
         let names = text.lines().filter_map(|line| line.strip_suffix(": test"));
         Ok(names.map(str::to_owned).collect())
     }
 
-    /// The machine may have stood still, so a test that is late by the clock gets a second try.
+    /// Runs one test. It is retried once after a wall-clock timeout, because the machine may have
+    /// been paused.
     fn run_test(&self, name: &str, mutant: usize, seconds: u64) -> Result<Output, String> {
         let run = || self.run(&["--include-ignored", "--exact", name], mutant, seconds);
         match run()? {
@@ -104,11 +110,12 @@ impl<'a> Trial<'a> {
     }
 
     fn run(&self, arguments: &[&str], mutant: usize, seconds: u64) -> Result<Output, String> {
-        // A mutant may allocate for ever, so memory has an end as well. On a machine that does other work, a slow run is not a hanging
-        // one: so time is that of the processor, and more of it by the clock, for who waits for nothing.
-        let asleep = 5 * seconds;
+        // Limit memory, because a mutant may allocate endlessly. Limit CPU time, so that a busy
+        // machine does not look like a hang. The longer wall-clock limit ends tests that block
+        // forever.
+        let wall_clock_s = 5 * seconds;
         let command =
-            format!("ulimit -v 8000000; ulimit -t {seconds}; exec timeout {asleep} \"$@\"");
+            format!("ulimit -v 8000000; ulimit -t {seconds}; exec timeout {wall_clock_s} \"$@\"");
         Command::new("sh")
             .args(["-c", &command, "sh"])
             .arg(self.program)
@@ -122,12 +129,14 @@ impl<'a> Trial<'a> {
 }
 
 impl Test<'_> {
-    /// Its time, or a small part of that if it has caught neighbours of the mutant.
+    /// Returns the sort key: the test's duration, reduced if it has caught neighbours of the
+    /// mutant.
     fn cost(&self, mutant: &Mutant) -> Duration {
         let line = mutant.span.start.line;
-        let is_near =
-            |m: &Mutant| m.file == mutant.file && m.span.start.line.abs_diff(line) <= NEAR;
+        let is_near = |m: &Mutant| {
+            m.file == mutant.file && m.span.start.line.abs_diff(line) <= NEIGHBOUR_LINES
+        };
         let neighbours = locked(&self.caught).iter().filter(|m| is_near(m)).count();
-        self.took / (1 + 10 * neighbours as u32)
+        self.duration / (1 + 10 * neighbours as u32)
     }
 }

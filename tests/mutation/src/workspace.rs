@@ -1,9 +1,7 @@
-//! The workspace in which the mutants live: that of the repository without what judges nothing.
-//!
-//! What it must never do: write outside its own folder.
+//! Creates and compiles the copy of the workspace that contains all mutants.
 
-use crate::judge::{OF_MODELS, Subject};
 use crate::list::{self, Mutant};
+use crate::suites::{CHECKER_TARGET, Subject};
 use crate::weave;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,59 +9,24 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-/// What is copied of the repository.
+/// The parts of the repository that are copied: the sources and the files that tests read.
 const COPIED: &[&str] = &[
-    "src/console",
-    "src/types",
-    "src/members",
-    "src/zab",
-    "src/znode",
-    "src/jute",
-    "src/watches",
-    "src/service",
-    "src/journal",
+    "src",
     "models",
     "benches",
-    "tests/zab",
-    "tests/transcripts",
-    "tests/simulate.rs",
-    "tests/spawn.rs",
-    "tests/distributed.rs",
-    "tests/reports.rs",
-    "spec/checked.txt",
-"spec/bugs.md",
-"spec/bugs.toml",
-"spec/elsewhere.toml",
-"spec/invariants.toml",
+    "tests",
+    "spec",
+    "docs/src",
     "Cargo.lock",
-    // The server, and what its unit tests read.
-    "src/config",
-    "src/metrics",
-    "src/tls",
-    "src/traces",
-    "src/storage",
-    "src/peer",
-    "src/client",
-    "src/port",
-    "src/admin",
-    "src/server",
-    "src/cli",
-    "tests/simulation",
-    "tests/Cargo.toml",
-    "tests/lib.rs",
-    "tests/reference.rs",
-    "tests/spec.rs",
-    "tests/hashes.rs",
-    "tests/journal",
-    "tests/server.rs",
-    "tests/files.rs",
-    "tests/tls",
-    "spec/deviations.toml",
-    "docs/src/reference",
 ];
 
-/// Asks which mutant was chosen. With one chosen, the first panic ends the program. With none, it says which ones are reached.
-const QUESTION: &str = r#"use std::io::Write;
+/// The names of directories with build output, which are not copied.
+const SKIPPED: &[&str] = &["target", "node_modules"];
+
+/// The source of the module `mutant`, which is added to the mutated crate. If a mutant is active,
+/// the first panic ends the program. Otherwise the module prints the ids of the mutants that
+/// execution reaches.
+const SELECTOR_SOURCE: &str = r#"use std::io::Write;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -95,34 +58,34 @@ const PROFILE: &str = "
 [profile.mutants]
 inherits = \"dev\"
 debug = false
-# After a change of a test little is compiled again.
+# Many units make the rebuild after a small change faster.
 codegen-units = 256
 
 [profile.mutants.package.ring]
 opt-level = 2
 ";
 
-/// Where it stands which mutants of a crate do not compile, from one run to the next.
+/// Returns the file that caches which mutants of a crate do not compile.
 fn unviable(out: &Path, subject: &Subject) -> PathBuf {
     let folder = Path::new(subject.root).parent().and_then(Path::file_name);
     out.join(format!("unviable-{}", folder.unwrap_or_default().display()))
 }
 
-/// A package with all mutants inside, compiled.
-pub struct Tree {
+/// A compiled copy of the workspace that contains all mutants.
+pub struct Workspace {
     pub folder: PathBuf,
     pub subject: &'static Subject,
     pub mutants: Vec<Mutant>,
     /// The mutants that do not compile.
     pub unviable: BTreeSet<usize>,
-    /// The test programs, by the kind and the name of their target.
+    /// The test programs, by the kind and name of their Cargo target.
     pub programs: BTreeMap<String, PathBuf>,
 }
 
-impl Tree {
-    /// Copies the package of the repository at `root` to a folder in `out`, weaves the mutants in and
-    /// compiles the test programs of these targets.
-    pub fn grow(
+impl Workspace {
+    /// Copies the repository at `root` to a directory in `out`, weaves in the mutants, and compiles
+    /// the test programs of `targets`.
+    pub fn build(
         root: &Path,
         out: &Path,
         subject: &'static Subject,
@@ -134,7 +97,7 @@ impl Tree {
             fs::remove_dir_all(&plain).map_err(at)?;
         }
         copy_package(root, &plain).map_err(at)?;
-        let mut tree = Self {
+        let mut workspace = Self {
             folder: out.join("woven"),
             subject,
             mutants: list::mutants(&plain, &subject.files_of_crate(), &[])?,
@@ -147,21 +110,21 @@ impl Tree {
             .lines()
             .filter_map(|line| line.split('\t').next())
             .collect();
-        let hopeless = tree
+        let cached = workspace
             .mutants
             .iter()
             .filter(|m| known.contains(m.key().as_str()));
-        tree.unviable = hopeless.map(|m| m.id).collect();
-        // Those that do not compile are taken out; what they hid from the compiler shows in the next round.
+        workspace.unviable = cached.map(|m| m.id).collect();
+        // Remove the mutants that do not compile, and repeat, because one error can hide others.
         loop {
-            let woven = tree
+            let woven = workspace
                 .weave(&plain)
                 .map_err(|error| format!("weaving: {error}"))?;
-            let failing = tree.compile(&woven, out, targets)?;
-            tree.unviable.extend(&failing);
-            tree.write_unviable(&unviable)?;
+            let failing = workspace.compile(&woven, out, targets)?;
+            workspace.unviable.extend(&failing);
+            workspace.write_unviable(&unviable)?;
             if failing.is_empty() {
-                return Ok(tree);
+                return Ok(workspace);
             }
             eprintln!("{} mutants do not compile", failing.len());
         }
@@ -178,7 +141,7 @@ impl Tree {
         fs::write(file, names).map_err(|error| format!("{}: {error}", file.display()))
     }
 
-    /// Writes each file with its mutants; gives the files' new text.
+    /// Writes each file with its mutants, and returns the new contents by file name.
     fn weave(&mut self, plain: &Path) -> io::Result<BTreeMap<String, String>> {
         let viable: Vec<_> = self
             .mutants
@@ -189,14 +152,14 @@ impl Tree {
         let mut woven = BTreeMap::new();
         let mut left_out = BTreeSet::new();
         for file in files {
-            let of_file: Vec<_> = viable.iter().filter(|m| m.file == file).copied().collect();
-            let (text, left) = weave::weave(&fs::read_to_string(plain.join(&file))?, &of_file);
+            let in_file: Vec<_> = viable.iter().filter(|m| m.file == file).copied().collect();
+            let (text, left) = weave::weave(&fs::read_to_string(plain.join(&file))?, &in_file);
             left_out.extend(left);
             woven.insert(file, text);
         }
         let mutated = self.subject.root;
-        let question = self.folder.join(mutated).with_file_name("mutant.rs");
-        write(&question, QUESTION.as_bytes())?;
+        let selector = self.folder.join(mutated).with_file_name("mutant.rs");
+        write(&selector, SELECTOR_SOURCE.as_bytes())?;
         let root = fs::read_to_string(plain.join(mutated))?;
         let root = woven.entry(mutated.to_owned()).or_insert(root);
         *root = format!("#![allow(warnings)]\n{root}\npub mod mutant;\n");
@@ -206,7 +169,7 @@ impl Tree {
         })?;
         for id in &left_out {
             eprintln!(
-                "no Rust, as it changes a constant, a chain of `if let`, or a match that must name all: {}",
+                "skipped, because it changes a constant, an `if let` chain or an exhaustive match: {}",
                 self.mutants[id - 1].name
             );
         }
@@ -214,7 +177,7 @@ impl Tree {
         Ok(woven)
     }
 
-    /// Compiles everything. Gives the mutants that the compiler does not take.
+    /// Compiles the test programs, and returns the mutants that cause compiler errors.
     fn compile(
         &mut self,
         woven: &BTreeMap<String, String>,
@@ -225,7 +188,7 @@ impl Tree {
         let packages = targets
             .iter()
             .flat_map(|target| match target.split_once(' ') {
-                _ if *target == OF_MODELS => {
+                _ if *target == CHECKER_TARGET => {
                     ["--package=keepright-check".to_owned(), "--lib".to_owned()]
                 }
                 Some(("lib", "simulation")) => {
@@ -234,7 +197,7 @@ impl Tree {
                 Some(("test", name)) => [own.clone(), format!("--test={name}")],
                 _ => [own.clone(), "--lib".to_owned()],
             });
-        // cargo takes `--lib` once, for all packages.
+        // Cargo accepts `--lib` only once, and applies it to all packages.
         let packages: BTreeSet<_> = packages.collect();
         let output = Command::new("cargo")
             .args([
@@ -259,9 +222,9 @@ impl Tree {
             let Ok(event) = serde_json::from_str::<Event>(line) else {
                 continue;
             };
-            let of_tests = event.profile.is_some_and(|profile| profile.test);
+            let is_test = event.profile.is_some_and(|profile| profile.test);
             if let (true, Some(target), Some(executable)) =
-                (of_tests, event.target, event.executable)
+                (is_test, event.target, event.executable)
             {
                 let name = format!("{} {}", target.kind.concat(), target.name);
                 self.programs.insert(name, executable);
@@ -274,17 +237,17 @@ impl Tree {
             };
             let (primary, secondary): (Vec<_>, Vec<_>) =
                 message.spans.iter().partition(|span| span.is_primary);
-            let mutants = |places: Vec<&Place>| -> Vec<usize> {
-                let mutant = |place: &Place| {
-                    let file = parsed.get(&place.file_name)?;
-                    weave::mutant_at(file, place.line_start, place.column_start - 1)
+            let mutants = |positions: Vec<&Position>| -> Vec<usize> {
+                let mutant = |position: &Position| {
+                    let file = parsed.get(&position.file_name)?;
+                    weave::mutant_at(file, position.line_start, position.column_start - 1)
                 };
-                places.into_iter().filter_map(mutant).collect()
+                positions.into_iter().filter_map(mutant).collect()
             };
             let before = failing.len();
             failing.extend(mutants(primary));
             if failing.len() == before {
-                // What is moved in one place is missed in another.
+                // For a use after a move, the mutant is at the move, which is a secondary span.
                 failing.extend(mutants(secondary));
             }
             if failing.len() == before {
@@ -296,7 +259,7 @@ impl Tree {
         }
         let stderr = String::from_utf8_lossy(&output.stderr);
         Err(format!(
-            "the package does not compile, whatever the mutant:\n{}\n{stderr}",
+            "compilation failed outside the mutants:\n{}\n{stderr}",
             others.concat()
         ))
     }
@@ -325,11 +288,11 @@ struct Target {
 struct Message {
     level: String,
     rendered: String,
-    spans: Vec<Place>,
+    spans: Vec<Position>,
 }
 
 #[derive(Deserialize)]
-struct Place {
+struct Position {
     file_name: String,
     line_start: usize,
     column_start: usize,
@@ -347,12 +310,14 @@ fn copy_package(root: &Path, to: &Path) -> io::Result<()> {
     write(&to.join("Cargo.toml"), manifest.as_bytes())
 }
 
-/// Copies a file or a folder, with another text for some of the files.
+/// Copies a file or directory. `instead` may supply different contents for a file.
 fn mirror(from: &Path, to: &Path, instead: &impl Fn(&Path) -> Option<String>) -> io::Result<()> {
     if from.is_dir() {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
-            mirror(&entry.path(), &to.join(entry.file_name()), instead)?;
+            if !SKIPPED.iter().any(|name| entry.file_name() == *name) {
+                mirror(&entry.path(), &to.join(entry.file_name()), instead)?;
+            }
         }
         return Ok(());
     }
@@ -362,7 +327,7 @@ fn mirror(from: &Path, to: &Path, instead: &impl Fn(&Path) -> Option<String>) ->
     }
 }
 
-/// Writes a file, unless it is as it should be: a newer file would be compiled again.
+/// Writes a file unless it is unchanged, because a new timestamp would cause a rebuild.
 fn write(file: &Path, content: &[u8]) -> io::Result<()> {
     if fs::read(file).is_ok_and(|old| old == content) {
         return Ok(());
