@@ -156,7 +156,7 @@ fn of_server(server: &Server) -> LaneState {
         BelievedRole::Following(_) => (LaneRole::Follows, format!("epoch {epoch}, at {applied}")),
         BelievedRole::Leading => (LaneRole::Leads, format!("LEADS {epoch}, at {applied}")),
     };
-    LaneState { kind, label: label }
+    LaneState { kind, label }
 }
 
 fn of_client(client: &Client) -> LaneState {
@@ -168,5 +168,5 @@ fn of_client(client: &Client) -> LaneState {
             (LaneRole::Follows, format!("at server {server}, saw {seen}"))
         }
     };
-    LaneState { kind, label: label }
+    LaneState { kind, label }
 }
