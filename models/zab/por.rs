@@ -201,9 +201,10 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
             Some(_) if !node.process.unsaved.is_empty() && is_safe() => Some(Action::Flush(server)),
             Some(_) => None,
         };
-        let deliveries = match node == self.path[0].node(server) {
-            true => &[], // No delivery to this node was early at the start of the macro step.
-            false => self.model.deliveries(node),
+        let deliveries = if node == self.path[0].node(server) {
+            &[] // No delivery to this node was early at the start of the macro step.
+        } else {
+            self.model.deliveries(node)
         };
         let deliveries = deliveries
             .iter()
