@@ -47,7 +47,7 @@ def differences(one, expected):
             if run[name] != known[name]:
                 yield f"{run['model']} {run['bounds']}: {name} {run[name]} and not {known[name]}"
     if one.invariants != expected.invariants:
-        yield "other verdicts or witnesses"
+        yield "different verdicts or witnesses"
 
 
 def main():
@@ -61,7 +61,7 @@ def main():
     for _ in range(own.rounds):
         for name, way in ways.items():
             found[name].append(search([own.program, "run", *options, "--json", *way]))
-    print("| processes | searches | states | steps | time | processor time | bytes sent a state | bytes of memory a state |")
+    print("| processes | searches | states | steps | time | processor time | bytes sent per state | bytes of memory per state |")
     print("| --- | --- | --- | --- | --- | --- | --- | --- |")
     for name, rounds in found.items():
         first = rounds[0]
@@ -73,7 +73,7 @@ def main():
         print(f"\nTwo processes have {statistics.median(ratios):.2f} of the speed of two threads ({min(ratios):.2f} to {max(ratios):.2f}).")
     others = {f"processes: {name}; {what}" for name, rounds in found.items() for one in rounds for what in differences(one, found[THREADS][0])}
     if others:
-        sys.exit("the searches have not found the same:\n" + "\n".join(sorted(others)))
+        sys.exit("the searches found different results:\n" + "\n".join(sorted(others)))
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ def java(servers):
         first.ask("get /private", "^mine$")
         first.ask("getAcl /private", r"(?s)^'digest,'user:.*^: cdrwa$")
 
-        print("  the server is killed, the session goes on", flush=True)
+        print("  the server is killed, and the session continues", flush=True)
         session = session_of(first, "/eph")
         first.send_line("addWatch -m PERSISTENT_RECURSIVE /a")
         first.ask("get -w /a", "^two$")
@@ -80,7 +80,7 @@ def java(servers):
             second.ask(f"create {path} x", f"^Created {path}$")
             first.expect(f"type:NodeCreated path:{path}$")
 
-        print("  the killed server is no member any more, and then one again", flush=True)
+        print("  the killed server is removed and added again", flush=True)
         first.ask(f"reconfig -remove {killed}", "Insufficient permission")
         first.send_line("addauth digest super:test")
         first.ask("config", f"(?s)^server.{killed}=.*^version=[1-9a-f][0-9a-f]+$")
@@ -135,14 +135,14 @@ def c(servers):
         second.expect("CREATED_EVENT state = CONNECTED_STATE for path /later$")
         second.ask("ls /a", "^\tn-0000000001$")
 
-        print("  the server is killed, the session goes on", flush=True)
+        print("  the server is killed, and the session continues", flush=True)
         servers.kill_server_of(first.session)
         first.expect("SESSION_EVENT state = CONNECTING_STATE")
         first.expect("SESSION_EVENT state = CONNECTED_STATE")
         first.ask("create +e /eph-again", r"^\[/eph-again\]: rc = 0$")
         for path in ["/eph", "/eph-again"]:
             owner = int(first.ask(f"get {path}", "^\tephemeralOwner = ([0-9a-f]+)$").group(1), 16)
-            assert owner == first.session, f"{path} is of the session 0x{owner:x}, not of 0x{first.session:x}"
+            assert owner == first.session, f"{path} belongs to session 0x{owner:x}, not 0x{first.session:x}"
 
         print("  the session ends, and its ephemerals with it", flush=True)
         second.ask("get /eph", "^/eph: rc = 0$")
@@ -192,7 +192,7 @@ def shell(servers):
         first.ask("cons", f"sid=0x{first.session:x}")
         first.ask(f"chkzk {servers.hosts}", "/> .*passed")
 
-        print("  the server is killed, the session goes on", flush=True)
+        print("  the server is killed, and the session continues", flush=True)
         first.send_line("create /eph mine ephemeral=true")
         first.ask("get /eph", "/> mine$")
         servers.kill_server_of(first.session)

@@ -23,7 +23,7 @@ def suite(servers):
     # Wait until the sessions that the suite left open have expired.
     deadline = time.monotonic() + 60
     while "zk_global_sessions\t0\n" not in servers.word(servers.leader(), "mntr"):
-        assert time.monotonic() < deadline, "sessions of clients that have gone do not end"
+        assert time.monotonic() < deadline, "the sessions of disconnected clients do not expire"
         time.sleep(0.5)
     servers.kill_leader()
     servers.wait_serving()

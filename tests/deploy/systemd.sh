@@ -22,7 +22,7 @@ if [ -z "${INSIDE:-}" ]; then
     expect 'require a restart log_level=info'
     expect 'after it has hung: text'
     expect 'Watchdog timeout'
-    echo "the unit of systemd works"
+    echo "the systemd unit works"
     exit
 fi
 

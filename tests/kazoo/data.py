@@ -238,7 +238,7 @@ def a_missing_log_file_is_detected(binary):
         assert len(logs) == 3, logs
         os.unlink(logs[missing])
         servers.start(1)
-        assert servers.processes.pop(1).wait(15) == 1, f"it starts without log {missing}"
+        assert servers.processes.pop(1).wait(15) == 1, f"the server started without log {missing}"
         assert "transactions are missing" in servers.log(1) or "is missing" in servers.log(1), servers.log(1)[-500:]
         fsck = subprocess.run([servers.binary, "fsck", servers.home(1)], capture_output=True, text=True)
         assert fsck.returncode == 1 and "CANNOT START" in fsck.stdout, fsck.stdout

@@ -192,7 +192,7 @@ class Writer:
 
     def wait_for_more(self, count=20):
         aim = len(self.acknowledged) + count
-        wait_for("writes go on", lambda: len(self.acknowledged) >= aim, 60)
+        wait_for("writes resume", lambda: len(self.acknowledged) >= aim, 60)
 
     def stop(self):
         self.stopping.set()
@@ -223,7 +223,7 @@ def the_leader_is_killed_and_the_client_carries_on(ensemble, client):
     ensemble.kill(leader)
     killed = time.monotonic()
     writer.wait_for_more()
-    print(f"  server {leader} led and was killed; writes went on after {time.monotonic() - killed:.2f} s")
+    print(f"  server {leader} was the leader and was killed; writes resumed after {time.monotonic() - killed:.2f} s")
     new_leader = ensemble.wait_serving()
     assert new_leader != leader
     wait_for("the client is back", lambda: client.connected)

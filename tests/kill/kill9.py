@@ -193,7 +193,7 @@ def play(ensemble, clients, number, choice, history):
 def main():
     logging.basicConfig(level=logging.CRITICAL)
     # Stop the servers if this script is terminated.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("received to stop"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted by a signal"))
     binary, rounds = sys.argv[1], int(sys.argv[2])
     seed = int(sys.argv[3]) if sys.argv[3:] and sys.argv[3] else random.SystemRandom().randrange(10**6)
     print(f"seed {seed}; again with: SEED={seed} tests/kill/kill9.sh {rounds}", flush=True)
@@ -219,14 +219,14 @@ def main():
             client.close()
         if not failed and (problem := compare(ensemble, history, history[-WRITERS:])):
             failed += 1
-            print(f"in the end: FAILED: {problem}", flush=True)
+            print(f"final check: FAILED: {problem}", flush=True)
     finally:
         ensemble.stop_all()
     if not failed and (problem := fsck(ensemble)):
         failed += 1
         print(f"the files: FAILED: {problem}", flush=True)
     total = sum(len(writer.acknowledged) for writer in history)
-    print(f"{total} acknowledged creates were looked for on every server")
+    print(f"{total} acknowledged creates were checked on every server")
     print(f"{passed} passed, {failed} failed")
     if failed:
         sys.exit(f"the servers' directories are in {ensemble.dir}")

@@ -101,7 +101,7 @@ def whole(servers, limit=30):
         if modes == ["follower", "follower", "leader"]:
             return next(server.sid for server in servers if server.mode() == "leader")
         time.sleep(0.05)
-    sys.exit(f"FAILED: not whole after {limit} s: {modes}")
+    sys.exit(f"FAILED: no leader with two followers after {limit} s: {modes}")
 
 
 def can_be_led(cuts):

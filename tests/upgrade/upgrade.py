@@ -43,7 +43,7 @@ def replace(ensemble, binary):
     for sid in [sid for sid in ensemble.ids if sid != leader] + [leader]:
         process = ensemble.processes.pop(sid)
         process.send_signal(signal.SIGTERM)
-        assert process.wait(30) == 0, f"server {sid} has not ended cleanly"
+        assert process.wait(30) == 0, f"server {sid} did not exit cleanly"
         ensemble.start(sid)
         ensemble.wait_serving()
         # Let the clients reconnect and write.
@@ -60,7 +60,7 @@ def watch(ensemble, binary, other):
     try:
         for successor in (other, binary):
             replace(ensemble, successor)
-            print(f"all servers are of {successor}", flush=True)
+            print(f"all servers run {successor}", flush=True)
     finally:
         writer.ends.set()
         load.send_signal(signal.SIGINT)
@@ -79,12 +79,12 @@ def main(binary, other):
         writer.client.stop()
     finally:
         codes = ensemble.stop_all()
-    assert not missing, f"acknowledged and gone: {sorted(missing)[:10]}"
+    assert not missing, f"acknowledged znodes are missing: {sorted(missing)[:10]}"
     assert len(writer.made) > 100 and metrics["writes"]["count"] > 100, (len(writer.made), metrics)
     assert metrics["rejected"] == 0, metrics
     assert codes == [0, 0, 0], codes
     pause, lost = metrics["longest_pause_ms"], metrics["lost"]
-    print(f"{len(writer.made)} znodes were acknowledged and are there; the longest pause of a client: {pause} ms; {lost} requests lost")
+    print(f"{len(writer.made)} acknowledged znodes are present; longest client pause: {pause} ms; {lost} requests lost")
 
 
 # Disconnects are expected, so do not log them.

@@ -458,7 +458,7 @@ def fuzzy_snapshot(home):
 def main():
     logging.basicConfig(level=logging.CRITICAL)
     # Stop the started processes if this script is terminated.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("received to stop"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted by a signal"))
     Keepright.binary, count = os.path.abspath(sys.argv[1]), int(sys.argv[2])
     only = {int(number) for number in sys.argv[3:]}
     few = max(1000, count // 20)

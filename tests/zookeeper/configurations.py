@@ -71,7 +71,7 @@ def main():
         results = list(several.map(evaluate, lines))
     for line in results:
         if line is not True:
-            print(f"it does something else: {line}")
+            print(f"unexpected behaviour: {line}")
     right = results.count(True)
     print(f"{right} of {len(lines)} configurations behave as recorded")
     sys.exit(right < len(lines))

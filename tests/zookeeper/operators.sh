@@ -68,4 +68,4 @@ kill -9 "$3"
 wait_for 1
 kill -9 "$2"
 wait_for 2
-echo "status, shell and bench serve ZooKeeper"
+echo "status, shell and bench work with ZooKeeper"

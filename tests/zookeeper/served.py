@@ -111,7 +111,7 @@ def main():
     names = ["operations of ZooKeeper", "operations of ClickHouse Keeper", "four-letter words", "metrics of ZooKeeper's mntr"]
     for name, all, theirs, ours in zip(names, asked, zookeeper, keepright):
         missing = [str(one) for one in sorted(set(theirs) - set(ours))]
-        print(f"{name}: of {len(all)} ZooKeeper has {len(theirs)}, keepright {len(set(all) & set(ours))}")
+        print(f"{name}: {len(all)} in total, ZooKeeper has {len(theirs)}, keepright {len(set(all) & set(ours))}")
         if missing:
             print("  not here:", " ".join(missing))
 

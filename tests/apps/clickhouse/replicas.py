@@ -106,7 +106,7 @@ def replicas(servers):
             to = a if block % 2 == 0 or b.process.poll() is not None else b
             rows = "".join(f"2026-01-0{block % 3 + 1}\t{block * ROWS + row}\n" for row in range(ROWS))
             failures += to.insist("INSERT INTO numbers (day, number) FORMAT TabSeparated", rows)[1]
-        print(f"  {BLOCKS} blocks are inserted; {failures} times one was repeated", flush=True)
+        print(f"  {BLOCKS} blocks are inserted; {failures} inserts were retried", flush=True)
         b.start()
         a.insist("OPTIMIZE TABLE numbers PARTITION '2026-01-01' FINAL")
         count = BLOCKS * ROWS

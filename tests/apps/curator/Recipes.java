@@ -141,10 +141,10 @@ public class Recipes {
                 first.start();
                 check(first.await(LIMIT, TimeUnit.SECONDS), "no client became the leader");
                 second.start();
-                eventually(() -> second.getParticipants().size() == 2, "the second has not come");
+                eventually(() -> second.getParticipants().size() == 2, "the second client has not joined");
                 check(!second.hasLeadership() && second.getLeader().getId().equals("first"), "two lead");
             }
-            check(second.await(LIMIT, TimeUnit.SECONDS), "the second does not follow");
+            check(second.await(LIMIT, TimeUnit.SECONDS), "the second client did not become the leader");
         }
 
         report("- a lock for readers and writers, a semaphore, a barrier, a number");
@@ -161,7 +161,7 @@ public class Recipes {
         var semaphore = new InterProcessSemaphoreV2(other, "/semaphore", 1);
         check(semaphore.acquire(1, TimeUnit.SECONDS) == null, "two have the only lease");
         lease.close();
-        check(semaphore.acquire(LIMIT, TimeUnit.SECONDS) != null, "the lease was not given back");
+        check(semaphore.acquire(LIMIT, TimeUnit.SECONDS) != null, "the lease was not released");
         var entered = new Thread(() -> {
             try {
                 new DistributedDoubleBarrier(other, "/barrier", 2).enter(LIMIT, TimeUnit.SECONDS);

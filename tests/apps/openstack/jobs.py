@@ -85,7 +85,7 @@ def main():
     lock = b.get_lock(b"work")
     assert not lock.acquire(blocking=False), "two have the lock"
     a.stop()
-    assert lock.acquire(blocking=LIMIT), "the lock was not given back"
+    assert lock.acquire(blocking=LIMIT), "the lock was not released"
     print("PASSED", flush=True)
     os._exit(0)
 

@@ -133,7 +133,7 @@ def primary_with_replicas(databases):
         if len(roles) == len(NAMES) and "leader" in roles and "sync_standby" in roles:
             return next(name for name, (role, _) in all_of_them.items() if role == "leader")
 
-    return eventually(found, f"the databases do not come together: {members(databases)}")
+    return eventually(found, f"the databases do not form a cluster: {members(databases)}")
 
 
 def failover(servers):

@@ -25,7 +25,7 @@ public class Keepright extends ServerCnxnFactory {
     @Override
     public void configure(InetSocketAddress address, int perClient, int backlog, boolean secure) throws IOException {
         if (secure) {
-            throw new IOException("only tests without TLS are served");
+            throw new IOException("only tests without TLS are supported");
         }
         this.address = address;
         this.perClient = perClient;

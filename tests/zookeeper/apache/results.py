@@ -18,7 +18,7 @@ EXPECTED = {
     "FourLetterWordsWhiteListTest.testFourLetterWordsEnableAllCommandsThroughAsterisk": JAVA,
     "FourLetterWordsWhiteListTest.testFourLetterWordsEnableAllCommandsThroughExplicitList": JAVA,
     "WatcherTest.testWatcherCount": INSIDE,
-    "KeyAuthClientTest.testAuth": "the provider of the scheme `key`, an example, is not served",
+    "KeyAuthClientTest.testAuth": "the provider of the scheme `key`, an example, is not supported",
 }
 if os.geteuid() == 0:
     EXPECTED["ZKUtilTest.testUnreadableFileInput"] = "root may read every file"
