@@ -308,10 +308,11 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
         let spec = catalogue::find(model).expect("it is in the catalogue");
         let outcome = explore(&spec.unmodified(bounds), 2);
         let found = outcome.discoveries.iter();
-        let found: Vec<_> = found
+        let found: BTreeSet<_> = found
             .map(|d| format!("{} {}", d.property, d.depth))
             .collect();
-        assert_eq!(found.join(", "), witnesses, "{model} {bounds}");
+        let expected: BTreeSet<_> = witnesses.split(", ").map(str::to_owned).collect();
+        assert_eq!(found, expected, "{model} {bounds}");
     }
 }
 
