@@ -5,6 +5,7 @@
 
 pub mod conclusion;
 pub mod messages;
+pub mod page;
 pub mod style;
 pub mod svg;
 pub mod table;

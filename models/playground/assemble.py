@@ -1,22 +1,24 @@
-"""Puts the module, the style and the scripts of the playground into one page: assemble.py MODULE PAGE"""
+"""Embeds the WebAssembly module and the playground's scripts in the web page.
+
+Usage: assemble.py MODULE PAGE
+"""
 import base64
 import gzip
 import sys
 from pathlib import Path
 
+
+def source(name):
+    return (Path(__file__).parent / "../display/page" / name).read_text(encoding="utf-8")
+
+
 module, page = map(Path, sys.argv[1:])
-parts = Path(__file__).parent / "page"
-packed = gzip.compress(module.read_bytes(), mtime=0)
-scripts = [(parts / name).read_text(encoding="utf-8") for name in ("machine.js", "ensemble.js", "main.js")]
-text = (parts / "index.html").read_text(encoding="utf-8")
-for place, content in {
-    "/*style*/": (parts / "style.css").read_text(encoding="utf-8"),
-    "/*script*/": "\n".join(scripts),
-    "/*steps*/": (Path(__file__).parent / "steps.txt").read_text(encoding="utf-8"),
-    "/*module*/": base64.b64encode(packed).decode(),
-}.items():
-    assert text.count(place) == 1, place
-    text = text.replace(place, content)
+packed = base64.b64encode(gzip.compress(module.read_bytes(), mtime=0)).decode()
+scripts = [f"const PACKED_MODULE = '{packed}'"]
+scripts += map(source, ("core.js", "wasm.js", "ensemble.js", "playground.js"))
+text = source("index.html")
+for marker, content in {"/*style*/": source("style.css"), "/*script*/": "\n".join(scripts)}.items():
+    assert text.count(marker) == 1, marker
+    text = text.replace(marker, content)
 page.write_text(text, encoding="utf-8")
-sizes = [size / 1e6 for size in (len(text.encode()), len(packed) * 4 / 3, module.stat().st_size)]
-print("{}: {:.2f} MB, of which the module {:.2f} MB ({:.2f} MB unpacked)".format(page, *sizes))
+print(f"{page}: {page.stat().st_size / 1e6:.2f} MB (module: {len(packed) / 1e6:.2f} MB)")

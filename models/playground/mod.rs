@@ -1,130 +1,137 @@
-//! The playground: an ensemble that one breaks by hand, in a page that runs the models of the protocol itself.
+//! The playground: an ensemble whose network and faults the user controls in a browser.
 //!
-//! The page (`page/`) shows what is computed here and asks for the next step. It remembers nothing but the name of a scene and the steps
-//! that were taken, and both are in its address: so whoever gets the address sees the same run. What it must never do: take a step that
-//! the model does not allow. May use: `simulate`, `mutants`, `liveness`, `bugs`, `zab`, and below.
+//! This module is compiled to WebAssembly and responds to the requests of the web page in
+//! `models/display/page/`. The page stores only the name of a scenario and a list of steps. Both
+//! are in its URL, so a link reproduces the same run. Every step is validated against the model.
 
-mod calm;
-mod chance;
-mod hunt;
+mod error;
+mod fault_free;
+mod random_walk;
 mod run;
-mod scene;
+mod scenario;
 mod step;
-
 #[cfg(test)]
 mod tests;
 mod view;
+mod violation_search;
 
-use hunt::Hunt;
+use error::Error;
 use run::Run;
-use scene::Scene;
+use scenario::Scenario;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use step::Step;
 
-/// What the page can ask. Steps are written as `step.rs` says.
+/// A request from the page. The module `step` defines the encoding of `steps`.
 #[derive(Deserialize)]
-#[serde(tag = "ask", rename_all = "lowercase")]
-enum Question {
-    /// What can be opened.
-    Scenes,
-    /// The ensemble after the first `at` of some steps, and all the steps in words.
-    Look {
-        scene: String,
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Request {
+    /// Lists the scenarios.
+    Scenarios,
+    /// Describes all steps, and the ensemble after the first `position` of them.
+    View {
+        scenario: String,
         steps: String,
-        at: usize,
+        position: usize,
     },
-    /// How it goes on if nothing goes wrong any more.
-    Calm { scene: String, steps: String },
-    /// So many steps by chance.
-    Chance {
-        scene: String,
+    /// Continues the run without faults.
+    FaultFree { scenario: String, steps: String },
+    /// Continues the run with `count` random steps.
+    Random {
+        scenario: String,
         steps: String,
         seed: u64,
         count: usize,
     },
-    /// The shortest way from here to a state that violates an invariant, if it is among the first `states`.
-    Hunt {
-        scene: String,
+    /// Searches up to `max_states` states for a shortest path to a violation.
+    Search {
+        scenario: String,
         steps: String,
-        states: usize,
+        max_states: usize,
     },
 }
 
-/// Everything that the page asks. It keeps the last run, so that one step more costs one step.
+/// Responds to the page's requests. It caches the last run, so that it computes only new steps.
 pub struct Playground {
-    /// What the invariants say, by id: `spec/invariants.toml`.
+    /// The contents of `spec/invariants.toml`.
     invariants: toml::Table,
     run: Option<Run>,
 }
 
 impl Playground {
-    /// A playground that explains the invariants by the text of `spec/invariants.toml`.
-    pub fn new(invariants: &str) -> Result<Self, String> {
-        let invariants = invariants.parse();
-        let invariants = invariants.map_err(|error| format!("spec/invariants.toml: {error}"))?;
-        let run = None;
-        Ok(Self { invariants, run })
+    /// Creates a playground. `invariants` is the text of `spec/invariants.toml`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `invariants` is not valid TOML.
+    pub fn new(invariants: &str) -> Result<Self, toml::de::Error> {
+        Ok(Self {
+            invariants: invariants.parse()?,
+            run: None,
+        })
     }
 
-    /// The answer to a question, both as JSON. An answer with `error` says in words why there is no other. A search calls `progress` now
-    /// and then, with the number of states that it has visited and its depth.
-    pub fn answer(&mut self, question: &str, progress: &(dyn Fn(usize, usize) + Sync)) -> String {
-        let question = serde_json::from_str(question).map_err(|error| error.to_string());
-        let answer = question.and_then(|question| self.try_answer(question, progress));
-        let answer = answer.unwrap_or_else(|error| json!({ "error": error }));
-        answer.to_string()
+    /// Returns the JSON response to a JSON request. A failure is reported in the field `error`.
+    ///
+    /// A search periodically calls `progress` with the number of visited states and its depth.
+    pub fn respond(&mut self, request: &str, progress: &(dyn Fn(usize, usize) + Sync)) -> String {
+        self.try_respond(request, progress)
+            .unwrap_or_else(|error| json!({ "error": error.to_string() }))
+            .to_string()
     }
 
-    fn try_answer(
+    fn try_respond(
         &mut self,
-        question: Question,
+        request: &str,
         progress: &(dyn Fn(usize, usize) + Sync),
-    ) -> Result<Value, String> {
-        let steps = match question {
-            Question::Scenes => return Ok(scene::all().iter().map(Scene::told).collect()),
-            Question::Look { scene, steps, at } => {
-                self.go(&scene, &steps)?;
-                let run = self.run.as_ref().ok_or("nothing is open")?;
-                return Ok(view::of(run, at, &self.invariants));
+    ) -> Result<Value, Error> {
+        let cache = &mut self.run;
+        let steps = match serde_json::from_str(request)? {
+            Request::Scenarios => {
+                return Ok(scenario::all().iter().map(Scenario::to_json).collect());
             }
-            Question::Calm { scene, steps } => calm::steps(self.go(&scene, &steps)?),
-            Question::Chance {
-                scene,
+            Request::View {
+                scenario,
+                steps,
+                position,
+            } => {
+                let run = load(cache, &scenario, &steps)?;
+                return Ok(view::of(run, position, &self.invariants));
+            }
+            Request::FaultFree { scenario, steps } => {
+                fault_free::steps(load(cache, &scenario, &steps)?)
+            }
+            Request::Random {
+                scenario,
                 steps,
                 seed,
                 count,
-            } => chance::steps(self.go(&scene, &steps)?, seed, count),
-            Question::Hunt {
-                scene,
+            } => random_walk::steps(load(cache, &scenario, &steps)?, seed, count),
+            Request::Search {
+                scenario,
                 steps,
-                states,
+                max_states,
             } => {
-                let Hunt {
-                    steps,
-                    states,
-                    depth,
-                    is_complete,
-                } = hunt::hunt(self.go(&scene, &steps)?, states, progress)?;
-                let steps = steps.map(|steps| step::write(&steps));
-                return Ok(
-                    json!({ "steps": steps, "states": states, "depth": depth, "complete": is_complete }),
-                );
+                let run = load(cache, &scenario, &steps)?;
+                let result = violation_search::find(run, max_states, progress)?;
+                return Ok(json!({
+                    "steps": result.steps.map(|steps| step::write(&steps)),
+                    "states": result.states,
+                    "depth": result.depth,
+                    "complete": result.is_complete,
+                }));
             }
         };
         Ok(json!({ "steps": step::write(&steps) }))
     }
+}
 
-    /// The run of a scene that ends with these steps.
-    fn go(&mut self, scene: &str, steps: &str) -> Result<&mut Run, String> {
-        let steps: Vec<Step> = step::read(steps)?;
-        if self.run.as_ref().is_none_or(|run| run.scene.name != scene) {
-            let known = scene::all().iter().find(|known| known.name == scene);
-            let scene = known.ok_or_else(|| format!("there is no scene {scene:?}"))?;
-            self.run = Some(Run::of(scene));
-        }
-        let run = self.run.as_mut().ok_or("nothing is open")?;
-        run.follow(&steps)?;
-        Ok(run)
-    }
+/// Returns the run of the scenario `name` that consists of `steps`. Reuses the run in `cache`.
+fn load<'a>(cache: &'a mut Option<Run>, name: &str, steps: &str) -> Result<&'a mut Run, Error> {
+    let steps = step::read(steps)?;
+    let scenario = scenario::all().iter().find(|known| known.name == name);
+    let scenario = scenario.ok_or_else(|| Error::UnknownScenario(name.to_owned()))?;
+    cache.take_if(|run| run.scenario.name != name);
+    let run = cache.get_or_insert_with(|| Run::of(scenario));
+    run.replay(&steps)?;
+    Ok(run)
 }

@@ -1,281 +1,303 @@
-//! A run: the steps that were taken, and the ensemble after each.
+//! A run: a sequence of steps, and the state of the ensemble after each of them.
 //!
-//! The network of the model is a set of datagrams that are never used up. What has become of each of them is noted here, so that they can
-//! be shown as on their way, delivered, or lost. What it must never do: forget one. What was delivered may arrive again, and what was lost
-//! may only be late.
+//! The model's network is a set of messages that delivery does not consume. A run also records
+//! whether each message is in flight, delivered or lost, so that the page can show it. A delivered
+//! message can arrive again, and a lost message can still arrive late.
 
-use super::scene::Scene;
+use super::error::Error;
+use super::scenario::Scenario;
 use super::step::Step;
 use crate::zab::model::{Action, Environment};
 use crate::zab::state::{Envelope, World};
 use explore::checked::Checked as _;
+use explore::explorer;
 use search::intern::Interned;
 use stateright::Model as _;
 use types::ServerId;
 
-/// A scene with the steps that were taken in it.
+/// A scenario and the steps that were taken in it.
 pub struct Run {
-    pub scene: &'static Scene,
+    pub scenario: &'static Scenario,
     pub model: Environment,
-    /// At first, and after each step.
-    pub stages: Vec<Stage>,
+    /// The initial frame, followed by one frame per step.
+    pub frames: Vec<Frame>,
 }
 
-/// The ensemble after a step.
+/// The state of the ensemble and its network at one point of a run.
 #[derive(Clone)]
-pub struct Stage {
+pub struct Frame {
     pub world: World,
-    /// Every datagram that was ever sent, in the order in which that was first done. A step names them by their place, from 1.
-    pub letters: Vec<Letter>,
-    /// The links that are cut: each as two servers, the lesser id first.
-    pub cut: Vec<(ServerId, ServerId)>,
-    /// What led here; nothing at first.
-    pub taken: Option<Taken>,
-    /// The invariants that do not hold.
-    pub broken: Vec<&'static str>,
+    /// Every message sent so far, ordered by first transmission. Steps number them from 1.
+    pub packets: Vec<Packet>,
+    /// The disconnected links, each with the lower server id first.
+    pub disconnected: Vec<(ServerId, ServerId)>,
+    /// The step that led to this frame, or `None` for the initial frame.
+    pub transition: Option<Transition>,
+    /// The ids of the violated invariants.
+    pub violated: Vec<&'static str>,
 }
 
 /// A step that was taken.
 #[derive(Clone)]
-pub struct Taken {
+pub struct Transition {
     pub step: Step,
-    /// What the model knows of it: nothing of links and losses.
+    /// The model's action. It is `None` for steps that the model lacks, such as losing a message.
     pub action: Option<Action>,
-    pub sentence: String,
-    /// Why it had no effect, or why a server gave up.
-    pub reason: Option<String>,
+    pub description: String,
 }
 
-/// A datagram.
+/// A message that a server has sent.
 #[derive(Clone, Copy)]
-pub struct Letter {
+pub struct Packet {
     pub envelope: Interned<Envelope>,
-    pub fate: Fate,
+    pub delivery: Delivery,
 }
 
-/// What became of the last copy of a datagram.
+/// The status of the most recent copy of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    OnItsWay,
+pub enum Delivery {
+    InFlight,
     Delivered,
     Lost,
 }
 
 impl Run {
-    pub fn of(scene: &'static Scene) -> Self {
-        let model = scene.environment();
-        let first = Stage::first(&model, 0).expect("every model begins somewhere");
-        let stages = vec![first];
+    /// Starts a run in the first initial state of `scenario`.
+    pub fn of(scenario: &'static Scenario) -> Self {
+        let model = scenario.environment();
+        let first = Frame::first(&model, 0).expect("every model has an initial state");
+        let frames = vec![first];
         Self {
-            scene,
+            scenario,
             model,
-            stages,
+            frames,
         }
     }
 
-    /// The ensemble as it is now.
-    pub fn last(&self) -> &Stage {
-        &self.stages[self.stages.len() - 1]
+    /// Returns the frame after the last step.
+    pub fn last(&self) -> &Frame {
+        &self.frames[self.frames.len() - 1]
     }
 
-    /// Goes where these steps lead. What they have in common with those of before is not done again.
-    pub fn follow(&mut self, steps: &[Step]) -> Result<(), String> {
-        let taken = self.stages[1..]
+    /// Replaces the steps of this run. Reuses the frames of the common prefix.
+    pub fn replay(&mut self, steps: &[Step]) -> Result<(), Error> {
+        let transition = self.frames[1..]
             .iter()
-            .filter_map(|stage| stage.taken.as_ref());
-        let common = taken
+            .filter_map(|frame| frame.transition.as_ref());
+        let common = transition
             .zip(steps)
-            .take_while(|(taken, step)| taken.step == **step);
+            .take_while(|(transition, step)| transition.step == **step);
         let common = common.count();
-        self.stages.truncate(1 + common);
+        self.frames.truncate(1 + common);
         for (number, step) in (1..).zip(steps).skip(common) {
-            let next = self.after(self.last(), *step);
-            let next = next.map_err(|error| format!("step {number}, {step}: {error}"))?;
-            self.stages.push(next);
+            self.push(*step).map_err(|cause| Error::AtStep {
+                number,
+                step: step.to_string(),
+                cause: Box::new(cause),
+            })?;
         }
         Ok(())
     }
 
-    /// The ensemble after a step. The error says why there can be no such step.
-    pub fn after(&self, stage: &Stage, step: Step) -> Result<Stage, String> {
-        let mut next = stage.clone();
-        let (action, sentence) = match step {
-            Step::Begin(number) => {
-                let first = Stage::first(&self.model, number).filter(|_| stage.taken.is_none());
-                next = first.ok_or("there is no such beginning")?;
-                return Ok(next.told(step, "another beginning".to_owned()));
+    /// Appends a step. Fails if the step is not enabled.
+    pub fn push(&mut self, step: Step) -> Result<(), Error> {
+        let next = self.apply(self.last(), step)?;
+        self.frames.push(next);
+        Ok(())
+    }
+
+    /// Returns the frame that follows `frame` after `step`. Fails if the step is not enabled.
+    pub fn apply(&self, frame: &Frame, step: Step) -> Result<Frame, Error> {
+        let mut next = frame.clone();
+        let action = match step {
+            Step::Initial(number) => {
+                let first =
+                    Frame::first(&self.model, number).filter(|_| frame.transition.is_none());
+                next = first.ok_or(Error::UnknownInitialState)?;
+                return Ok(
+                    next.with_transition(step, format!("the run starts in initial state {number}"))
+                );
             }
             Step::Lose(number) => {
-                let Envelope { src, dst, message } = stage.letter(number)?.envelope.get();
-                next.letters[number - 1].fate = Fate::Lost;
-                let sentence = format!("{message} from server {src} to server {dst} is lost");
-                return Ok(next.told(step, sentence));
+                let Envelope { src, dst, message } = frame.packet(number)?.envelope.get();
+                next.packets[number - 1].delivery = Delivery::Lost;
+                let description = format!("{message} from server {src} to server {dst} is lost");
+                return Ok(next.with_transition(step, description));
             }
-            Step::Cut(one, other) | Step::Mend(one, other) => {
-                let is_link = one < other && usize::from(other.0) <= stage.world.nodes.len();
+            Step::Disconnect(one, other) | Step::Reconnect(one, other) => {
+                let is_link = one < other && usize::from(other.0) <= frame.world.nodes.len();
                 if !is_link || one.0 == 0 {
-                    return Err(format!("there is no link between {one} and {other}"));
+                    return Err(Error::UnknownLink(one, other));
                 }
-                next.cut.retain(|link| *link != (one, other));
-                let is_cut = matches!(step, Step::Cut(..));
-                next.cut.extend(is_cut.then_some((one, other)));
-                let what = if is_cut { "is cut" } else { "works again" };
-                let sentence = format!("the link between servers {one} and {other} {what}");
-                return Ok(next.told(step, sentence));
+                next.disconnected.retain(|link| *link != (one, other));
+                let is_disconnected = matches!(step, Step::Disconnect(..));
+                next.disconnected
+                    .extend(is_disconnected.then_some((one, other)));
+                let what = if is_disconnected {
+                    "fails"
+                } else {
+                    "is restored"
+                };
+                let description = format!("the link between servers {one} and {other} {what}");
+                return Ok(next.with_transition(step, description));
             }
             Step::Deliver(number) => {
-                let envelope = stage.letter(number)?.envelope;
-                if stage.is_cut(envelope.src, envelope.dst) {
-                    return Err("its link is cut".to_owned());
+                let envelope = frame.packet(number)?.envelope;
+                if frame.is_disconnected(envelope.src, envelope.dst) {
+                    return Err(Error::LinkDown);
                 }
-                if stage.world.server(envelope.dst).state.is_none() {
-                    return Err("its receiver is down".to_owned());
+                if frame.world.server(envelope.dst).state.is_none() {
+                    return Err(Error::ReceiverDown);
                 }
-                next.letters[number - 1].fate = Fate::Delivered;
-                let action = Action::Deliver(envelope);
-                (action, self.model.format_action(&action))
+                next.packets[number - 1].delivery = Delivery::Delivered;
+                Action::Deliver(envelope)
             }
-            Step::Act(action) => {
-                if !self.acts(stage).contains(&action) {
-                    return Err("that cannot happen now".to_owned());
+            Step::Local(action) => {
+                if !self.local_actions(frame).contains(&action) {
+                    return Err(Error::NotEnabled);
                 }
-                (action, self.model.format_action(&action))
+                action
             }
         };
-        let server = stage.world.server(action.server());
+        let server = frame.world.server(action.server());
         let effect = self
             .model
-            .local_step(server.get(), &stage.world.budget, action);
-        if let Some(world) = self.model.next_state(&stage.world, action) {
+            .local_step(server.get(), &frame.world.budget, action);
+        if let Some(world) = self.model.next_state(&frame.world, action) {
             next.world = world;
-            next.broken = self.model.violated(&next.world);
+            next.violated = self.model.violated(&next.world);
         }
         let sent = effect.map_or_else(Default::default, |effect| effect.sent);
         for envelope in self.model.intern_envelopes(sent) {
-            next.is_sent(envelope);
+            next.record_sent(envelope);
         }
-        next.taken = Some(Taken {
+        next.transition = Some(Transition {
             step,
             action: Some(action),
-            sentence,
-            reason: self.model.reason(&stage.world, &action),
+            description: explorer::step::description(&self.model, &frame.world, &action),
         });
         Ok(next)
     }
 
-    /// What can happen beside deliveries.
-    pub fn acts(&self, stage: &Stage) -> Vec<Action> {
+    /// Returns the enabled actions other than deliveries.
+    pub fn local_actions(&self, frame: &Frame) -> Vec<Action> {
         let mut actions = Vec::new();
-        self.model.actions_of_servers(&stage.world, &mut actions);
+        self.model.actions_of_servers(&frame.world, &mut actions);
         actions.retain(|action| !matches!(action, Action::Deliver(_) | Action::Heartbeat(_)));
-        // In a search heartbeats say nothing new; here something may have been lost.
-        let up = stage.world.ids().filter(|id| stage.is_up(*id));
+        // A search needs no heartbeats, but here they retransmit the messages that the user has
+        // dropped.
+        let up = frame.world.ids().filter(|id| frame.is_up(*id));
         actions.extend(up.map(Action::Heartbeat));
         actions
     }
 
-    /// The datagrams that may arrive, by number, with what they would lead to: nothing if they had no effect.
-    pub fn arrivals<'a>(
+    /// Returns the messages that can still arrive. Each has its number and the state after its
+    /// delivery, or `None` if the delivery has no effect.
+    pub fn deliveries<'a>(
         &'a self,
-        stage: &'a Stage,
-    ) -> impl Iterator<Item = (usize, &'a Letter, Option<World>)> {
-        let letters = (1..).zip(&stage.letters);
-        let may_arrive = letters.filter(|(number, _)| stage.letter(*number).is_ok());
-        may_arrive.map(|(number, letter)| {
-            let action = Action::Deliver(letter.envelope);
-            let is_up = stage.is_up(letter.envelope.dst);
-            let next = is_up.then(|| self.model.next_state(&stage.world, action));
-            (number, letter, next.flatten())
+        frame: &'a Frame,
+    ) -> impl Iterator<Item = (usize, &'a Packet, Option<World>)> {
+        let packets = (1..).zip(&frame.packets);
+        let may_arrive = packets.filter(|(number, _)| frame.packet(*number).is_ok());
+        may_arrive.map(|(number, packet)| {
+            let action = Action::Deliver(packet.envelope);
+            let is_up = frame.is_up(packet.envelope.dst);
+            let next = is_up.then(|| self.model.next_state(&frame.world, action));
+            (number, packet, next.flatten())
         })
     }
 
-    /// Goes on as a search has found: its actions are those of the same model in other bounds. Returns the steps.
-    pub fn retrace(&mut self, actions: impl Iterator<Item = Action>) -> Result<Vec<Step>, String> {
-        let first = self.stages.len();
+    /// Appends the actions that a search of the same model with other bounds has found. Returns
+    /// them as steps.
+    pub fn append_actions(
+        &mut self,
+        actions: impl Iterator<Item = Action>,
+    ) -> Result<Vec<Step>, Error> {
+        let first = self.frames.len();
         for action in actions {
-            let stage = self.last();
+            let frame = self.last();
             let step = match action {
                 Action::Deliver(envelope) => {
-                    let is_it = |letter: &Letter| letter.envelope.get() == envelope.get();
-                    let place = stage.letters.iter().position(is_it);
-                    Step::Deliver(1 + place.ok_or("a message that was never sent")?)
+                    let is_same = |packet: &Packet| packet.envelope.get() == envelope.get();
+                    let index = frame.packets.iter().position(is_same);
+                    Step::Deliver(1 + index.ok_or(Error::UnknownMessage)?)
                 }
-                action => Step::Act(action),
+                action => Step::Local(action),
             };
-            let next = self.after(stage, step)?;
-            self.stages.push(next);
+            self.push(step)?;
         }
         Ok(self.steps(first))
     }
 
-    /// The steps from that stage on.
+    /// Returns the steps that led to the frames from index `first` on.
     pub fn steps(&self, first: usize) -> Vec<Step> {
-        let stages = self.stages[first..].iter();
-        let taken = stages.filter_map(|stage| stage.taken.as_ref());
-        taken.map(|taken| taken.step).collect()
+        let frames = self.frames[first..].iter();
+        let transition = frames.filter_map(|frame| frame.transition.as_ref());
+        transition.map(|transition| transition.step).collect()
     }
 }
 
-impl Stage {
-    /// That one of the initial states.
+impl Frame {
+    /// Returns the frame for the model's initial state with index `number`.
     fn first(model: &Environment, number: usize) -> Option<Self> {
         let world = model.init_states().into_iter().nth(number)?;
         let mut envelopes: Vec<_> = world.network().collect();
         envelopes.sort_by_cached_key(|e| (e.src, e.dst, e.message.to_string()));
         let mut first = Self {
-            broken: model.violated(&world),
+            violated: model.violated(&world),
             world,
-            letters: Vec::new(),
-            cut: Vec::new(),
-            taken: None,
+            packets: Vec::new(),
+            disconnected: Vec::new(),
+            transition: None,
         };
         envelopes
             .into_iter()
-            .for_each(|envelope| first.is_sent(envelope));
+            .for_each(|envelope| first.record_sent(envelope));
         Some(first)
     }
 
-    /// The same after a step of which the servers know nothing.
-    fn told(mut self, step: Step, sentence: String) -> Self {
-        self.taken = Some(Taken {
+    /// Records a step that has no action in the model.
+    fn with_transition(mut self, step: Step, description: String) -> Self {
+        self.transition = Some(Transition {
             step,
             action: None,
-            sentence,
-            reason: None,
+            description,
         });
         self
     }
 
-    fn is_sent(&mut self, envelope: Interned<Envelope>) {
+    fn record_sent(&mut self, envelope: Interned<Envelope>) {
         let known = self
-            .letters
+            .packets
             .iter_mut()
-            .find(|letter| letter.envelope == envelope);
-        let fate = Fate::OnItsWay;
+            .find(|packet| packet.envelope == envelope);
+        let delivery = Delivery::InFlight;
         match known {
-            Some(letter) => letter.fate = fate,
-            None => self.letters.push(Letter { envelope, fate }),
+            Some(packet) => packet.delivery = delivery,
+            None => self.packets.push(Packet { envelope, delivery }),
         }
     }
 
-    /// The datagram with this number, if it may still arrive: the model drops what can have no effect any more.
-    pub fn letter(&self, number: usize) -> Result<&Letter, String> {
-        let letter = number
+    /// Returns the message with this number if it can still arrive. The model discards obsolete
+    /// messages.
+    pub fn packet(&self, number: usize) -> Result<&Packet, Error> {
+        let packet = number
             .checked_sub(1)
-            .and_then(|place| self.letters.get(place));
-        let is_there = |letter: &&Letter| {
-            let inbox = &self.world.node(letter.envelope.dst).get().inbox;
-            inbox.contains(&letter.envelope)
+            .and_then(|index| self.packets.get(index));
+        let is_in_network = |packet: &&Packet| {
+            let inbox = &self.world.node(packet.envelope.dst).get().inbox;
+            inbox.contains(&packet.envelope)
         };
-        let letter = letter.filter(is_there);
-        letter.ok_or_else(|| "there is no such message on its way".to_owned())
+        let packet = packet.filter(is_in_network);
+        packet.ok_or(Error::UnknownMessage)
     }
 
     pub fn is_up(&self, server: ServerId) -> bool {
         self.world.server(server).state.is_some()
     }
 
-    pub fn is_cut(&self, one: ServerId, other: ServerId) -> bool {
-        self.cut.contains(&(one.min(other), one.max(other)))
+    pub fn is_disconnected(&self, one: ServerId, other: ServerId) -> bool {
+        self.disconnected
+            .contains(&(one.min(other), one.max(other)))
     }
 }

@@ -1,8 +1,12 @@
-//! Steps as an address has them: a letter, and numbers between hyphens; a point between two steps.
+//! The steps of a run, and their encoding in a URL.
 //!
-//! `w1.d12.c3` is: a client writes at server 1, message 12 is delivered, server 3 crashes. Messages are numbered in the order in which
-//! they were sent for the first time. What this must never do: give a letter another meaning. Addresses are shared, and kept.
+//! A step is a letter followed by numbers that are separated by hyphens. Dots separate the steps.
+//! In `w1.d12.c3`, a client writes at server 1, message 12 is delivered, and server 3 crashes.
+//! Messages are numbered in the order of their first transmission.
+//!
+//! Users share and store these URLs, so the meaning of a letter must never change.
 
+use super::error::Error;
 use crate::zab::action::CrashOutcome;
 use crate::zab::graph::Links;
 use crate::zab::model::Action;
@@ -13,28 +17,28 @@ use types::ServerId;
 /// One step of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Begin in that one of the initial states, counted from 0. The first step, or none.
-    Begin(usize),
-    /// A message arrives.
+    /// Starts in the initial state with this index, counted from 0. Valid only as the first step.
+    Initial(usize),
+    /// Delivers the message with this number.
     Deliver(usize),
-    /// A message is lost; it may turn up again.
+    /// Loses the message with this number. It can still arrive later.
     Lose(usize),
-    /// The link between two servers is cut: nothing arrives, either way.
-    Cut(ServerId, ServerId),
-    /// The link is there again, with what was held up.
-    Mend(ServerId, ServerId),
-    /// Whatever else the model knows.
-    Act(Action),
+    /// Disconnects two servers in both directions.
+    Disconnect(ServerId, ServerId),
+    /// Reconnects two servers. Messages that were blocked can then arrive.
+    Reconnect(ServerId, ServerId),
+    /// Takes any other action of the model.
+    Local(Action),
 }
 
-/// Steps as one text.
+/// Encodes steps for a URL.
 pub fn write(steps: &[Step]) -> String {
     let steps = steps.iter().map(Step::to_string);
     steps.collect::<Vec<_>>().join(".")
 }
 
-/// The steps of a text.
-pub fn read(text: &str) -> Result<Vec<Step>, String> {
+/// Decodes the steps of a URL.
+pub fn read(text: &str) -> Result<Vec<Step>, Error> {
     let steps = text.split('.').filter(|step| !step.is_empty());
     steps.map(str::parse).collect()
 }
@@ -42,12 +46,12 @@ pub fn read(text: &str) -> Result<Vec<Step>, String> {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Begin(number) => write!(f, "i{number}"),
+            Self::Initial(number) => write!(f, "i{number}"),
             Self::Deliver(number) => write!(f, "d{number}"),
             Self::Lose(number) => write!(f, "x{number}"),
-            Self::Cut(one, other) => write!(f, "k{one}-{other}"),
-            Self::Mend(one, other) => write!(f, "m{one}-{other}"),
-            Self::Act(action) => match action {
+            Self::Disconnect(one, other) => write!(f, "k{one}-{other}"),
+            Self::Reconnect(one, other) => write!(f, "m{one}-{other}"),
+            Self::Local(action) => match action {
                 Action::Flush(server) => write!(f, "s{server}"),
                 Action::Elect { server, leader } => write!(f, "e{server}-{leader}"),
                 Action::Finalize(server) => write!(f, "f{server}"),
@@ -65,7 +69,7 @@ impl fmt::Display for Step {
                 Action::Restart(server) => write!(f, "r{server}"),
                 Action::Snapshot(server) => write!(f, "p{server}"),
                 Action::Heartbeat(server) => write!(f, "h{server}"),
-                // No scene has them: `Run` delivers by number, and offers no outage.
+                // These never occur: a run delivers messages by number and has no outages.
                 Action::Deliver(_) | Action::Outage(_) => Err(fmt::Error),
             },
         }
@@ -73,26 +77,26 @@ impl fmt::Display for Step {
 }
 
 impl FromStr for Step {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let unknown = || format!("{text:?} is no step");
-        let mut letters = text.chars();
-        let kind = letters.next().ok_or_else(unknown)?;
-        let numbers: Result<Vec<u16>, _> = letters.as_str().split('-').map(str::parse).collect();
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let unknown = || Error::InvalidStep(text.to_owned());
+        let mut chars = text.chars();
+        let kind = chars.next().ok_or_else(unknown)?;
+        let numbers: Result<Vec<u16>, _> = chars.as_str().split('-').map(str::parse).collect();
         let numbers = numbers.map_err(|_| unknown())?;
-        let number = |place: usize| {
-            let number = numbers.get(place).copied().unwrap_or_default();
+        let number = |index: usize| {
+            let number = numbers.get(index).copied().unwrap_or_default();
             u8::try_from(number).map_err(|_| unknown())
         };
         let (server, other) = (ServerId(number(0).unwrap_or_default()), number(1));
-        let act = |action| Ok(Self::Act(action));
+        let act = |action| Ok(Self::Local(action));
         match kind {
-            'i' => Ok(Self::Begin(numbers[0].into())),
+            'i' => Ok(Self::Initial(numbers[0].into())),
             'd' => Ok(Self::Deliver(numbers[0].into())),
             'x' => Ok(Self::Lose(numbers[0].into())),
-            'k' => Ok(Self::Cut(server, ServerId(other?))),
-            'm' => Ok(Self::Mend(server, ServerId(other?))),
+            'k' => Ok(Self::Disconnect(server, ServerId(other?))),
+            'm' => Ok(Self::Reconnect(server, ServerId(other?))),
             's' => act(Action::Flush(server)),
             'e' => act(Action::Elect {
                 server,

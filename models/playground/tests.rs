@@ -1,100 +1,92 @@
-//! Every shared address still shows what it says, and an ensemble that is left alone works.
+//! Checks that shared URLs still reproduce their bugs, and that the page's requests work.
 
+use super::step::Step;
 use super::*;
 use crate::mutants::cases;
 use search::engine::{self, Limits, Progress};
 use std::fmt::Write as _;
 use zab::State;
 
-fn scene(name: &str) -> &'static Scene {
-    let mut all = scene::all().iter();
-    all.find(|scene| scene.name == name).expect("a scene")
-}
-
-/// The steps that lead to the violation, as the page has them.
-fn steps_of(scene: &Scene) -> &'static str {
-    let mut lines = include_str!("steps.txt").lines();
-    let name = scene.broken.map(|(name, _)| name);
-    let found = lines.find_map(|line| {
-        line.split_once(' ')
-            .filter(|(known, _)| Some(*known) == name)
-    });
-    found.map_or("", |(_, steps)| steps)
+fn scenario(name: &str) -> &'static Scenario {
+    let mut all = scenario::all().iter();
+    all.find(|scenario| scenario.name == name)
+        .expect("the scenario exists")
 }
 
 fn playground() -> Playground {
-    Playground::new(include_str!("../../spec/invariants.toml")).expect("it can be read")
+    Playground::new(include_str!("../../spec/invariants.toml")).expect("valid TOML")
 }
 
-/// What the page would get.
-fn ask(playground: &mut Playground, question: &Value) -> Value {
-    let answer = playground.answer(&question.to_string(), &|_, _| {});
-    serde_json::from_str(&answer).expect("JSON")
+/// Sends a request as the page does, and returns the response.
+fn send(playground: &mut Playground, request: &Value) -> Value {
+    let response = playground.respond(&request.to_string(), &|_, _| {});
+    serde_json::from_str(&response).expect("JSON")
 }
 
 #[test]
-fn the_steps_of_every_bug_violate_its_invariant_in_the_end_and_not_before() {
-    for scene in scene::all() {
-        let Some((name, case)) = scene.broken else {
+fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
+    for scenario in scenario::all() {
+        let Some((name, case)) = scenario.mutant else {
             continue;
         };
         let hint =
-            "write the steps anew: cargo test -p keepright-check --lib playground -- --ignored";
-        let steps = step::read(steps_of(scene)).expect("steps");
-        let mut run = Run::of(scene);
-        if let Err(error) = run.follow(&steps) {
+            "regenerate the steps: cargo test -p keepright-check --lib playground -- --ignored";
+        let steps = step::read(scenario.counterexample()).expect("valid steps");
+        let mut run = Run::of(scenario);
+        if let Err(error) = run.replay(&steps) {
             panic!("{name}: {error}; {hint}");
         }
-        let places = run.stages.iter();
-        let broken = places.map(|stage| stage.broken.contains(&case.invariant));
-        let first = broken.clone().position(|broken| broken);
+        let first = run
+            .frames
+            .iter()
+            .position(|frame| frame.violated.contains(&case.invariant));
         assert_eq!(first, Some(steps.len()), "{name}; {hint}");
-        assert!(!scene.happened.is_empty(), "{name}: what happened?");
-        assert!(!scene.decision.is_empty(), "{name}: which decision?");
+        assert!(!scenario.happened.is_empty(), "{name}: `happened` is empty");
+        assert!(!scenario.decision.is_empty(), "{name}: `decision` is empty");
     }
 }
 
-/// Searches every counterexample, and writes down its steps.
+/// Searches for each bug's counterexample and records its steps.
 #[test]
 #[ignore = "writes models/playground/steps.txt"]
-fn write_the_steps_of_every_bug() {
+fn regenerate_recorded_steps() {
     let mut text = String::new();
     for (name, case) in cases::all() {
         if text
             .lines()
             .any(|line| line.split(' ').next() == Some(name))
         {
-            continue; // Only the first case of a mutant has a scene.
+            continue; // Only the first case of a mutant has a scenario.
         }
-        let Some(scene) = scene::all()
+        let Some(scenario) = scenario::all()
             .iter()
-            .find(|scene| scene.broken.is_some_and(|(known, _)| known == name))
+            .find(|scenario| scenario.mutant.is_some_and(|(known, _)| known == name))
         else {
             continue;
         };
         let model = case.environment();
         let outcome = engine::search(&model, Limits::none(2), &Progress::default());
         let path = outcome.path(&model, &outcome.discoveries[0]);
-        let mut run = Run::of(scene);
+        let mut run = Run::of(scenario);
         if path.init_index > 0 {
-            run.follow(&[Step::Begin(path.init_index)])
-                .expect("a beginning");
+            run.replay(&[Step::Initial(path.init_index)])
+                .expect("the initial state exists");
         }
         let actions = path.steps.into_iter().map(|step| step.action);
-        if let Err(error) = run.retrace(actions) {
+        if let Err(error) = run.append_actions(actions) {
             panic!("{name}: {error}");
         }
         let _ = writeln!(text, "{name} {}", step::write(&run.steps(1)));
     }
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/playground/steps.txt");
-    std::fs::write(file, text).expect("it can be written");
+    std::fs::write(file, text).expect("the file is writable");
 }
 
 #[test]
-fn an_ensemble_that_is_left_alone_elects_a_leader_and_a_write_is_committed() {
+fn fault_free_run_elects_a_leader_and_commits_a_write() {
     for name in ["zab", "slow-disks"] {
-        let mut run = Run::of(scene(name));
-        calm::steps(&mut run);
+        let mut run = Run::of(scenario(name));
+        fault_free::steps(&mut run);
         let serving = |run: &Run| {
             let world = &run.last().world;
             let states = world.ids().map(|id| world.server(id).get().state.as_ref());
@@ -104,67 +96,64 @@ fn an_ensemble_that_is_left_alone_elects_a_leader_and_a_write_is_committed() {
         };
         assert_eq!(serving(&run), [true; 3], "{name}");
         let write = |run: &mut Run| {
-            let acts = run.acts(run.last()).into_iter();
-            let mut writes = acts.filter(|act| matches!(act, crate::zab::model::Action::Write(_)));
-            let write = Step::Act(writes.next().expect("somebody leads"));
-            let next = run.after(run.last(), write).expect("it can be asked");
-            run.stages.push(next);
-            calm::steps(run);
+            let local_actions = run.local_actions(run.last()).into_iter();
+            let mut writes =
+                local_actions.filter(|act| matches!(act, crate::zab::model::Action::Write(_)));
+            let write = Step::Local(writes.next().expect("a leader exists"));
+            run.push(write).expect("the write is enabled");
+            fault_free::steps(run);
         };
         write(&mut run);
         assert_eq!(run.last().world.record.get().delivered.len(), 1, "{name}");
-        // Without its leader, and without a link.
+        // Crash the leader, then disconnect the other two servers.
         for steps in ["c3", "k1-2"] {
             let steps = step::read(steps).expect("a step");
-            let next = run.after(run.last(), steps[0]).expect("it can happen");
-            run.stages.push(next);
-            calm::steps(&mut run);
+            run.push(steps[0]).expect("the fault is enabled");
+            fault_free::steps(&mut run);
         }
         let steps = step::read("m1-2.r3").expect("steps");
         for step in steps {
-            let next = run.after(run.last(), step).expect("it can happen");
-            run.stages.push(next);
+            run.push(step).expect("the repair is enabled");
         }
-        calm::steps(&mut run);
+        fault_free::steps(&mut run);
         assert_eq!(serving(&run), [true; 3], "{name}");
         write(&mut run);
         assert_eq!(run.last().world.record.get().delivered.len(), 2, "{name}");
-        assert!(run.last().broken.is_empty());
-        // The same from its address.
+        assert!(run.last().violated.is_empty());
+        // Replaying the encoded steps gives the same result.
         let text = step::write(&run.steps(1));
-        let mut again = Run::of(scene(name));
+        let mut again = Run::of(scenario(name));
         again
-            .follow(&step::read(&text).expect("steps"))
+            .replay(&step::read(&text).expect("steps"))
             .expect("the same steps");
         assert!(again.last().world.record.get() == run.last().world.record.get());
     }
 }
 
 #[test]
-fn a_search_goes_on_from_where_one_is() {
+fn search_continues_from_the_end_of_a_run() {
     let mut playground = playground();
     // The first five steps to ZOOKEEPER-962; the search finds the rest.
-    let steps = steps_of(scene("zk962")).split('.').take(5);
+    let steps = scenario("zk962").counterexample().split('.').take(5);
     let steps = steps.collect::<Vec<_>>().join(".");
-    let question = json!({ "ask": "hunt", "scene": "zk962", "steps": steps, "states": 100_000 });
-    let found = ask(&mut playground, &question);
-    let rest = found["steps"].as_str().expect("a way");
-    let question =
-        json!({ "ask": "look", "scene": "zk962", "steps": format!("{steps}.{rest}"), "at": 1000 });
-    let last = ask(&mut playground, &question);
-    let mut invariants = last["invariants"].as_array().expect("invariants").iter();
-    assert!(
-        invariants.any(|invariant| invariant["broken"] == true && invariant["why"].is_string())
-    );
+    let request =
+        json!({ "type": "search", "scenario": "zk962", "steps": steps, "max_states": 100_000 });
+    let found = send(&mut playground, &request);
+    let rest = found["steps"].as_str().expect("a path");
+    let steps = format!("{steps}.{rest}");
+    let request = json!({ "type": "view", "scenario": "zk962", "steps": steps, "position": 1000 });
+    let view = send(&mut playground, &request);
+    let last = view["steps"].as_array().and_then(|steps| steps.last());
+    assert!(last.expect("a step")["violations"][0]["why"].is_string());
 }
 
 #[test]
-fn chance_is_the_same_for_a_seed_and_breaks_nothing_that_is_right() {
+fn random_walk_is_reproducible_and_violates_no_invariant() {
     let mut playground = playground();
     for seed in 0..5 {
-        let question = json!({ "ask": "chance", "scene": "slow-disks", "steps": "", "seed": seed, "count": 150 });
-        let steps = ask(&mut playground, &question);
-        assert_eq!(steps, ask(&mut playground, &question));
+        let request = json!({ "type": "random", "scenario": "slow-disks", "steps": "", "seed": seed, "count": 150 });
+        let steps = send(&mut playground, &request);
+        assert_eq!(steps, send(&mut playground, &request));
         let steps = steps["steps"].as_str().expect("steps");
         assert_eq!(
             steps.split('.').count(),
@@ -175,31 +164,24 @@ fn chance_is_the_same_for_a_seed_and_breaks_nothing_that_is_right() {
 }
 
 #[test]
-fn what_cannot_happen_is_refused_in_words() {
+fn invalid_steps_are_rejected_with_a_reason() {
     let mut playground = playground();
-    for (scene, steps, error) in [
-        (
-            "zab",
-            "d999",
-            "step 1, d999: there is no such message on its way",
-        ),
-        ("zab", "w1", "step 1, w1: that cannot happen now"),
+    for (scenario, steps, error) in [
+        ("zab", "d999", "step 1, d999: no such message is in flight"),
+        ("zab", "w1", "step 1, w1: this step is not enabled"),
         (
             "zab",
             "k1-1",
-            "step 1, k1-1: there is no link between 1 and 1",
+            "step 1, k1-1: there is no link between servers 1 and 1",
         ),
-        ("zab", "c9", "step 1, c9: that cannot happen now"),
-        ("zab", "?", "\"?\" is no step"),
-        (
-            "zab",
-            "d0",
-            "step 1, d0: there is no such message on its way",
-        ),
-        ("zab", "r1-1-1-1-99999", "\"r1-1-1-1-99999\" is no step"),
-        ("zkx", "", "there is no scene \"zkx\""),
+        ("zab", "c9", "step 1, c9: this step is not enabled"),
+        ("zab", "?", "invalid step \"?\""),
+        ("zab", "d0", "step 1, d0: no such message is in flight"),
+        ("zab", "r1-1-1-1-99999", "invalid step \"r1-1-1-1-99999\""),
+        ("zkx", "", "unknown scenario \"zkx\""),
     ] {
-        let question = json!({ "ask": "look", "scene": scene, "steps": steps, "at": 0 });
-        assert_eq!(ask(&mut playground, &question)["error"], error);
+        let request =
+            json!({ "type": "view", "scenario": scenario, "steps": steps, "position": 0 });
+        assert_eq!(send(&mut playground, &request)["error"], error);
     }
 }

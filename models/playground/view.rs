@@ -1,89 +1,111 @@
-//! What the page shows of a run, as JSON.
+//! Describes a run as JSON for the page, so that the page needs no knowledge of the protocol.
 //!
-//! What it must never do: leave it to the page to know the protocol.
+//! The format is that of the explorer, with additional fields for the picture of the ensemble.
 
-use super::run::{Fate, Letter, Run, Stage};
+use super::run::{Delivery, Frame, Packet, Run};
 use super::step::Step;
 use crate::zab::diagram;
-use crate::zab::explain;
 use crate::zab::model::Action;
 use crate::zab::state::{Process, Writes};
 use display::svg::{LaneRole, LaneState};
 use explore::checked::Checked as _;
+use explore::explorer;
 use serde_json::{Value, json};
 use stateright::Model as _;
+use std::iter;
 use types::{ServerId, Zxid};
 use zab::{Message, Payload as _, PeerState, State};
 
-/// The ensemble after the first `at` steps of a run, and all of its steps in words.
-pub fn of(run: &Run, at: usize, invariants: &toml::Table) -> Value {
-    let at = at.min(run.stages.len() - 1);
-    let stage = &run.stages[at];
-    let before = at.checked_sub(1).map(|before| &run.stages[before]);
-    let steps = run.stages[1..].iter().filter_map(|stage| {
-        let taken = stage.taken.as_ref()?;
-        let arrived = match taken.action {
-            Some(Action::Deliver(envelope)) => Some(envelope.get()),
-            _ => None,
-        };
-        Some(json!({
-            "at": arrived.map(|envelope| envelope.dst.0),
-            "about": arrived.map(|envelope| name(&envelope.message).1),
-            "step": taken.step.to_string(),
-            "sentence": taken.sentence,
-            "reason": taken.reason,
-            "broken": !stage.broken.is_empty(),
-        }))
-    });
-    let servers = stage.world.ids().map(|id| server(run, stage, before, id));
-    let letters = run.arrivals(stage);
-    let letters =
-        letters.map(|(number, letter, next)| message(run, stage, number, letter, next.is_some()));
+/// Describes all steps of `run`, and the ensemble after the first `position` of them.
+pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
+    let position = position.min(run.frames.len() - 1);
+    let frame = &run.frames[position];
+    let before = position.checked_sub(1).map(|before| &run.frames[before]);
+    let predecessors = iter::once(None).chain(run.frames.iter().map(Some));
+    let steps = predecessors
+        .zip(&run.frames)
+        .map(|(before, frame)| step(run, before, frame));
+    let servers = frame.world.ids().map(|id| server(frame, before, id));
+    let messages = run
+        .deliveries(frame)
+        .map(|(number, packet, next)| message(run, frame, number, packet, next.is_some()));
+    let disconnected = frame
+        .disconnected
+        .iter()
+        .map(|(one, other)| [one.0, other.0]);
     json!({
-        "at": at,
         "steps": steps.collect::<Vec<_>>(),
+        "next": next_steps(run, frame),
+        "properties": properties(run, invariants),
         "servers": servers.collect::<Vec<_>>(),
-        "letters": letters.collect::<Vec<_>>(),
-        "cut": stage.cut.iter().map(|(one, other)| [one.0, other.0]).collect::<Vec<_>>(),
-        "invariants": judged(run, stage, before, invariants),
-        "sent": before.map(|before| run.model.sent(&before.world, &stage.world)),
+        "messages": messages.collect::<Vec<_>>(),
+        "disconnected": disconnected.collect::<Vec<_>>(),
     })
 }
 
-/// A server: what it does, what it has, and what can happen to it.
-fn server(run: &Run, stage: &Stage, before: Option<&Stage>, id: ServerId) -> Value {
-    let known = stage.world.server(id);
-    let process = &known.get().process;
-    let LaneState { kind, label: words } =
-        diagram::role_label(process.state.as_ref().map(State::role));
-    let kind = match kind {
+/// Describes the step from `before` to `frame`, or the initial state if `before` is `None`.
+fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
+    let transition = frame.transition.as_ref();
+    let action = transition.and_then(|transition| transition.action);
+    let before = before.map(|before| &before.world);
+    let mut json = explorer::step::to_json(
+        &run.model,
+        before,
+        action.as_ref(),
+        &frame.world,
+        &frame.violated,
+    );
+    if let Some(transition) = transition {
+        json["step"] = transition.step.to_string().into();
+        json["description"] = transition.description.as_str().into();
+    }
+    if let Some(action) = action {
+        json["server"] = action.server().0.into();
+    }
+    if let Some(Action::Deliver(envelope)) = action {
+        json["about"] = name(&envelope.get().message).1.into();
+    }
+    json
+}
+
+/// Describes each enabled local action, and each delivery that has an effect.
+fn next_steps(run: &Run, frame: &Frame) -> Vec<Value> {
+    let local = run.local_actions(frame).into_iter().map(|action| {
+        let has_effect = run.model.next_state(&frame.world, action).is_some();
+        (Step::Local(action), has_effect)
+    });
+    let deliveries = run
+        .deliveries(frame)
+        .filter_map(|(number, _, next)| next.map(|_| (Step::Deliver(number), true)));
+    let describe = |(next, has_effect): (Step, bool)| {
+        let mut json = step(run, Some(frame), &run.apply(frame, next).ok()?);
+        json["idle"] = (!has_effect).into();
+        Some(json)
+    };
+    deliveries.chain(local).filter_map(describe).collect()
+}
+
+/// Describes the role and the history of a server.
+fn server(frame: &Frame, before: Option<&Frame>, id: ServerId) -> Value {
+    let server = frame.world.server(id);
+    let process = &server.get().process;
+    let LaneState { kind, label } = diagram::role_label(process.state.as_ref().map(State::role));
+    let role = match kind {
         LaneRole::Down => "down",
         LaneRole::Idle => "looking",
         LaneRole::Follows => "following",
         LaneRole::Leads => "leading",
     };
-    let acts = run.acts(stage).into_iter();
-    let acts = acts.filter(|action| action.server() == id).map(|action| {
-        json!({
-            "step": Step::Act(action).to_string(),
-            "sentence": run.model.format_action(&action),
-            "effect": run.model.next_state(&stage.world, action).is_some(),
-        })
-    });
     json!({
         "id": id.0,
-        "kind": kind,
-        "words": words,
-        "serving": process.state.as_ref().is_some_and(State::serving),
-        "line": explain::server_line(id, process),
+        "role": role,
+        "label": label,
         "history": history(process),
-        "saving": process.unsaved.len(),
-        "changed": before.is_some_and(|before| before.world.server(id) != known),
-        "acts": acts.collect::<Vec<_>>(),
+        "changed": before.is_some_and(|before| before.world.server(id) != server),
     })
 }
 
-/// The transactions of a server, those of its snapshot first.
+/// Describes the transactions of a server, starting with those in its snapshot.
 fn history(process: &Process) -> Value {
     let state = process.state.as_ref();
     let storage = state.map_or(&process.disk, State::storage);
@@ -103,18 +125,18 @@ fn history(process: &Process) -> Value {
     of_snapshot.chain(after).map(entry).collect()
 }
 
-/// A datagram that may arrive.
-fn message(run: &Run, stage: &Stage, number: usize, letter: &Letter, has_effect: bool) -> Value {
-    let envelope = letter.envelope.get();
+/// Describes a message that can still arrive.
+fn message(run: &Run, frame: &Frame, number: usize, packet: &Packet, has_effect: bool) -> Value {
+    let envelope = packet.envelope.get();
     let (name, about) = name(&envelope.message);
-    let fate = match letter.fate {
-        Fate::OnItsWay => "on its way",
-        Fate::Delivered => "delivered",
-        Fate::Lost => "lost",
+    let status = match packet.delivery {
+        Delivery::InFlight => "in-flight",
+        Delivery::Delivered => "delivered",
+        Delivery::Lost => "lost",
     };
     let ignored = || {
         run.model
-            .reason(&stage.world, &Action::Deliver(letter.envelope))
+            .reason(&frame.world, &Action::Deliver(packet.envelope))
     };
     json!({
         "reason": if has_effect { None } else { ignored() },
@@ -124,94 +146,91 @@ fn message(run: &Run, stage: &Stage, number: usize, letter: &Letter, has_effect:
         "name": name,
         "about": about,
         "text": envelope.message.to_string(),
-        "fate": fate,
-        "effect": has_effect,
-        "held": stage.is_cut(envelope.src, envelope.dst) || !stage.is_up(envelope.dst),
+        "status": status,
+        "idle": !has_effect,
+        "blocked": frame.is_disconnected(envelope.src, envelope.dst) || !frame.is_up(envelope.dst),
     })
 }
 
-/// What a message is called in a few letters, and what it is for.
+/// Returns a short label for a message, and a sentence that explains its purpose.
 fn name(message: &Message<Writes>) -> (String, &'static str) {
     match message {
         Message::Notification(notification) => match notification.peer_state {
             PeerState::Looking(vote) => (
                 format!("Vote {}", vote.leader),
-                "An election is on: this is whom the sender wants as the leader.",
+                "The sender votes for this server in a leader election.",
             ),
             PeerState::Asking => (
-                "Who leads?".to_owned(),
-                "A server without a vote asks for the leader.",
+                "Leader?".to_owned(),
+                "A non-voting server asks which server is the leader.",
             ),
             PeerState::Following(leader) => (
                 format!("Follows {leader}"),
-                "The sender has a leader already, and says whom.",
+                "The sender reports the leader that it already follows.",
             ),
-            PeerState::Leading { .. } => ("Leads".to_owned(), "The sender leads, or is about to."),
+            PeerState::Leading { .. } => (
+                "Leads".to_owned(),
+                "The sender is the leader or the prospective leader.",
+            ),
         },
         Message::FollowerInfo(_) => (
             "FollowerInfo".to_owned(),
-            "I follow you. The highest epoch that I have promised is this.",
+            "A follower reports the highest epoch that it has accepted.",
         ),
         Message::NewEpoch(zab::NewEpoch { epoch, .. }) => (
             format!("NewEpoch {epoch}"),
-            "The leader wants to begin this epoch. Whoever promises it listens to no earlier one any more.",
+            "The leader proposes this epoch. A server that accepts it ignores earlier epochs.",
         ),
         Message::AckEpoch(zab::AckEpoch { epoch, .. }) => (
             format!("AckEpoch {epoch}"),
-            "A follower promises the epoch, and says how recent its history is.",
+            "A follower accepts the epoch and reports how recent its history is.",
         ),
         Message::Reject(_) => (
             "Reject".to_owned(),
-            "The histories of the two servers do not belong together.",
+            "The histories of the two servers have diverged.",
         ),
         Message::Sync(_) => (
             "Sync".to_owned(),
-            "The leader brings the follower's history to its own.",
+            "The leader synchronizes the follower's history with its own.",
         ),
         Message::NewLeader(zab::NewLeader { epoch, .. }) => (
             format!("NewLeader {epoch}"),
-            "The history with which the epoch begins is complete.",
+            "The leader has sent the complete initial history of this epoch.",
         ),
         Message::Propose(zab::Proposal { entry, .. }) => (
             format!("Propose {}", Writes::describe(&entry.txn)),
-            "The leader asks the follower to write this down.",
+            "The leader asks the follower to append this transaction to its log.",
         ),
         Message::Ack(zab::Ack { zxid, .. }) => (
             format!("Ack {zxid}"),
-            "Everything up to here is on the follower's disk.",
+            "The follower has saved all transactions up to this zxid on its disk.",
         ),
         Message::Commit(zab::Commit { zxid, .. }) => (
             format!("Commit {zxid}"),
-            "A quorum has everything up to here: it counts now, for ever.",
+            "A quorum has saved all transactions up to this zxid, so they are committed.",
         ),
         Message::Inform(zab::Inform { entry, .. }) => (
             format!("Inform {}", Writes::describe(&entry.txn)),
-            "A server without a vote learns what was committed.",
+            "The leader sends a committed transaction to a non-voting server.",
         ),
     }
 }
 
-/// Every invariant that is evaluated, with what it says; and why it does not hold, if that is so.
-fn judged(run: &Run, stage: &Stage, before: Option<&Stage>, spec: &toml::Table) -> Value {
-    let taken = stage.taken.as_ref().and_then(|taken| taken.action);
-    let step = before.zip(taken.as_ref());
-    let step = step.map(|(before, action)| (&before.world, action));
-    let told = |id: &str, key: &str| {
-        let all = spec.get("invariant").and_then(toml::Value::as_array);
-        let mut all = all.into_iter().flatten();
-        let known = all.find(|known| known.get("id").and_then(toml::Value::as_str) == Some(id));
-        known.and_then(|known| known.get(key)?.as_str().map(str::to_owned))
+/// Describes each invariant of the model, with its text from `spec/invariants.toml`.
+fn properties(run: &Run, spec: &toml::Table) -> Value {
+    let field = |id: &str, key: &str| {
+        let entries = spec.get("invariant")?.as_array()?;
+        let has_id =
+            |entry: &&toml::Value| entry.get("id").and_then(toml::Value::as_str) == Some(id);
+        entries.iter().find(has_id)?.get(key)?.as_str()
     };
     let ids = run.model.properties.iter().map(|property| property.name);
     ids.map(|id| {
-        let is_broken = stage.broken.contains(&id);
-        let why = is_broken.then(|| run.model.explain(id, step, &stage.world));
         json!({
             "id": id,
-            "title": told(id, "title"),
-            "prose": told(id, "prose"),
-            "broken": is_broken,
-            "why": why.flatten(),
+            "invariant": true,
+            "title": field(id, "title"),
+            "prose": field(id, "prose"),
         })
     })
     .collect()

@@ -54,11 +54,11 @@ fn explorer_serves_the_model_title_steps_and_distinct_states() {
     texts.dedup();
     assert_eq!(texts.len(), states.len(), "the states must be distinct");
 
-    assert!(get(port, "/").contains("What can happen next"));
+    assert!(get(port, "/").contains("Next steps"));
     let walk: Value = serde_json::from_str(&get(port, "/.walk/0/0")).expect("JSON");
     assert_eq!(walk["title"], "zab (3,1,0,0)");
     assert_eq!(walk["steps"].as_array().map(Vec::len), Some(2), "{walk}");
-    let next = walk["next"].as_array().expect("what can happen next");
+    let next = walk["next"].as_array().expect("the next steps");
     assert!(next.iter().any(|step| step["idle"] == false), "{walk}");
 }
 

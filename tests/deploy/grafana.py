@@ -57,7 +57,7 @@ def main(binary, script, picture):
         time.sleep(1)  # Lines are drawn after that.
         browser.picture(picture)
         panels = browser.value("[...document.querySelectorAll('[data-panel]')].map(it => [it.dataset.panel, it.innerText])")
-        assert not browser.complaints, browser.complaints
+        assert not browser.script_errors, browser.script_errors
     finally:
         browser.close()
     assert len(panels) == len(dashboard["panels"])

@@ -31,7 +31,7 @@ class Browser:
         for fd in (*high, ours[0], its[1]):
             os.close(fd)
         self.write, self.read = os.fdopen(ours[1], "wb", buffering=0), os.fdopen(its[0], "rb")
-        self.number, self.session, self.complaints = 0, None, []
+        self.number, self.session, self.script_errors = 0, None, []
         targets = self.call("Target.getTargets")["targetInfos"]
         page = next(target for target in targets if target["type"] == "page")
         self.session = self.call("Target.attachToTarget", targetId=page["targetId"], flatten=True)["sessionId"]
@@ -57,14 +57,14 @@ class Browser:
                 return response["result"]
             if response.get("method") == "Runtime.exceptionThrown":
                 details = response["params"]["exceptionDetails"]
-                self.complaints.append(details.get("exception", {}).get("description") or details["text"])
+                self.script_errors.append(details.get("exception", {}).get("description") or details["text"])
 
     def receive(self):
         message = bytearray()
-        while (letter := self.read.read(1)) != b"\0":
-            if not letter:
+        while (byte := self.read.read(1)) != b"\0":
+            if not byte:
                 raise RuntimeError("the browser has exited")
-            message += letter
+            message += byte
         return json.loads(message)
 
     def resize(self, width, height, phone=False):

@@ -1,4 +1,7 @@
-"""Uses the explorer as a person does, on the counterexample of keep_own_history: explorer.py ADDRESS"""
+"""Tests the explorer's controls on the counterexample of keep_own_history.
+
+Usage: explorer.py URL
+"""
 import sys
 import tempfile
 
@@ -11,13 +14,13 @@ def shows(what, script):
 
 
 def at(step):
-    return f"by('place').textContent.startsWith('step {step} of')"
+    return f"by('position').textContent.startsWith('step {step} of')"
 
 
 def write(field, text):
     browser.click(field)
-    for letter in text:
-        browser.press(letter)
+    for key in text:
+        browser.press(key)
 
 
 with tempfile.TemporaryDirectory() as profile:
@@ -25,20 +28,27 @@ with tempfile.TemporaryDirectory() as profile:
     try:
         browser.open(sys.argv[1])
         browser.until("document.querySelector('#properties li')")
+        browser.value("by = id => document.getElementById(id)")
         browser.press("ArrowLeft")
-        shows("a key that goes back, and on a phone the state stays on the screen", f"{at(16)} && scrollY == 0")
-        browser.value("by('other').value = 0")
-        browser.click("#fold")
-        shows("only what differs from the first state", "/^(- s.*\\n\\+ s.*\\n){3}  sent/.test(by('state').textContent)")
-        write("#find-step", "trunc")
-        shows("the steps that fit a word", "by('steps').children.length == 2")
-        write("#find-property", "commit")
-        shows("the properties that fit a word", "by('properties').children.length == 1")
+        shows("the left arrow steps back without scrolling the page", f"{at(16)} && scrollY == 0")
+        browser.value("by('baseline').value = 0")
+        browser.click("#only-differences")
+        shows("only the differences from the initial state", "/^(- s.*\\n\\+ s.*\\n){3}  sent/.test(by('state').textContent)")
+        write("#filter-steps", "trunc")
+        shows("the steps that match a word", "by('steps').children.length == 2")
+        write("#filter-properties", "commit")
+        shows("the properties that match a word", "by('properties').children.length == 1")
         browser.press("Escape")
         browser.press("ArrowLeft")
-        shows("a key that leaves the field", at(15))
+        shows("Escape leaves the field", at(15))
         browser.click("#slider")
-        shows("the middle of the path, by the slider", f"{at(8)} || {at(9)}")
-        assert not browser.complaints, browser.complaints
+        shows("the slider moves to the middle of the path", f"{at(8)} || {at(9)}")
+        browser.value("history.back()")
+        shows("the browser's back button undoes the move", at(15))
+        browser.click("#next button")
+        shows("a next step replaces the rest of the path", "by('position').textContent == 'step 16 of 16'")
+        browser.press("Backspace")
+        shows("Backspace removes the last step", "by('position').textContent == 'step 15 of 15'")
+        assert not browser.script_errors, browser.script_errors
     finally:
         browser.close()

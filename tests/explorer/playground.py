@@ -1,4 +1,7 @@
-"""Plays with the playground in a real browser: playground.py PAGE [FOLDER]    pictures to FOLDER"""
+"""Tests the playground in a real browser.
+
+Usage: playground.py PAGE [FOLDER]    saves screenshots in FOLDER
+"""
 import sys
 import tempfile
 from pathlib import Path
@@ -16,10 +19,10 @@ def expect(what, holds):
     print(f"  {'seen' if holds else 'MISSING'}: {what}")
 
 
-def look(browser, name):
+def screenshot(browser, name):
     if pictures:
         pictures.mkdir(parents=True, exist_ok=True)
-        browser.value("new Promise(done => setTimeout(done, 600))")  # What moves has arrived.
+        browser.value("new Promise(done => setTimeout(done, 600))")  # Wait for animations.
         browser.picture(pictures / f"{name}.png", whole=True)
 
 
@@ -36,97 +39,105 @@ def text(browser, element):
     return browser.value(f"document.getElementById('{element}').textContent")
 
 
-def rest(browser):
-    """Until nothing moves by itself any more."""
-    browser.until("document.getElementById('run').textContent == 'Let it run'")
+def wait_until_idle(browser):
+    """Wait until the page has played all steps."""
+    browser.until("document.getElementById('play').textContent == 'Run'")
 
 
 COMMITTED = "document.querySelectorAll('.server .log .committed').length"
-BROKEN = "document.getElementById('verdict').classList.contains('broken')"
-LEADERS = "document.querySelectorAll('.server[data-kind=leading]').length"
+VIOLATED = "document.getElementById('verdict').classList.contains('violated')"
+LEADERS = "document.querySelectorAll('.server[data-role=leading]').length"
 
 with tempfile.TemporaryDirectory() as profile:
     browser = Browser(profile)
     try:
         print("an ensemble:")
         open_page(browser)
-        expect("a leader and two followers", browser.value(LEADERS) == 1 and count(browser, ".server[data-kind=following]") == 2)
-        look(browser, "first")
+        expect("a leader and two followers", browser.value(LEADERS) == 1 and count(browser, ".server[data-role=following]") == 2)
+        screenshot(browser, "first")
         browser.click("[data-demo=write]")
-        browser.until("document.querySelectorAll('.letter').length > 0")
-        look(browser, "write")
-        rest(browser)
+        browser.until("document.querySelectorAll('.message').length > 0")
+        screenshot(browser, "write")
+        wait_until_idle(browser)
         expect("a write that all three servers have committed", browser.value(COMMITTED) == 3)
 
-        browser.click(".server[data-kind=leading] [data-kind=c]")
-        expect("a leader that has crashed", browser.value(LEADERS) == 0 and count(browser, ".server[data-kind=down]") == 1)
-        browser.click("#run")
-        browser.until("document.querySelector('.server[data-kind=leading]')")
-        rest(browser)
-        expect("another leader, and the write is there", browser.value(LEADERS) == 1 and browser.value(COMMITTED) == 2)
-        expect("that every invariant holds", not browser.value(BROKEN))
+        browser.click(".server[data-role=leading] [data-kind=c]")
+        expect("a leader that has crashed", browser.value(LEADERS) == 0 and count(browser, ".server[data-role=down]") == 1)
+        browser.click("#play")
+        browser.until("document.querySelector('.server[data-role=leading]')")
+        wait_until_idle(browser)
+        expect("a new leader that has the write", browser.value(LEADERS) == 1 and browser.value(COMMITTED) == 2)
+        expect("that every invariant holds", not browser.value(VIOLATED))
 
-        print("by hand:")
-        browser.click("[data-demo=split]")
-        browser.until("document.querySelectorAll('.wire.cut').length == 2")
-        rest(browser)
-        look(browser, "split")
+        print("manual steps:")
+        browser.click("[data-demo=isolate]")
+        browser.until("document.querySelectorAll('.link.down').length == 2")
+        wait_until_idle(browser)
+        screenshot(browser, "isolated")
         browser.click("#restart")
         browser.press("w")
-        browser.until("document.querySelector('.letter')")
+        browser.until("document.querySelector('.message')")
         browser.value("new Promise(done => setTimeout(done, 500))")
-        browser.drag(".letter:not(.old)", "#void")
-        expect("a message that was dragged into the void is lost", text(browser, "now").endswith("is lost"))
+        browser.drag(".message:not(.old)", "#drop-zone")
+        expect("a message dragged to the drop zone is lost", text(browser, "current").endswith("is lost"))
         browser.value("new Promise(done => setTimeout(done, 500))")
-        browser.click(".letter[data-fate=lost]")
-        expect("and arrives late all the same", "receives Propose" in text(browser, "now"))
-        browser.click(".wire")
-        expect("a link that is cut", count(browser, ".wire.cut") == 1)
+        browser.click(".message[data-status=lost]")
+        expect("the lost message arrives late", "receives Propose" in text(browser, "current"))
+        browser.click(".link")
+        expect("a disconnected link", count(browser, ".link.down") == 1)
         browser.click("#back")
-        expect("a step that is taken back", count(browser, ".wire.cut") == 0)
+        expect("stepping back restores the link", count(browser, ".link.down") == 0)
         address = browser.value("location.href")
-        browser.click("#chance")
-        rest(browser)
-        expect("a walk by chance that breaks nothing", not browser.value(BROKEN))
+        browser.click("#random")
+        wait_until_idle(browser)
+        expect("a random walk without a violation", not browser.value(VIOLATED))
 
-        print("an address that somebody has shared:")
+        browser.click("#restart")
+        browser.click(".server[data-role=leading] [data-kind='+']")
+        expect("the next steps of one server", "at server" in text(browser, "next-count"))
+        browser.press("/")
+        for key in [*"client write", "Enter"]:
+            browser.press(key)
+        expect("a step chosen by typing, and its diff", "=w1" in text(browser, "state") and count(browser, "#state .added") == 1)
+
+        print("shared URLs:")
         browser.value("document.documentElement.dataset.ready = ''")
         open_page(browser, "#" + address.split("#")[1])
-        expect("the same steps, at the same place", browser.value("location.href") == address)
+        expect("the same steps, at the same position", browser.value("location.href") == address)
         open_page(browser, "#zk962")
         steps = int(browser.value("document.getElementById('slider').max"))
-        expect("ZOOKEEPER-962, whose invariant is violated at the last step", browser.value(BROKEN) and steps > 5
+        expect("ZOOKEEPER-962, whose invariant is violated at the last step", browser.value(VIOLATED) and steps > 5
                and "local_primary_order" in text(browser, "verdict"))
-        look(browser, "zk962")
+        screenshot(browser, "zk962")
         browser.click("#back")
-        expect("and not before", not browser.value(BROKEN))
+        expect("no violation one step earlier", not browser.value(VIOLATED))
         browser.value("(slider => { slider.value = 5; slider.oninput() })(document.getElementById('slider'))")
-        browser.click("#hunt")
-        browser.until(BROKEN)
-        expect("and found again by a search from the fifth step", "no way is shorter" in text(browser, "note"))
+        browser.click("#find-violation")
+        browser.until(VIOLATED)
+        expect("a search from the fifth step finds the violation", "shortest path" in text(browser, "notice"))
         open_page(browser, "#zab/d999")
-        expect("that steps which cannot be taken are refused", "no such message" in text(browser, "note"))
+        expect("an invalid step is rejected", "no such message" in text(browser, "notice"))
 
-        print("on a phone, in the dark:")
+        print("on a phone, in dark mode:")
         browser.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
         browser.resize(390, 844, phone=True)
         open_page(browser)
         browser.click("[data-demo=write]")
-        browser.until("document.querySelectorAll('.letter').length > 0")
-        look(browser, "phone")
+        browser.until("document.querySelectorAll('.message').length > 0")
+        screenshot(browser, "phone")
         expect("nothing is wider than the screen", browser.value("document.documentElement.scrollWidth <= innerWidth"))
-        rest(browser)
+        wait_until_idle(browser)
         browser.click("#open")
-        look(browser, "phone-bugs")
-        expect("a list of bugs", count(browser, "#list button") > 40)
-        browser.value("(search => { search.value = 'hole 962'; search.oninput() })(document.getElementById('search'))")
-        browser.click("#list button")
-        browser.until(BROKEN)
-        rest(browser)
-        look(browser, "phone-bug")
-        expect("a bug that plays until its invariant is violated", "ZOOKEEPER-962" in text(browser, "scene"))
-        expect("no error of a script", not browser.complaints)
-        print("\n".join(browser.complaints), end="")
+        screenshot(browser, "phone-bugs")
+        expect("a list of bugs", count(browser, "#scenario-list button") > 40)
+        browser.value("(search => { search.value = 'lost 962'; search.oninput() })(document.getElementById('filter-scenarios'))")
+        browser.click("#scenario-list button")
+        browser.until(VIOLATED)
+        wait_until_idle(browser)
+        screenshot(browser, "phone-bug")
+        expect("a bug that plays until its invariant is violated", "ZOOKEEPER-962" in text(browser, "scenario"))
+        expect("no script errors", not browser.script_errors)
+        print("\n".join(browser.script_errors), end="")
     finally:
         browser.close()
 

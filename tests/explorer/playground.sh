@@ -1,7 +1,7 @@
 #!/bin/sh
-# Builds the playground, and plays with it in a real browser, headless Chromium.
-#   tests/explorer/playground.sh [PAGE [FOLDER]]    the page is built if none is given; pictures to FOLDER
-# Needs chromium and python3; installs Debian's package of the first if it may.
+# Builds the playground, and tests it in headless Chromium.
+#   tests/explorer/playground.sh [PAGE [FOLDER]]    builds PAGE if it is omitted; saves screenshots in FOLDER
+# Requires python3 and chromium. Installs Debian's chromium package if it is missing.
 set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 . "$root/tests/explorer/browser.sh"

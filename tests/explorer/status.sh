@@ -1,7 +1,8 @@
 #!/bin/sh
 # Opens a server's status page in a browser, while all servers run and after one has stopped.
-#   tests/explorer/status.sh [BINARY [FOLDER]]    the release build of keepright if none is given; pictures to FOLDER
-# Needs chromium; installs Debian's package if it may. Everything stays on this machine.
+#   tests/explorer/status.sh [BINARY [FOLDER]]    builds the release version of keepright if BINARY is omitted;
+#   saves screenshots in FOLDER
+# Installs Debian's chromium package if it is missing. Everything stays on this machine.
 set -eu
 root="$(cd "$(dirname "$0")/../.." && pwd)"
 BINARY="${1:-}"
@@ -27,7 +28,7 @@ wait_for() {
     exit 1
 }
 
-look() {
+load() {
     browse --dump-dom "http://localhost:$PORT/" >"$work/page.html"
     [ -z "$PICTURES" ] || {
         SIZE=1280,1000 browse --screenshot="$PICTURES/$1.png" "http://localhost:$PORT/" >/dev/null
@@ -37,18 +38,18 @@ look() {
 
 wait_for '"health": "healthy"'
 wait_for '"read_rate": 0'
-look well
-expect '<span id="live" class="">, live</span>' "that its script runs and is answered"
-expect 'is the leader, and all 3 servers are healthy</h1>' "the state in a sentence"
-expect 'data-is="leader">leader</td>' "who leads"
+load healthy
+expect '<span id="live" class="">, live</span>' "live updates"
+expect 'is the leader, and all 3 servers are healthy</h1>' "the summary"
+expect 'data-is="leader">leader</td>' "the leader"
 expect 'keepright 0' "the versions"
 expect 'points="1' "the rates as lines"
 
 kill -9 "$(sed -n 's/.*server 3: process \([0-9]*\),.*/\1/p' "$work/cluster.txt")"
 wait_for '"health": "degraded"'
-look degraded
-expect 'data-is="no answer">no answer</td>' "who has gone"
-expect 'connection refused, and server 1 has no contact with it</td>' "what is known of it"
+load degraded
+expect 'data-is="no answer">no answer</td>' "the stopped server"
+expect 'connection refused, and server 1 has no contact with it</td>' "the reason why it is unreachable"
 
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

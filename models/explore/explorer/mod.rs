@@ -5,6 +5,7 @@
 mod full_search;
 mod path;
 mod stateright;
+pub mod step;
 
 use super::checked::Checked;
 use super::erased::AnyModel;
@@ -18,9 +19,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::thread;
 use tiny_http::{Header, Method, Request, Response, Server};
-
-/// The page, including its style sheet and script.
-const PAGE: &str = include_str!("page.html");
 
 /// The state that all requests share.
 struct Explorer {
@@ -70,7 +68,7 @@ impl Explorer {
         };
         let json = |status, body: Value| response(status, "application/json", &body.to_string());
         let response = match (request.method(), request.url()) {
-            (Method::Get, "/") => response(200, "text/html", PAGE),
+            (Method::Get, "/") => response(200, "text/html", &display::page::explorer()),
             (Method::Post, "/.search") => {
                 let explorer = Arc::clone(self);
                 thread::spawn(move || explorer.full_search.run(&explorer.model));

@@ -1,7 +1,7 @@
 //! Describes a path through a model, and the steps enabled at its end, as JSON for the explorer.
 
+use super::step;
 use crate::checked::Checked;
-use crate::checked::StateLine;
 use crate::erased::{AnyAction, AnyModel, AnyState};
 use serde_json::{Value, json};
 use stateright::{Expectation, Model};
@@ -17,38 +17,22 @@ pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
         .collect::<Option<_>>()?;
     let (first, rest) = numbers.split_first()?;
     let mut state = model.init_states().into_iter().nth(*first)?;
-    let mut steps = vec![json!({
-        "sentence": "initial state",
-        "sent": [],
-        "lines": lines(&model.lines(None, &state)),
-        "broken": violations(model, None, &state),
-        "witnesses": witnesses(model, &state),
-    })];
+    let mut steps = vec![describe_step(model, None, &state)];
     let mut path = Vec::new();
     for number in rest {
         let action = actions(model, &state).into_iter().nth(*number)?;
         let next = model.next_state(&state, action.clone())?;
-        steps.push(json!({
-            "sentence": sentence(model, &state, &action),
-            "sent": model.sent(&state, &next),
-            "lines": lines(&model.lines(Some(&state), &next)),
-            "broken": violations(model, Some((&state, &action)), &next),
-            "witnesses": witnesses(model, &next),
-        }));
+        steps.push(describe_step(model, Some((&state, &action)), &next));
         path.push((state, Some(action)));
         state = next;
     }
     let next = actions(model, &state).into_iter().enumerate();
     let next = next.filter_map(|(number, action)| {
         let after = model.next_state(&state, action.clone())?;
-        Some(json!({
-            "number": number,
-            "sentence": sentence(model, &state, &action),
-            "idle": after == state,
-            "lines": lines(&model.lines(Some(&state), &after)),
-            "sent": model.sent(&state, &after),
-            "broken": violations(model, Some((&state, &action)), &after),
-        }))
+        let mut json = describe_step(model, Some((&state, &action)), &after);
+        json["step"] = number.into();
+        json["idle"] = (after == state).into();
+        Some(json)
     });
     let next: Vec<Value> = next.collect();
     path.push((state, None));
@@ -66,25 +50,15 @@ fn actions(model: &AnyModel, state: &AnyState) -> Vec<AnyAction> {
     actions
 }
 
-fn sentence(model: &AnyModel, before: &AnyState, action: &AnyAction) -> String {
-    let sentence = model.format_action(action);
-    match model.reason(before, action) {
-        Some(reason) => format!("{sentence}; {reason}"),
-        None => sentence,
-    }
-}
-
-fn lines(lines: &[StateLine]) -> Value {
-    let lines = lines.iter();
-    lines.map(|line| json!([line.text, line.changed])).collect()
-}
-
-/// Returns the invariants that `state` violates, each with an explanation.
-fn violations(model: &AnyModel, step: Option<(&AnyState, &AnyAction)>, state: &AnyState) -> Value {
-    let violated = model.violated(state).into_iter();
-    violated
-        .map(|id| json!([id, model.explain(id, step, state)]))
-        .collect()
+fn describe_step(
+    model: &AnyModel,
+    step: Option<(&AnyState, &AnyAction)>,
+    state: &AnyState,
+) -> Value {
+    let (before, action) = step.unzip();
+    let mut json = step::to_json(model, before, action, state, &model.violated(state));
+    json["witnesses"] = witnesses(model, state);
+    json
 }
 
 /// Returns the ids of the witness conditions that `state` meets.

@@ -1,51 +1,52 @@
-//! What the page calls: a text goes in, a text comes out.
+//! The WebAssembly interface of the playground. It passes text in both directions.
 //!
-//! The page asks for room, writes a question there, and calls `ask`; then the answer stands in the same place. What it must never do: know what
-//! is asked.
+//! The page calls [`buffer`] to allocate memory, writes a request into it and calls [`respond`]. The
+//! response then replaces the request in the buffer.
 
 use checker::playground::Playground;
 use std::cell::RefCell;
 
-// What the page does.
+// Functions that the page provides.
 #[link(wasm_import_module = "env")]
 unsafe extern "C" {
-    /// How far a search is: states, and depth.
+    /// Reports the number of visited states and the depth of a search.
     safe fn progress(states: usize, depth: usize);
-    /// What went wrong, as text at an address, before the module stops.
-    safe fn failed(address: *const u8, length: usize);
+    /// Reports the UTF-8 message of a panic before the module aborts.
+    safe fn panicked(address: *const u8, length: usize);
 }
 
 thread_local! {
-    static TEXT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    static PLAYGROUND: RefCell<Playground> = RefCell::new(open());
+    static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static PLAYGROUND: RefCell<Playground> = RefCell::new(initialize());
 }
 
-fn open() -> Playground {
+fn initialize() -> Playground {
     std::panic::set_hook(Box::new(|panic| {
         let text = panic.to_string();
-        failed(text.as_ptr(), text.len());
+        panicked(text.as_ptr(), text.len());
     }));
     Playground::new(include_str!("../../../spec/invariants.toml"))
-        .expect("a test of the checker has read the same file")
+        .expect("the checker's tests parse the same file")
 }
 
-/// The address of a place for a text of so many bytes.
+/// Resizes the buffer to `length` bytes and returns its address.
 #[unsafe(no_mangle)]
-pub extern "C" fn room(length: usize) -> *mut u8 {
-    TEXT.with_borrow_mut(|text| {
-        text.resize(length, 0);
-        text.as_mut_ptr()
+pub extern "C" fn buffer(length: usize) -> *mut u8 {
+    BUFFER.with_borrow_mut(|buffer| {
+        buffer.resize(length, 0);
+        buffer.as_mut_ptr()
     })
 }
 
-/// Answers the question that was written there, and says how long the answer is. `room` with that length tells where it is.
+/// Replaces the request in the buffer with its response, and returns the response's length in
+/// bytes. Call [`buffer`] with that length to get its address.
 #[unsafe(no_mangle)]
-pub extern "C" fn ask() -> usize {
-    let question = TEXT.take();
-    let question = String::from_utf8_lossy(&question);
-    let answer = PLAYGROUND.with_borrow_mut(|playground| {
-        playground.answer(&question, &|states, depth| progress(states, depth))
+pub extern "C" fn respond() -> usize {
+    let request = BUFFER.take();
+    let request = String::from_utf8_lossy(&request);
+    let response = PLAYGROUND.with_borrow_mut(|playground| {
+        playground.respond(&request, &|states, depth| progress(states, depth))
     });
-    TEXT.replace(answer.into_bytes());
-    TEXT.with_borrow(Vec::len)
+    BUFFER.replace(response.into_bytes());
+    BUFFER.with_borrow(Vec::len)
 }

@@ -11,8 +11,6 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use types::ServerId;
 
-/// The start of the page, up to its heading.
-const HEAD: &str = include_str!("page.html");
 /// The width of the chart, in SVG units.
 const WIDTH: f64 = 1000.0;
 /// The width of the column of server names.
@@ -54,11 +52,11 @@ impl Page<'_> {
             report,
             ..
         } = self;
-        let mut page = HEAD.to_owned();
+        let mut page = display::page::static_start("Ensemble timeline");
         let class = if self.holds {
-            "verdict"
+            "card verdict"
         } else {
-            "verdict broken"
+            "card verdict violated"
         };
         let mut put = |text: String| page.push_str(&text);
         put(format!(
@@ -67,11 +65,11 @@ impl Page<'_> {
             escape(conclusion)
         ));
         put(format!(
-            "<div class='wide'>{}</div>\n{}",
+            "<div class='scroll'>{}</div>\n{}",
             lanes(timeline),
             legend()
         ));
-        put("<h2>Events</h2>\n<ol>\n".to_owned());
+        put("<h2>Events</h2>\n<ol id='events'>\n".to_owned());
         timeline.events.iter().map(item).for_each(&mut put);
         put("</ol>\n".to_owned());
         if !self.leaderless.is_empty() {
@@ -83,7 +81,7 @@ impl Page<'_> {
             .for_each(&mut put);
         put(format!(
             "<h2>Checks</h2>\n<details><summary>Protocol invariants evaluated during the replay</summary>\n\
-             <pre>{}</pre></details>\n</html>\n",
+             <pre>{}</pre></details>\n</body>\n</html>\n",
             escape(report)
         ));
         page
@@ -107,7 +105,7 @@ fn leaderless_period(leaderless_period: &LeaderlessPeriod) -> String {
     } = leaderless_period;
     let (since, time) = (clock(*from), format_duration(*from, *to));
     format!(
-        "<details><summary>{since}, for {time}: steps {first} to {last}</summary><div class='wide'>{diagram}</div></details>\n"
+        "<details><summary>{since}, for {time}: steps {first} to {last}</summary><div class='scroll'>{diagram}</div></details>\n"
     )
 }
 
@@ -127,7 +125,7 @@ fn legend() -> String {
     };
     let parts: String = parts.into_iter().map(status).collect();
     format!(
-        "<p class='legend quiet'>{parts}<span>Red: no leader.</span>\
+        "<p class='legend faint'>{parts}<span>Red: no leader.</span>\
          <span>Periods without events are compressed.</span></p>\n"
     )
 }

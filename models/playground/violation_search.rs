@@ -1,8 +1,9 @@
-//! A search from where the visitor is: the shortest way to a state that violates an invariant.
+//! Searches for a shortest path from the end of a run to a violation.
 //!
-//! It is the search of `check`, within the bounds that suffice for the bug of the scene. What it must never do: say that there is no way
-//! where it has not looked everywhere within them.
+//! This is the breadth-first search of `check`, with the smallest bounds that reproduce the
+//! scenario's bug.
 
+use super::error::Error;
 use super::run::Run;
 use super::step::Step;
 use crate::zab::bounds::Bounds;
@@ -14,53 +15,56 @@ use search::engine::{self, End, Expand, Limits, Progress, Successor};
 use stateright::{Model, Property};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// What a search has found.
-pub struct Hunt {
-    /// The way to a violation, if there is one.
+/// The result of a search.
+pub struct SearchResult {
+    /// The path to a violation, if the search found one.
     pub steps: Option<Vec<Step>>,
-    /// How many states were visited, and how many steps away the last of them are.
+    /// The number of distinct states that the search visited.
     pub states: usize,
+    /// The number of levels that the search reached, including that of the first state.
     pub depth: usize,
-    /// Whether there was nothing left to visit.
+    /// Whether the search visited every state within the bounds.
     pub is_complete: bool,
 }
 
-/// How often the page hears how far the search is: after so many states.
-const REPORT: usize = 1 << 13;
+/// The number of states between two progress reports.
+const PROGRESS_INTERVAL_STATES: usize = 1 << 13;
 
-/// Searches from the end of a run, and visits about so many states at most.
-pub fn hunt(
+/// Searches from the end of `run`, and stops after approximately `states` states.
+pub fn find(
     run: &mut Run,
     states: usize,
     progress: &(dyn Fn(usize, usize) + Sync),
-) -> Result<Hunt, String> {
-    let onward = Onward::from(run);
+) -> Result<SearchResult, Error> {
+    let model = Continuation::from(run);
     let limits = Limits {
         max_states: Some(states),
         ..Limits::none(1)
     };
     let visited = AtomicUsize::new(0);
-    let look = |_: &World, depth: usize| {
+    let visit = |_: &World, depth: usize| {
         let visited = 1 + visited.fetch_add(1, Relaxed);
-        if visited.is_multiple_of(REPORT) {
+        if visited.is_multiple_of(PROGRESS_INTERVAL_STATES) {
             progress(visited, depth);
         }
     };
-    let outcome = engine::search_and_visit(&onward, limits, &Progress::default(), &look);
+    let outcome = engine::search_and_visit(&model, limits, &Progress::default(), &visit);
     let path = outcome.discoveries.first();
-    let path = path.map(|discovery| outcome.path(&onward, discovery));
+    let path = path.map(|discovery| outcome.path(&model, discovery));
     let steps = path.map(|path| {
-        // The network of the model holds nothing up.
-        let cut = run.last().cut.clone();
-        let mended: Vec<_> = cut.iter().map(|(a, b)| Step::Mend(*a, *b)).collect();
-        for step in &mended {
-            let next = run.after(run.last(), *step)?;
-            run.stages.push(next);
+        // The model has no disconnected links, so the path first restores all of them.
+        let disconnected = run.last().disconnected.clone();
+        let repairs: Vec<_> = disconnected
+            .iter()
+            .map(|(a, b)| Step::Reconnect(*a, *b))
+            .collect();
+        for step in &repairs {
+            run.push(*step)?;
         }
-        let found = run.retrace(path.steps.into_iter().map(|step| step.action))?;
-        Ok::<_, String>([mended, found].concat())
+        let found = run.append_actions(path.steps.into_iter().map(|step| step.action))?;
+        Ok::<_, Error>([repairs, found].concat())
     });
-    Ok(Hunt {
+    Ok(SearchResult {
         steps: steps.transpose()?,
         states: outcome.distinct,
         depth: outcome.depth,
@@ -68,34 +72,34 @@ pub fn hunt(
     })
 }
 
-/// The model of a scene that begins where a run ends.
-struct Onward {
+/// A scenario's model, with the last state of a run as its initial state.
+struct Continuation {
     environment: Environment,
     start: World,
 }
 
-impl Onward {
+impl Continuation {
     fn from(run: &Run) -> Self {
         let world = &run.last().world;
-        // The number of a write is how many there were before it.
+        // Writes are numbered by the budget that has been used, so the numbering must continue.
         let written = run.model.bounds.writes - world.budget.writes;
-        let smallest = run.scene.smallest();
-        let environment = run.scene.within(Bounds {
-            writes: written + smallest.writes,
-            ..smallest
+        let smallest_bounds = run.scenario.smallest_bounds();
+        let environment = run.scenario.with_bounds(Bounds {
+            writes: written + smallest_bounds.writes,
+            ..smallest_bounds
         });
         let nodes = world.ids().map(|id| {
             let node = world.node(id).get();
             let process = environment.intern_process(node.process.get().process.clone());
-            let letters = node.inbox.iter().map(|letter| letter.get().clone());
-            let mut inbox = environment.intern_envelopes(letters.collect());
-            inbox.sort_by_key(|letter| letter.order());
+            let packets = node.inbox.iter().map(|packet| packet.get().clone());
+            let mut inbox = environment.intern_envelopes(packets.collect());
+            inbox.sort_by_key(|packet| packet.order());
             environment.intern_node(id, process, inbox)
         });
         let mut start = World {
             nodes: nodes.collect(),
             record: environment.intern_record(world.record.get().clone()),
-            budget: Budget::of(&smallest),
+            budget: Budget::of(&smallest_bounds),
             fingerprint: 0,
         };
         start.fingerprint = HashSums::of(&start).seal(start.budget);
@@ -103,7 +107,7 @@ impl Onward {
     }
 }
 
-impl Model for Onward {
+impl Model for Continuation {
     type State = World;
     type Action = Action;
 
@@ -126,19 +130,19 @@ impl Model for Onward {
     }
 }
 
-impl IndexedProperties for Onward {
+impl IndexedProperties for Continuation {
     fn holds(&self, number: usize, world: &World) -> bool {
         let property = &self.environment.properties[number];
         (property.condition)(&self.environment, world)
     }
 
-    /// It looks for none.
+    /// This search does not look for witnesses.
     fn is_witness(&self, _: usize, _: &World) -> bool {
         false
     }
 }
 
-impl Expand for Onward {
+impl Expand for Continuation {
     type Memory = SuccessorCache;
 
     fn collisions(&self) -> f64 {

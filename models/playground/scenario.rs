@@ -1,0 +1,147 @@
+//! The scenarios of the playground: the unmodified protocol, and one mutant per historical bug.
+//!
+//! A search needs small budgets for writes and faults in order to terminate. A scenario has budgets
+//! that a user will not exhaust.
+
+use crate::bugs::{self, case::Case};
+use crate::mutants::cases;
+use crate::zab::bounds::Bounds;
+use crate::zab::catalogue::{self, Spec};
+use crate::zab::model::Environment;
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+use verification::Mutant;
+
+/// An ensemble that the user can open.
+pub struct Scenario {
+    /// The name in the URL.
+    pub name: &'static str,
+    /// The system that had the bug. Empty for the unmodified protocol.
+    pub system: &'static str,
+    pub title: &'static str,
+    /// How the bug occurred in that system.
+    pub happened: String,
+    /// The incorrect decision that the mutant makes.
+    pub decision: String,
+    /// The URL of the bug report.
+    pub address: Option<&'static str>,
+    /// The name and the test case of the mutant.
+    pub mutant: Option<(&'static str, &'static Case)>,
+    /// Whether a save completes in a separate step. Applies only to the unmodified protocol.
+    pending_saves: bool,
+}
+
+/// The budget for writes. Writes are numbered, and the number 100 is reserved.
+const WRITE_BUDGET: u8 = 99;
+/// The budget for each kind of fault.
+const FAULT_BUDGET: u8 = 250;
+
+/// Returns all scenarios.
+pub fn all() -> &'static [Scenario] {
+    static ALL: LazyLock<Vec<Scenario>> = LazyLock::new(|| {
+        let bug_scenarios = bugs::all().iter().filter_map(from_bug);
+        let unmodified = [
+            unmodified("zab", "Unmodified Zab", false),
+            unmodified("slow-disks", "Unmodified Zab with slow disks", true),
+        ];
+        unmodified.into_iter().chain(bug_scenarios).collect()
+    });
+    &ALL
+}
+
+fn unmodified(name: &'static str, title: &'static str, pending_saves: bool) -> Scenario {
+    Scenario {
+        name,
+        system: "",
+        title,
+        happened: String::new(),
+        decision: String::new(),
+        address: None,
+        mutant: None,
+        pending_saves,
+    }
+}
+
+/// Returns the scenario for a bug whose mutant belongs to the Zab actor.
+fn from_bug(bug: &'static bugs::Bug) -> Option<Scenario> {
+    let mutant = bug.mutant()?;
+    Some(Scenario {
+        system: &bug.system,
+        happened: bug.happened.clone(),
+        decision: bug.decision.clone(),
+        address: Some(&bug.address),
+        mutant: Some(cases::all().find(|(name, _)| *name == mutant)?),
+        ..unmodified(&bug.name, &bug.title, false)
+    })
+}
+
+impl Scenario {
+    /// Returns the bounds of the smallest search that reproduces the bug.
+    pub fn smallest_bounds(&self) -> Bounds {
+        match self.mutant {
+            Some((_, case)) => case.bounds,
+            None => Bounds {
+                pending_saves: self.pending_saves,
+                ..Bounds::new(3, 1, 1, 1)
+            },
+        }
+    }
+
+    /// Returns the model with large budgets.
+    pub fn environment(&self) -> Environment {
+        let smallest_bounds = self.smallest_bounds();
+        let links = self.spec().setting.links;
+        self.with_bounds(Bounds {
+            writes: WRITE_BUDGET,
+            timeouts: FAULT_BUDGET,
+            crashes: FAULT_BUDGET,
+            link_failures: if links {
+                smallest_bounds.link_failures
+            } else {
+                FAULT_BUDGET
+            },
+            ..smallest_bounds
+        })
+    }
+
+    /// Returns the model with the given bounds.
+    pub fn with_bounds(&self, bounds: Bounds) -> Environment {
+        let spec = self.spec();
+        // Check only the bug's own invariant. The mutant may violate others earlier as a side
+        // effect.
+        let (variant, ids) = match self.mutant {
+            Some((_, case)) => (case.variant, vec![case.invariant]),
+            None => (Mutant::Unmodified, spec.invariants()),
+        };
+        cases::environment(spec.setting, bounds, variant, &ids, false)
+    }
+
+    fn spec(&self) -> &'static Spec {
+        let model = self.mutant.map_or("ensemble", |(_, case)| case.model);
+        catalogue::find(model).expect("the scenario names a model of the catalogue")
+    }
+
+    /// Returns the encoded steps that reproduce the bug. Empty for the unmodified protocol.
+    pub fn counterexample(&self) -> &'static str {
+        let mutant = self.mutant.map(|(name, _)| name);
+        let mut entries = include_str!("steps.txt")
+            .lines()
+            .filter_map(|line| line.split_once(' '));
+        let entry = entries.find(|(name, _)| Some(*name) == mutant);
+        entry.map_or("", |(_, steps)| steps)
+    }
+
+    /// Describes the scenario for the page.
+    pub fn to_json(&self) -> Value {
+        json!({
+            "name": self.name,
+            "system": self.system,
+            "title": self.title,
+            "happened": self.happened,
+            "decision": self.decision,
+            "address": self.address,
+            "invariant": self.mutant.map(|(_, case)| case.invariant),
+            "counterexample": self.counterexample(),
+        })
+    }
+}
