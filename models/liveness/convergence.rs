@@ -367,8 +367,8 @@ impl Scheduler<'_> {
     }
 
     /// Returns whether the stable leader, if there is one, remains the only leader while the other
-    /// servers join. The property excludes servers that promised a later epoch, because they can
-    /// join only a new epoch.
+    /// servers join. The property does not apply if some server has promised a later epoch, because
+    /// that server can join only a new epoch.
     fn is_leader_undisturbed(&self, world: &World) -> bool {
         let ensemble = self.start_from(world);
         let Some(leader) = self.stable_leader(&ensemble) else {

@@ -60,7 +60,8 @@ impl Controls {
         })
     }
 
-    /// Calls `search` for each case. It returns how the search ended and the text for a failure.
+    /// Calls `search` for each case. `search` returns how the search ended, and the text to report
+    /// if it found a violation.
     fn run<T>(cases: impl Iterator<Item = T>, search: impl Fn(T) -> (End, String)) -> Self {
         let mut controls = Self::default();
         for case in cases {

@@ -30,8 +30,8 @@ pub fn cases() -> impl Iterator<Item = Case> {
             // The mutant has another case.
             ("election", Mutant::HalfIsQuorum) => return None,
             ("election", _) => Bounds::ELECTION,
-            // The reduction to sequential epochs assumes that no server returns to an earlier epoch
-            // or reports before its saves are durable. These mutants break that assumption.
+            // Sorting runs by epoch assumes that no server returns to an earlier epoch or reports
+            // before its saves are durable. These mutants break that assumption.
             (
                 "zab",
                 Mutant::StaleEpochAccepted | Mutant::StaleProposalAccepted | Mutant::QueueKept,

@@ -134,7 +134,8 @@ impl Bounds {
         self.observers == 0 && self.members.is_none() && !self.weights.has_zero()
     }
 
-    /// Returns these bounds if a search within them terminates.
+    /// Returns these bounds, or an error if the options conflict or need a limit on epochs that is
+    /// missing.
     pub fn validate(self) -> Result<Self, BoundsError> {
         let alone = Self {
             servers: self.servers,

@@ -112,7 +112,8 @@ impl Checked for Unbounded {
     }
 
     /// States the result with its assumptions. Returns `None` if the result would be vacuous (one
-    /// server or no writes), or if the bounds limit the total number of epochs or writes.
+    /// server or no writes), if wipes limit the total number of writes, or if the search skipped a
+    /// step because of the limit on epochs.
     fn unbounded_claim(&self) -> Option<String> {
         let bounds = self.bounds;
         let Bounds {

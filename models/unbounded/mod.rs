@@ -5,6 +5,9 @@
 //! (`quotient.rs`). The state space is finite if the number of transactions in flight is limited
 //! (`bounds.rs`).
 //!
+//! If all servers vote, the model by default explores only *sorted runs*, in which all steps of an
+//! epoch come before the steps of later epochs (`Bounds::sorts_by_epoch`).
+//!
 //! Spec: `spec/12-unbounded-model.md`. This module may depend on `zab`, `explore`, `search` and
 //! `display`.
 

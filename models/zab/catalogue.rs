@@ -209,7 +209,8 @@ pub const ALL: &[Spec] = &[
             Bounds::new(4, 1, 1, 0),
             Bounds::new(5, 1, 0, 0),
             Bounds::new(5, 0, 1, 0),
-            // Small ensembles that cover every pair of event kinds. `events.rs` tests the coverage.
+            // Small ensembles that add the remaining pairs of event kinds. `events.rs` tests the
+            // coverage.
             Bounds {
                 weights: Weights::of_three([2, 1, 1]),
                 ..Bounds::new(2, 2, 2, 0).with_pending_saves()
@@ -297,7 +298,7 @@ pub const ALL: &[Spec] = &[
             },
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
-            // These configurations cover every triple of features.
+            // Together with the other configurations, these cover every triple of features.
             with_features(1, 2, OBSERVER | SNAPSHOT | WIPE | LINK_FAILURE | PENDING),
             with_features(2, 1, OBSERVER | PENDING | COUNTER | WEIGHTS),
             with_features(2, 1, LINK_FAILURE | OUTAGE | PENDING | WEIGHTS | RECONFIG),

@@ -14,7 +14,8 @@ use verification::prelude::*;
 use verification::{Mutant, torn};
 use zab::{DiskState, EpochRecord, Storage};
 
-/// Appends the faults that can affect one running server.
+/// Appends the faults that can affect one running server. Outages and replacements of a voter's
+/// disk depend on all servers, so they have their own functions.
 pub fn of_server(
     model: &Environment,
     process: &Process,

@@ -34,8 +34,9 @@ pub struct Setting {
     /// Whether the model covers only the election. Messages of later phases are dropped, and a
     /// second initial state gives the servers different histories.
     pub election_alone: bool,
-    /// Whether heartbeats are actions. A heartbeat only repeats messages that are already in the
-    /// network, so omitting it loses no state. A test checks this.
+    /// Whether heartbeats are actions. Unless a server loses its disk or is added later, a
+    /// heartbeat only repeats messages that are already in the network, so omitting it loses no
+    /// state. A test checks this.
     pub heartbeats: bool,
     /// Whether obsolete messages stay in the network. They have no effect, so dropping them changes
     /// no verdict. A test checks this.

@@ -430,7 +430,7 @@ pub struct LocalStep {
     pub updates_record: bool,
 }
 
-/// The point at which the reduction schedules a step.
+/// The point at which partial-order reduction (`por.rs`) schedules a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
     /// Immediately. Every step that was possible before this step is still possible after it.

@@ -46,8 +46,8 @@ impl Environment {
         })
     }
 
-    /// Returns the effect of an action on a server, assuming unused budgets. Returns `None` if the
-    /// action has no effect.
+    /// Returns the effect of an action on a server, as if no budget had been spent yet. Returns
+    /// `None` if the action has no effect.
     pub fn step_at(
         &self,
         before: Interned<CachedProcess>,
@@ -66,7 +66,8 @@ impl Environment {
     }
 
     /// Runs a handler of server `id` and checks its timers. `fired` lists the timers that caused
-    /// the call, if any. Returns `None` if the handler changes no state and sends nothing.
+    /// the call, if any. Returns `None` if the server is down, or if the handler changes no state,
+    /// sends nothing and saves nothing.
     fn step(
         &self,
         id: ServerId,

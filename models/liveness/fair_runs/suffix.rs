@@ -114,8 +114,8 @@ impl Live<'_> {
         Class::new(links + 3 * (server.0 - 1) + own as u8)
     }
 
-    /// Renumbers the servers into canonical form. Also returns whether this trimmed a transaction
-    /// that all servers have delivered.
+    /// Converts the nodes to canonical form, which renumbers epochs but not server ids. Also
+    /// returns whether this trimmed a transaction that all servers have delivered.
     pub fn canonical(&self, memory: &SearchCache, nodes: &Nodes) -> (Nodes, bool) {
         let states = nodes.iter().map(|node| node.process.state.as_ref());
         let delivered = states.map(|state| state.map_or(Zxid::ZERO, State::committed));
@@ -160,10 +160,16 @@ impl Live<'_> {
         step.is_some_and(|step| step.after != process)
     }
 
-    /// Returns whether a server may time out. A follower may time out if neither it nor its leader
-    /// sends anything useful to the other. A leader that is not established may time out if it
-    /// cannot make progress. In all other cases, a timeout requires `is_quiescent`, which means
-    /// that no other fair step is enabled.
+    /// Returns whether a server may time out. `is_quiescent` means that no other fair step is
+    /// enabled.
+    ///
+    /// * A follower may time out if its leader sends nothing that resets its timer and none of its
+    ///   own messages changes the leader. If it does not serve yet, `is_quiescent` is also
+    ///   sufficient.
+    /// * A leader that is not established may time out if it cannot make progress, or if
+    ///   `is_quiescent` is set.
+    /// * An established leader may time out only if `is_quiescent` is set and it has no contact
+    ///   with a quorum.
     pub fn steps_down(
         &self,
         cache: &LiveCache,
