@@ -14,7 +14,7 @@ use znode::{Acl, Data, Stat};
 /// A ClickHouse Keeper operation that writes, or that may appear among the writes of a multi.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeeperWrite {
-    /// Checks that no znode with the given version exists.
+    /// Checks that the znode is missing or does not have the given version.
     CheckNotExists {
         /// The path of the znode.
         path: String,
@@ -48,7 +48,7 @@ pub enum KeeperWrite {
         /// The expected stat. A field with the value -1 matches any value.
         stat: Stat,
     },
-    /// Deletes a znode, and also succeeds if the znode cannot be deleted.
+    /// Deletes a znode, and also succeeds if it is missing, has another version or has children.
     TryRemove {
         /// The path of the znode.
         path: String,

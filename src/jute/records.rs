@@ -52,7 +52,7 @@ pub enum CreateMode {
     PersistentSequential,
     /// An ephemeral znode with a sequence number appended to its name.
     EphemeralSequential,
-    /// A znode that is deleted some time after its last child.
+    /// A znode that is deleted some time after its last child has been deleted.
     Container,
     /// A znode with a time to live in milliseconds.
     Ttl(i64),

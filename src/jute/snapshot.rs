@@ -8,8 +8,8 @@
 //! 4. The znodes with their paths, parents first. The root's path is empty, and the path `/` ends
 //!    the list.
 //! 5. A trailer: the Adler-32 checksum of all previous bytes, followed by the string `/`.
-//! 6. Since ZooKeeper 3.6: a zxid, the digest version and the tree's digest at that zxid, with
-//!    another trailer. ZooKeeper 3.9 then appends the zxid again.
+//! 6. The *appendix*, since ZooKeeper 3.6: a zxid, the digest version and the tree's digest at that
+//!    zxid, with another trailer. ZooKeeper 3.9 then appends the zxid again.
 //!
 //! The reader never returns a tree whose checksum does not match, and it holds only a few chunks of
 //! the file in memory. It verifies the digest if the digest's zxid is the one in the file name. A

@@ -7,8 +7,8 @@
 //!   session tick.
 //! * If most synchronized servers report a mismatch, the leader's tree is the wrong one. The leader
 //!   stops serving and declines leadership while its tree differs.
-//! * A server resumes serving when its digest matches that of a later leader, or when it becomes
-//!   leader in a later epoch.
+//! * A server resumes serving when its digest matches again, when it installs a snapshot, or when
+//!   it leads a later epoch. For an outvoted leader, only a match in a later epoch counts.
 //!
 //! Transactions that were on disk at startup are not compared here. Recovery has checked them.
 //!

@@ -131,8 +131,8 @@ pub struct Config {
     /// Whether the leader writes digests of the tree, and the others compare them
     /// (`digest.enabled`).
     pub digests: bool,
-    /// The size in bytes of the transactions that trigger a snapshot before `snap_count` is
-    /// reached, or 0 for no configured limit.
+    /// An upper limit on the bytes of transactions between snapshots, or 0 for none. A snapshot is
+    /// due earlier if the transactions exceed both 32 MiB and the size of the tree.
     pub snap_size: u64,
     /// Whether ClickHouse Keeper's extra operations are enabled (`keeper.operations`).
     pub keeper_operations: bool,
@@ -245,8 +245,8 @@ pub struct Service {
     /// it. Each is reported twice, because a Touch message can be lost.
     touched: OrdSet<SessionId>,
     touched_before: OrdSet<SessionId>,
-    /// The number of session ticks without a leader, up to the delay of read-only mode. It stays 0
-    /// if that mode is disabled.
+    /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
+    /// stays 0 if that mode is disabled.
     leaderless: u8,
     /// Set while this server declines leadership because of a leadership transfer.
     declining: Option<Declining>,

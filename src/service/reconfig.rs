@@ -1,7 +1,7 @@
 //! Validates reconfiguration requests, and reads the membership from a tree or a history.
 //!
-//! The checks and their order follow ZooKeeper. A new membership is accepted only if it defines its
-//! quorums and one of them is already synchronized with the leader.
+//! The checks and their order follow ZooKeeper. A new membership is accepted only if it is valid
+//! and a quorum of its voters is already synchronized with the leader.
 //!
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
@@ -141,8 +141,8 @@ fn listed(body: &TxnBody) -> Option<Members> {
     }
 }
 
-/// Parses a membership that a reconfiguration wrote. Returns `None` for data written by ZooKeeper,
-/// which takes its membership from a configuration file.
+/// Parses a membership that a keepright reconfiguration wrote. Returns `None` for any other data,
+/// such as a list that ZooKeeper wrote or a copy of the configured membership.
 fn read(data: &[u8]) -> Option<Members> {
     let members = Members::parse(std::str::from_utf8(data).ok()?).ok()?;
     members.version().is_some().then_some(members)

@@ -14,8 +14,8 @@ use znode::{Tree, Txn, TxnBody};
 
 /// The size of the transactions that may accumulate between snapshots even if the tree is smaller.
 const MIN_SNAPSHOT_INTERVAL_BYTES: u64 = 32 << 20;
-/// A leader postpones a snapshot for a synchronizing learner by at most this factor, because the
-/// learner may never finish.
+/// While a learner synchronizes, the leader postpones a snapshot until the progress reaches this
+/// multiple of `snap_count`. The limit is needed because the learner may never finish.
 const MAX_POSTPONE_FACTOR: u64 = 4;
 
 /// One server's copy of a replicated log of transactions.
@@ -200,7 +200,8 @@ fn is_proposed_by_zab(body: &TxnBody) -> bool {
     matches!(body, TxnBody::Activate | TxnBody::Error(None))
 }
 
-/// Passes transactions that Zab proposed by itself to the leader's service.
+/// Passes transactions that Zab proposed by itself (activations and no-ops) to the leader's
+/// service.
 fn record_proposal(service: &mut Service, history: &History<ZooKeeper>) {
     // Usually there are none.
     let Some(proposed) = service

@@ -28,7 +28,7 @@ pub struct Applied {
     pub events: Events,
 }
 
-/// Most transactions cause one event, which is stored inline.
+/// The events of one transaction. A single event, as from a `setData`, needs no allocation.
 type Events = SmallVec<[TreeEvent; 1]>;
 
 /// A successful transaction, with the values that the response to the client needs.
@@ -52,7 +52,7 @@ pub enum Outcome {
     SessionCreated,
     /// A session was closed, and its ephemeral znodes were deleted.
     SessionClosed,
-    /// A `sync` request reached its position in the transaction order.
+    /// A no-op, such as a `sync`, reached its position in the transaction order.
     Synced,
     /// A multi succeeded. The field has the outcome of each operation.
     Multi(Vec<Outcome>),

@@ -6,7 +6,8 @@
 //! * An ephemeral znode has the id of its session.
 //! * A container has `i64::MIN`.
 //! * A TTL znode has eight one bits, sixteen zero bits, and the TTL in milliseconds. No session has
-//!   such an id, because a session id holds the server's start time in those sixteen bits.
+//!   such an id: ZooKeeper stores the server's start time in those sixteen bits, and keepright
+//!   always sets the first of them.
 //!
 //! ZooKeeper 3.5.3 encoded a TTL as one set bit and the milliseconds (`emulate353TTLNodes` in later
 //! releases). keepright reads that form but never writes it. Decoding does not depend on the

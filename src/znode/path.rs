@@ -23,8 +23,8 @@ pub enum PathError {
     #[error("a path must not contain '.' or '..' as a node name (position {0})")]
     Dots(usize),
     /// The path contains NUL, a control character, or a code unit from U+D800 to U+F8FF or from
-    /// U+FFF0 to U+FFFF. The first range includes surrogates, so it excludes all characters above
-    /// U+FFFF.
+    /// U+FFF0 to U+FFFF. The first range includes the surrogates, so all characters above U+FFFF
+    /// are forbidden too.
     #[error("a path must not contain the character U+{unit:04X} (position {at})")]
     Forbidden {
         /// The forbidden UTF-16 code unit.

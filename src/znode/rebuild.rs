@@ -1,7 +1,6 @@
 //! Builds a tree from the znodes of a snapshot, which comes from disk or from another server.
 //!
-//! The builder rejects input that no sequence of transactions could produce, such as a znode
-//! without a parent.
+//! The builder rejects input that does not form a tree, such as a znode without a parent.
 //!
 //! Spec: `spec/6-server.md`.
 

@@ -77,8 +77,9 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Adds `/zookeeper/config` if it is missing, unless a transaction has deleted it. ZooKeeper
-    /// 3.4 did not have this znode, and later releases add it when they load a snapshot.
+    /// Adds `/zookeeper/config` if it is missing and no transaction has created or deleted a child
+    /// of `/zookeeper`. ZooKeeper 3.4 did not have this znode, and later releases add it when they
+    /// load a snapshot.
     pub fn add_config(&mut self) {
         let above = self.node("/zookeeper");
         if self.contains(CONFIG) || above.is_none_or(|node| node.pzxid != Zxid::ZERO) {

@@ -33,6 +33,7 @@ pub struct Txn {
     /// The client's request number (xid). The client's server uses it to find the pending request.
     pub cxid: i32,
     /// The time at which the leader created the transaction, in milliseconds since the Unix epoch.
+    /// It is 0 for some transactions that no client requested.
     pub time: i64,
     /// The change to apply.
     pub body: TxnBody,
@@ -95,7 +96,7 @@ pub enum TxnBody {
         /// The version that the leader recorded for the check.
         version: i32,
     },
-    /// Opens the transaction's session.
+    /// Opens the transaction's session, or changes its timeout if it is already open.
     CreateSession {
         /// The negotiated session timeout in milliseconds.
         timeout_ms: i32,
@@ -105,7 +106,8 @@ pub enum TxnBody {
         /// The paths of the ephemeral znodes, in the order of deletion.
         ephemerals: Vec<String>,
     },
-    /// Records a failed request, or a `sync` if the error is `None`. The tree does not change.
+    /// Records a failed request. With `None`, it is a successful no-op, such as a `sync` or a
+    /// session resumption. The tree does not change.
     Error(Option<ErrorCode>),
     /// Applies several operations atomically and in order. None of them is a multi.
     Multi(#[serde(deserialize_with = "types::nesting::flat")] Vec<TxnBody>),

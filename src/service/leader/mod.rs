@@ -112,7 +112,8 @@ pub enum Receipt {
 enum Next {
     /// No write is ready.
     NothingWaits,
-    /// The write was dropped, and no client waits for its result.
+    /// The queued item needs no transaction, or it is a write whose connection has lost its
+    /// session.
     NoEffect,
     Txn(Txn),
 }

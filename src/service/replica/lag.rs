@@ -1,9 +1,10 @@
 //! Stops a learner from serving clients while it lags too far behind its leader.
 //!
-//! The leader repeats its commit position ten times a second. A learner that has just joined is
-//! caught up once it reaches the first position that it received. From then on, it may lack only
-//! transactions that were committed within the last syncLimit. A learner that lacks more stops
-//! serving until it catches up, so no read is staler than syncLimit.
+//! The leader repeats its commit position at each heartbeat. A learner that has just joined is
+//! caught up once it reaches the first position that it received. From then on, it takes the latest
+//! position as its next target and must reach it within syncLimit. Otherwise it stops serving until
+//! it catches up. A stalled learner thus stops serving within syncLimit, and a slow one lags by at
+//! most twice that time.
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
 

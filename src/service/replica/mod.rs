@@ -50,7 +50,7 @@ pub struct State {
 pub enum Timer {
     /// A timer of the replication protocol.
     Zab(zab::Timer),
-    /// A session tick.
+    /// The periodic tick, every half tickTime, that drives session expiry and the lag check.
     Session,
     /// Forwarded writes are due for retransmission.
     Retransmit,

@@ -1,7 +1,8 @@
 //! Builds responses: from the tree for a read, and from the transaction's outcome for a write.
 //!
-//! A read never changes the tree and never reveals a znode to a client without read permission. A
-//! failed read sets no watch, except `exists` on a missing znode.
+//! A read never changes the tree. A client without read permission can learn that a znode exists,
+//! but not its data, stat or children. A failed read sets no watch, except `exists` on a missing
+//! znode.
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D96 and D98 in `spec/deviations.toml`.
 

@@ -1,8 +1,9 @@
 //! Client connections and sessions.
 //!
-//! A session outlives its connection: a client can resume it on any server until it expires.
-//! Creating, resuming and closing a session are transactions, so every server agrees on which
-//! sessions exist. Only the leader tracks their timeouts.
+//! A global session outlives its connection: a client can resume it on any server until it expires.
+//! Creating, resuming and closing it are transactions, so every server agrees on which sessions
+//! exist. Only the leader tracks their timeouts. Local and read-only sessions exist on only one
+//! server.
 //!
 //! Spec: `spec/5-service.md`.
 

@@ -24,7 +24,7 @@ impl Service {
         self.leaderless == READ_ONLY_DELAY_TICKS
     }
 
-    /// Counts a session tick without a leader.
+    /// Counts a session tick outside a serving period.
     pub(crate) fn on_leaderless_tick(&mut self, config: &Config) {
         if config.read_only_mode && self.periods > 0 {
             self.leaderless = (self.leaderless + 1).min(READ_ONLY_DELAY_TICKS);

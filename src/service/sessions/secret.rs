@@ -1,6 +1,6 @@
 //! The ensemble's secret, and the session passwords that are derived from it.
 //!
-//! The secret is the data of a hidden znode whose ACL matches no client. It is therefore replicated
+//! The secret is the data of a znode that is hidden from all clients. It is therefore replicated
 //! and durable without any change to the log or snapshot formats. A leader that finds no secret
 //! creates one from random bytes, before it proposes any other transaction.
 //!
@@ -86,8 +86,8 @@ pub fn creation(tree: &Tree, config: &Config) -> Option<TxnBody> {
     Some(TxnBody::Multi(vec![set_data, set_acl]))
 }
 
-/// Returns an ACL that matches no client identity. Clients cannot set it either, because `super` is
-/// not a valid scheme in an ACL.
+/// Returns an ACL that matches only the superuser. Clients cannot set it, because `super` is not a
+/// valid scheme in the ACL of a request.
 fn private_acl() -> [Acl; 1] {
     [Acl {
         perms: Perms::ALL,
