@@ -108,8 +108,8 @@ impl StatusPage {
     }
 }
 
-/// Builds the HTML response. Its content security policy allows only the page's own script and
-/// style, and requests to this server.
+/// Builds the HTML response. Its content security policy allows only the page's own script, inline
+/// styles and images, and requests to this server.
 pub(super) fn response(html: String) -> Response {
     let script = PAGE.split_once("<script>");
     let script = script.and_then(|(_, rest)| rest.split_once("</script>"));

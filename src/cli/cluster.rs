@@ -285,8 +285,8 @@ async fn watch(servers: &mut [Server]) {
     }
 }
 
-/// Prints the last log lines of a server that exited with an error. The log of a killed server does
-/// not contain the cause.
+/// Prints the last log lines of a server that exited with an error code. Prints nothing if a signal
+/// killed the server, because the log does not contain the cause in that case.
 fn print_log_tail(server: &Server, status: ExitStatus) {
     if status.code().is_none_or(|code| code == 0) {
         return;

@@ -22,7 +22,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// The session timeout that a connection requests. The server may grant a shorter one.
+    /// The session timeout that a connection requests. The server may grant a different one.
     pub const SESSION_TIMEOUT_MS: i32 = 40_000;
 
     /// Opens a new session on `stream`.

@@ -44,7 +44,8 @@ pub enum RequestError {
     /// The connection broke before the reply arrived. The request may or may not have taken effect.
     #[error("the connection was lost")]
     ConnectionLoss,
-    /// No reply arrived within the timeout. The field describes the last failed connection attempt.
+    /// No reply arrived within the timeout. The request may still take effect. The field describes
+    /// the last failed connection attempt.
     #[error("not connected: {0}")]
     NotConnected(String),
 }

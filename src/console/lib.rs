@@ -1,7 +1,8 @@
 //! Writes to standard output and standard error without panicking.
 //!
-//! `println!` panics when the reader of a pipe has exited. The macros of this crate exit with a
-//! defined status instead, so a program never reports success after it has lost output.
+//! `println!` panics when the reader of a pipe has exited. `outln!` exits with a defined status
+//! instead, so a program never reports success after it has lost output. `errln!` ignores a failed
+//! write.
 //!
 //! Spec: `spec/8-reports.md`.
 

@@ -35,7 +35,8 @@ pub struct ProtocolMetrics {
     pub serving_since: Option<Instant>,
     /// Whether the server is serving as the leader.
     pub leads: bool,
-    /// The number of times that it stepped down because a follower had accepted a later epoch.
+    /// The number of times that the server stepped down as the leader because a voter had accepted
+    /// a later epoch.
     pub disloyal_voters: u64,
     /// One sample for each DIFF synchronization: the number of DIFFs in progress at its start.
     pub diffs: Distribution,
@@ -386,8 +387,8 @@ pub fn between(
     entries.take_while(move |entry| entry.zxid <= through)
 }
 
-/// Records the age of a transaction in milliseconds. Skips transactions that the leader created by
-/// itself, which have no timestamp.
+/// Records the age of a transaction in milliseconds. Skips transactions whose timestamp `made` is
+/// 0: membership activations, no-ops, and the transaction that sets the ensemble's secret.
 fn record_age(of: &mut Distribution, now: i64, made: i64) {
     if made > 0 {
         of.add(u64::try_from(now.saturating_sub(made)).unwrap_or(0));

@@ -357,7 +357,7 @@ fn buffer(sizes: &Sizes) -> Value {
     json!({"last_buffer_size": last, "min_buffer_size": min, "max_buffer_size": max})
 }
 
-/// Lists the tree digests that were recorded after recent transactions.
+/// Lists the tree digests that the server records at every 128th zxid.
 fn digests(status: &Status) -> Value {
     let shown = status.digests.iter().map(|(zxid, digest)| {
         json!({"zxid": zxid.0, "digest": digest, "digest_version": znode::digest::VERSION})

@@ -214,7 +214,8 @@ fn change(operation: &'static str, path: Option<&String>) -> Change {
     }
 }
 
-/// Returns the changes that a request makes. A read makes none.
+/// Returns the changes to log for a request. The list is empty for a read, for `closeSession`, and
+/// for the extension requests of ClickHouse Keeper.
 fn changes(request: &Request) -> Vec<Change> {
     match request {
         Request::Create { path, mode, .. } => vec![Change {

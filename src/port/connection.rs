@@ -423,7 +423,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Builds an expensive response on a blocking thread.
+    /// Builds a deferred response, such as a long list of children, on a blocking thread.
     async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
         let (session, expected) = (read.session, read.size());
         // The semaphore is never closed.

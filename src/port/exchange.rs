@@ -1,9 +1,9 @@
 //! Passes requests and responses between the connections and the event loop.
 //!
-//! A read can bypass the event loop and use the read view that the loop published last. Two rules
-//! keep this safe. The view is not used while the connection waits for another response, because
-//! the read would overtake it. The view also expires if the loop stalls, because a client takes any
-//! response as evidence that its session is alive.
+//! A read can bypass the event loop and use the read view, an immutable copy of the tree and the
+//! sessions that the loop published last. Two rules keep this safe. The view is not used while the
+//! connection waits for another response, because the read would overtake it. The view also expires
+//! if the loop stalls, because a client takes any response as evidence that its session is alive.
 //!
 //! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
 //! locks of a [`Handle`].
@@ -23,7 +23,8 @@ const VIEW_TTL: Duration = Duration::from_millis(50);
 /// The lifetime of a view if connections share the event loop's thread. It is short, so that reads
 /// cannot starve the loop.
 const SHARED_THREAD_VIEW_TTL: Duration = Duration::from_millis(2);
-/// The response bytes that one batch may get from a view. Further requests go to the scheduler.
+/// A view stops serving a batch when its responses reach this size. The remaining requests go to
+/// the scheduler.
 const MAX_VIEW_BATCH_BYTES: usize = 64 << 10;
 /// The event loop sends its buffered output early when it exceeds this size.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
@@ -87,7 +88,8 @@ impl ClientPort {
         now: Instant,
     ) -> Option<usize> {
         let is_plain_read = matches!(inputs.first()?, ClientInput::Request { request, .. } if view::is_plain_read(request));
-        // An idle connection stays idle, because only the caller submits its requests.
+        // A connection that is idle now stays idle during this call, because only the calling task
+        // submits its requests.
         if !is_plain_read || !self.scheduler.lock().is_idle(id) {
             return None;
         }

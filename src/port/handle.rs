@@ -71,7 +71,7 @@ pub(super) struct Handle {
 #[derive(Default)]
 struct Outbox {
     queue: OutputQueue<Box<LongRead>>,
-    /// The bytes of watch events in the queue.
+    /// The bytes of the watch events that were queued since the writer last took output.
     events: usize,
     /// Whether the connection closes once the queue is empty.
     closes: bool,

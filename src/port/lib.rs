@@ -428,8 +428,9 @@ impl ClientPort {
         Arc::strong_count(&self.waiting) > 1 || self.scheduler.lock().is_full()
     }
 
-    /// Returns whether the server serves clients and counts toward a quorum, so that a rolling
-    /// restart may continue with the next server. Returns `None` during shutdown.
+    /// Returns whether a rolling restart may continue with the next server. That is the case if
+    /// this server serves clients, possibly in read-only mode, and is not catching up after the
+    /// loss of its data. Returns `None` during shutdown.
     pub async fn is_ready(&self) -> Option<bool> {
         self.readiness().await.map(|(is_ready, _)| is_ready)
     }
@@ -463,7 +464,7 @@ impl ClientPort {
     }
 
     /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
-    /// only reached `here`. This happens to every client after a restore from a backup.
+    /// only reached `here`. This can happen if the server lags, or after a restore from a backup.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
             let from = handle.stats.lock().address;

@@ -1,7 +1,7 @@
 //! Formats the four-letter commands that list watches, sessions, digests and directory sizes.
 //!
-//! They use the data of the AdminServer command of the same name. They reveal znode paths to
-//! unauthenticated clients, so they are available only if the configuration allows them.
+//! They use the data of the AdminServer command of the same name. Some of them reveal znode paths
+//! to unauthenticated clients, so they are available only if the configuration allows them.
 //!
 //! Spec: `spec/6-server.md`.
 

@@ -15,14 +15,14 @@ pub(super) struct Operation {
     pub(super) full: &'static str,
 }
 
-/// Whether a request goes through the leader.
+/// The category under which the metrics count a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The request creates a transaction.
+    /// A request that asks for a change, such as a write, or the opening or closing of a session.
     Update,
-    /// The local server handles the request.
+    /// Any other request except `sync`, including pings and authentication.
     Read,
-    /// The request waits for the leader, but changes nothing.
+    /// A `sync`, which waits for the leader but changes nothing. Its latency counts as a read's.
     Sync,
 }
 

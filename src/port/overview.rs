@@ -18,9 +18,9 @@ use zab::DiskState;
 /// The number of requests that the server has completed since it started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestCounts {
-    /// Requests that create no transaction.
+    /// All requests that are not counted in `writes`, including pings and `sync`.
     pub reads: u64,
-    /// Requests that create a transaction.
+    /// Requests that ask for a change, including connect requests and the closing of sessions.
     pub writes: u64,
 }
 

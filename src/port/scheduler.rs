@@ -195,7 +195,8 @@ impl Scheduler {
         }
     }
 
-    /// Records that a client has read `bytes` of its output.
+    /// Records that `bytes` of a connection's output were written to its socket. The scheduler
+    /// treats them as read by the client.
     pub fn on_written(&mut self, id: ConnectionId, bytes: usize) {
         if let Some(queue) = self.queues.get_mut(&id).filter(|queue| !queue.is_closed) {
             let bytes = bytes.min(queue.unread_bytes);

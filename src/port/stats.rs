@@ -27,7 +27,7 @@ pub(crate) struct Stats {
     pub sent: u64,
     pub outstanding: u64,
     pub latency: Aggregate,
-    /// The latency of requests that create a transaction, in milliseconds.
+    /// The latency of the requests of kind `Kind::Update`, in milliseconds.
     pub updates: Distribution,
     /// The latency of all other requests, in milliseconds.
     pub reads: Distribution,

@@ -38,7 +38,7 @@ pub struct Status {
     pub valid_until: Option<i64>,
     /// The metrics of elections, synchronization and broadcast.
     pub protocol: ProtocolMetrics,
-    /// The server's current epoch.
+    /// The epoch in which the server takes part, or 0 while that epoch is unknown.
     pub epoch: Epoch,
     /// The counts of rejected and dropped peer traffic.
     pub datagrams: Counters,
@@ -47,11 +47,12 @@ pub struct Status {
     pub links: BTreeMap<ServerId, ServerSet>,
     /// The server's role, membership and log positions.
     pub quorum: QuorumStatus,
-    /// The members of the ensemble. The map is empty on a standalone server.
+    /// The active and the proposed members of the ensemble. The map is empty on a standalone
+    /// server.
     pub servers: BTreeMap<ServerId, PeerAddress>,
     /// The data tree.
     pub tree: Tree,
-    /// The tree digests that were recorded after recent transactions.
+    /// The tree digests that the server records at every 128th zxid.
     pub digests: Vector<(Zxid, u64)>,
     /// The watches of this server's clients.
     pub watches: Watches,

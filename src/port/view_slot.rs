@@ -18,8 +18,9 @@ const MAX_CREDIT: usize = 100;
 /// Holds the view, of type `V`, that matches the output sent to clients so far.
 pub(super) struct ViewSlot<V> {
     view: RwLock<Option<V>>,
-    /// The number of further iterations that publish a view. A published view forces writes to copy
-    /// what they change, so each publication must be earned by one read.
+    /// The number of further iterations that publish a view. Each read adds one, and each iteration
+    /// subtracts one. A published view forces writes to copy what they change, so a server without
+    /// reads should publish none.
     credit: AtomicUsize,
 }
 

@@ -34,7 +34,8 @@ pub fn resolve_disk_state(
             tracing::info!(file = %file.display(), "found initialize file; server counts toward quorum immediately");
             DiskState::Intact
         }
-        // The server has already joined an epoch, so its directory is not empty.
+        // The server has already joined an epoch, so its directory is not empty and `db.autocreate`
+        // does not apply.
         DiskState::New if dir.storage().current_epoch > Epoch(0) => DiskState::New,
         DiskState::New if !config.db_autocreate => {
             tracing::warn!(

@@ -2,8 +2,9 @@
 //!
 //! The loop reaches sockets, disks, clocks and clients through the [`Io`] trait. [`crate::runtime`]
 //! implements the trait for a real machine, and `tests/simulation` for a simulated one. The loop
-//! never blocks and never reads a clock directly. It writes each input to the journal before any
-//! effect of that input leaves the process.
+//! never waits for the network or the transaction log, and never reads a clock directly. If the
+//! journal is enabled, the loop writes each input to it before any effect of that input leaves the
+//! process.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -150,8 +151,8 @@ impl<S: Io> EventLoop<S> {
         server
     }
 
-    /// Passes on the state at the end of the history, if recovery has already computed it. The
-    /// actor then does not replay the history again.
+    /// Gives the actor the tree that results from the whole history, if recovery has already
+    /// computed it. The actor then does not replay the history again.
     pub fn set_recovered_state(&mut self, end: Option<Snapshot<Tree>>) {
         if let (Some(state), Some(end)) = (&mut self.state, end) {
             state.set_recovered_state(end);
@@ -168,7 +169,7 @@ impl<S: Io> EventLoop<S> {
         &self.replica
     }
 
-    /// Returns the members of the ensemble and their addresses.
+    /// Returns the current and the proposed members of the ensemble, with their addresses.
     pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
         &self.servers
     }
@@ -260,7 +261,7 @@ impl<S: Io> EventLoop<S> {
         self.timers.set(now, timer, range);
     }
 
-    /// Moves the heartbeat forward after a burst of broadcast messages.
+    /// Makes the heartbeat timer fire early after a burst of broadcast messages.
     ///
     /// A receiver detects a lost datagram when the next one arrives. If the last datagram of a
     /// burst is lost, only the heartbeat reveals the loss.
@@ -416,7 +417,8 @@ impl<S: Io> EventLoop<S> {
         deadlines.into_iter().flatten().min().unwrap_or(idle)
     }
 
-    /// Does the periodic work that accompanies each link heartbeat.
+    /// Once per link heartbeat, updates the reachable peers and the keepalive, and warns about
+    /// silent peers. Does nothing in other iterations.
     fn on_link_heartbeat(&mut self) {
         let transport = &self.link_layer.transport;
         if std::mem::replace(&mut self.next_link_heartbeat, transport.next_heartbeat())

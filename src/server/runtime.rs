@@ -177,8 +177,9 @@ async fn serve(
         // The receiver is dropped only during shutdown.
         let _ = log_sender.send((Instant::now(), event));
     })?;
-    // Message numbers start at a random value, because the clock may repeat a value. A peer would
-    // take a reused number for a duplicate.
+    // Message numbers start at a random value, because a peer would take a number from before a
+    // restart for a duplicate. The time would be a worse start value, because clocks can be set
+    // back.
     let first_message = u64::from_ne_bytes(random()?);
     let transport = transport(&config, first_message, system_random())?;
     if let Some(credentials) = &config.peers.credentials {

@@ -34,7 +34,7 @@ pub async fn notify_periodically(port: Arc<ClientPort>) {
     }
     let watchdog = env::var(WATCHDOG_VAR).ok();
     let watchdog = watchdog.and_then(|micros| micros.parse().ok());
-    // Notify three times per watchdog period, so that two late notifications are harmless.
+    // Notify three times per watchdog period, so that a late notification is harmless.
     let max_interval = watchdog.map_or(STEADY_INTERVAL, |micros| Duration::from_micros(micros) / 3);
     let max_interval = max_interval.max(MIN_INTERVAL);
     let (mut was_ready, mut reported_role, mut was_failing) = (false, "", false);

@@ -24,7 +24,8 @@ use worker::Worker;
 /// The requests that a load test sends.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    /// The number of clients. They are spread evenly over the servers.
+    /// The number of clients. They are spread evenly over the servers. If `rate` is set, the test
+    /// uses at most `rate` clients.
     pub clients: u16,
     /// The number of requests that each client keeps in flight. It is ignored if `rate` is set.
     pub outstanding: u16,
