@@ -131,11 +131,13 @@ impl Handshake {
 /// Connects to all other processes as process `index`, and waits until they have started.
 ///
 /// `purpose` identifies the search and must be the same in all processes. While it waits, the
-/// function calls `is_needed` regularly, which can cancel it with a message.
+/// function calls `is_needed` regularly. If `is_needed` returns an error, the function stops
+/// waiting and fails with that message.
 ///
 /// # Errors
-/// Fails if the process cannot listen, another process has different options or another list of
-/// hosts, or `is_needed` cancels.
+/// Fails if `index` is not in `hosts`, the process cannot listen, or `is_needed` returns an error.
+/// It also fails if another process reports a different `purpose`, a different number of hosts or
+/// an unexpected index. The addresses in the lists of hosts are not compared.
 pub fn connect(
     hosts: &Hosts,
     index: usize,

@@ -94,7 +94,8 @@ impl fmt::Debug for Member {
 }
 
 impl Member {
-    /// Creates a group that contains only this process, which checkpoints require.
+    /// Creates a group that contains only this process. A local search needs such a group to write
+    /// checkpoints.
     ///
     /// # Errors
     /// Fails if the communication thread cannot be started.

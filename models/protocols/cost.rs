@@ -79,7 +79,8 @@ fn drive<P: Protocol>(
         });
         let timer = timer.expect("every protocol makes progress without faults");
         take(model, world, &timer, &mut cost, &mut waiting);
-        // The election does not count toward the command's delays, so the client retries.
+        // The election does not count toward the command's delays. The client repeats its requests,
+        // and the rounds are counted from zero again.
         waiting.extend(requests.iter().map(request));
         rounds = 0;
     }

@@ -277,7 +277,7 @@ impl<P: Protocol> Ensemble<P> {
         (next != *world).then_some(next)
     }
 
-    /// Delivers a message. It clones the state only if the handler has an effect, which is rare.
+    /// Delivers a message. Returns `None`, without cloning the world, if `run` returns `None`.
     fn deliver(&self, world: &World<P>, envelope: &Envelope<P::Msg>) -> Option<World<P>> {
         let Envelope { src, dst, message } = envelope;
         let effect = self.run(world.node(*dst), |actor, state, out| {
@@ -322,8 +322,9 @@ impl<P: Protocol> Ensemble<P> {
         node.state = None;
         node.timers.clear();
         if self.bounds.timely {
-            // In a synchronous network, the crashed server's messages cannot arrive after a
-            // timeout.
+            // A synchronous network delivers every message before the next timeout. Drop the
+            // crashed server's messages to other servers, so that a crash can interrupt a
+            // broadcast.
             next.network
                 .retain(|envelope| envelope.src != id || envelope.dst == client());
         }
@@ -338,7 +339,8 @@ impl<P: Protocol> Ensemble<P> {
         Self::apply_effect(world, id, Effect { state, out });
     }
 
-    /// Runs a handler. Returns `None` if the handler has no effect or the server is down.
+    /// Runs a handler. Returns `None` if the server is down, or if the handler neither borrows its
+    /// state mutably nor outputs a command.
     fn run(
         &self,
         node: &Node<P>,

@@ -147,8 +147,8 @@ impl Actor for MultiPaxos {
 }
 
 impl MultiPaxos {
-    /// Proposes a command if this server is the leader. The client sends each request to all
-    /// servers.
+    /// Proposes a command if this server is the leader and the command is not in its log yet. The
+    /// client sends each request to all servers.
     fn on_request(&self, id: Id, state: &mut State, value: Value, out: &mut Out<Self>) {
         let mut accepted = state.disk.votes.values();
         let known = accepted.any(|vote| vote.value == value);
@@ -348,7 +348,8 @@ fn on_chosen(state: &mut State, slot: Slot, vote: Vote, out: &mut Out<MultiPaxos
 }
 
 impl State {
-    /// Promises another server's ballot, and steps down if this server's own ballot is older.
+    /// Promises `ballot` and becomes a follower if the ballot is newer than the current promise. A
+    /// follower also restarts its election timer.
     fn follow(&mut self, ballot: Ballot, out: &mut Out<MultiPaxos>) {
         if self.disk.promised < Some(ballot) {
             self.disk.promised = Some(ballot);

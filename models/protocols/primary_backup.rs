@@ -118,7 +118,7 @@ impl PrimaryBackup {
         self.replicate(state, out);
     }
 
-    /// Sends every entry that some backup lacks.
+    /// Sends each backup the entries that it has not acknowledged.
     fn replicate(&self, state: &State, out: &mut Out<Self>) {
         for (index, command) in state.log.iter().enumerate() {
             let lacks = |backup: &&Id| state.stored.get(*backup) <= Some(&Length(index));

@@ -78,8 +78,8 @@ pub trait Protocol:
     /// Updates the ghost state after a step.
     fn update_ghost(&self, _world: &mut World<Self>) {}
 
-    /// Returns whether the client has received responses for `writes` commands, or the chosen
-    /// value.
+    /// Returns whether the client has received responses for `writes` commands. For a protocol
+    /// without a log, one response is enough.
     fn done(world: &World<Self>, writes: u8) -> bool {
         let count = if Self::LOG { usize::from(writes) } else { 1 };
         world.responses().take(count).count() == count

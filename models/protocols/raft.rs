@@ -195,8 +195,8 @@ impl Actor for Raft {
 }
 
 impl Raft {
-    /// Appends a command if this server is the leader. The client sends each request to all
-    /// servers.
+    /// Appends a command if this server is the leader and the command is not in its log yet. The
+    /// client sends each request to all servers.
     fn on_request(&self, id: Id, state: &mut State, command: Command, out: &mut Out<Self>) {
         let known = state.disk.log.iter().any(|entry| entry.command == command);
         let again = known && self.broken != Some(Rule::Once);
@@ -301,7 +301,7 @@ impl Raft {
         let log = &mut state.disk.log;
         let index = before.length.0.min(log.len());
         if log.get(index).is_none_or(|known| known.term != entry.term) {
-            // A conflicting entry of an earlier leader was never committed.
+            // An entry that conflicts with the leader's log was never committed, so remove it.
             log.truncate(index);
             log.push(entry);
             self.save(state, out);

@@ -20,7 +20,8 @@ fn suffices<P: Protocol>(world: &World<P>) -> bool {
 
 /// Describes a violation if commands cannot complete although only a minority is down.
 pub fn minority_blocks<P: Protocol>(model: &Ensemble<P>, world: &World<P>) -> Option<String> {
-    // A state with all servers up needs no check, because it allows all steps of the other states.
+    // States with all servers up are skipped. Such a state allows every step that would be possible
+    // if one of the servers were down.
     let asked = suffices(world) && world.down() > 0;
     let stuck = asked && !model.leads_to(world, all_done);
     stuck.then(|| "a majority is up, but a command cannot complete".to_owned())

@@ -1,8 +1,8 @@
 //! Three-phase commit without a termination protocol. A participant that times out commits if it
 //! knows that all have voted yes, and aborts otherwise.
 //!
-//! The protocol does not block, but late messages can make one participant commit while another
-//! aborts.
+//! The protocol does not block, but a late message, a partition or a crash of the coordinator can
+//! make one participant commit while another aborts.
 //!
 //! Spec: `spec/consensus.md`.
 

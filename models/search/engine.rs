@@ -177,8 +177,8 @@ pub trait Expand: Model<State: Hash> {
     type Memory: Default + Sync;
 
     /// Returns the factor by which [`fingerprint`] collides more often than an ideal hash. Each
-    /// level of hashing adds one. The default covers the hash of the differing part and the hash of
-    /// the state.
+    /// level of hashing adds one. The default assumes that a state's hash is computed from the
+    /// hashes of its parts, so two states can collide at either of two levels.
     fn collisions(&self) -> f64 {
         2.0
     }

@@ -7,8 +7,9 @@
 //!
 //! An infinite run in a finite graph eventually stays within one strongly connected component. A
 //! fair run can stay in a component if every class is either taken in it or disabled in one of its
-//! states. One check per component therefore covers all runs (`components.rs`). A violation is
-//! reported as a [`Lasso`], which is a path followed by a cycle (`lasso.rs`).
+//! states. A strongly fair class that is not taken must be disabled in all states that the run
+//! keeps visiting. Checking the components therefore covers all runs (`components.rs`). A violation
+//! is reported as a [`Lasso`], which is a path followed by a cycle (`lasso.rs`).
 //!
 //! The graph must contain every edge, including edges to states that were already visited.
 

@@ -27,7 +27,7 @@ struct Slot<T> {
 }
 
 impl<T> Interned<T> {
-    /// Returns the hash of the value, which is the same in every run.
+    /// Returns the hash of the value, which is the same in every run with the same hash seed.
     pub fn fingerprint(self) -> u64 {
         self.0.hash
     }
@@ -42,7 +42,8 @@ impl<T> Interned<T> {
         self.0.number
     }
 
-    /// Returns a sort key that is the same in every run, unless two values have the same hash.
+    /// Returns a sort key. With a fixed hash seed, the order is the same in every run, unless two
+    /// values have the same hash.
     pub fn order(self) -> (u64, u32) {
         (self.fingerprint(), self.number())
     }

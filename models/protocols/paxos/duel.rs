@@ -44,8 +44,8 @@ pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {
 }
 
 /// Normalizes a state by shifting all ballots down, because only their order matters. Messages of
-/// abandoned ballots are dropped. Returns `None` once a value is accepted, because no cycle can
-/// follow.
+/// abandoned ballots are dropped. Returns `None` once a value is accepted, because the search looks
+/// only for cycles in which no value is accepted.
 fn shape(world: &World<Paxos>) -> Option<World<Paxos>> {
     if !world.ghost.votes.is_empty() {
         return None;

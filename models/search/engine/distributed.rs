@@ -39,8 +39,8 @@ struct Offers<S> {
     least: Vec<u64>,
 }
 
-/// The number of words at the end of each message: the fields of [`RoundProgress`], the sender's load,
-/// and the number of response words.
+/// The number of words at the end of each message: the fields of [`RoundProgress`], the sender's
+/// load, and the number of response words.
 const TRAILER_WORDS: usize = 6;
 
 /// The progress of one process in a round, or the sum over all processes.
@@ -191,7 +191,8 @@ where
         };
         let all = self.broadcast(&self.counts())?;
         for (number, counter) in self.search.model.counters().into_iter().enumerate() {
-            // Threads may have counted a step twice in one process and once in another.
+            // The counts of the first levels can differ between processes, because two threads may
+            // count the same step. The subtraction therefore saturates.
             let own = all
                 .iter()
                 .map(|counts| counts[number].saturating_sub(common[number]));
@@ -288,8 +289,9 @@ where
         Ok(())
     }
 
-    /// Checks that starting from the beginning is correct. It is if no process has a checkpoint,
-    /// because the run was interrupted during another of its searches.
+    /// Checks that the search may start from the beginning, which is normal if the run was
+    /// interrupted during another search. Fails if only some processes have a checkpoint, or if a
+    /// checkpoint has the same description but a different digest.
     fn check_fresh_start(
         &self,
         files: &CheckpointFiles,
@@ -628,8 +630,8 @@ where
         (responses.collect(), found.into_inner())
     }
 
-    /// Records the discoveries of all processes at this depth. `states` is the number of known
-    /// states.
+    /// Records the discoveries of all processes at this depth. `states` is the number of states
+    /// that were known before the level was expanded.
     fn record_discoveries(
         &mut self,
         least: &[u64],

@@ -45,7 +45,8 @@ pub const fn share(batch_size: usize) -> usize {
     batch_size / 32
 }
 
-/// Returns the frontier size above which states are spilled to disk. The default is one million.
+/// Returns the number of frontier states in memory above which they are spilled to disk, if
+/// spilling is enabled. With the default batch size, it is about one million.
 pub const fn most_in_memory(batch_size: usize) -> usize {
     batch_size * 128
 }

@@ -55,9 +55,9 @@ impl Graph {
         found
     }
 
-    /// Finds the components among `states`. Returns the states that must be decomposed again,
-    /// because their component lost the states that enable a strongly fair class that it never
-    /// takes.
+    /// Finds the components among `states`, and returns the states that must be decomposed again.
+    /// If a component enables a strongly fair class but never takes it, a fair cycle may still
+    /// exist among its states that do not enable the class.
     fn decompose(&self, goal: LivenessGoal, states: &[u32], found: &mut Components) -> Vec<u32> {
         let mut is_asked = vec![false; self.states()];
         for state in states {
