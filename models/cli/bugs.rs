@@ -16,8 +16,9 @@ use search::engine::{Limits, Outcome};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// Searches the mutant of each bug, or of the bug called `name`, and then the unmodified protocol
-/// within the same bounds. Returns `Ok(true)` if every bug is caught and the protocol passes.
+/// Searches the mutant of each bug, or of the bug called `name`. For reproduced or named Zab bugs,
+/// it then searches the unmodified protocol within the same bounds. Returns `Ok(true)` if every
+/// applicable bug is caught and all control searches pass.
 pub fn run(
     name: Option<&str>,
     smallest: bool,

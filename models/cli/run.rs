@@ -80,8 +80,9 @@ impl Results {
     }
 }
 
-/// Runs the searches of `plan`, and then looks for the known weaknesses of the other protocols.
-/// Prints everything except the verdict, which [`Results::finish`] prints.
+/// Runs the searches of `plan`. If they pass, looks for the known weaknesses of the other
+/// protocols. Prints everything except the verdict and the JSON report, which [`Results::finish`]
+/// prints.
 pub fn run_all(
     plan: Plan,
     engine: Engine,
@@ -137,7 +138,8 @@ pub fn run_all(
     })
 }
 
-/// Searches the models in order until one has a violation, and prints each row when it is known.
+/// Searches the models in order, and prints each row when it is known. Stops after a violation, a
+/// failed search or an interrupt.
 fn search_all(
     models: Vec<Box<dyn Exploration>>,
     engine: Engine,

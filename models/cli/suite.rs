@@ -16,7 +16,8 @@ use std::path::PathBuf;
 /// The quick suite has every configuration in `spec/checked.txt` with at most this many states.
 const QUICK_MAX_STATES: usize = 70_000;
 
-/// The same limit for the unbounded model and the service, whose states take much longer.
+/// The smaller limit that applies to the unbounded model and the service, whose states take much
+/// longer to check.
 const QUICK_MAX_SLOW_STATES: usize = 35_000;
 
 /// Larger configurations that the quick suite also has. They combine writes with leader changes, or

@@ -98,7 +98,8 @@ impl<K: Ord> Messages<K> {
 /// The maximum length of an arrow's label, in characters.
 const MAX_LABEL_CHARS: usize = 22;
 
-/// Shortens the description of a message to its name and, if it fits, its first field.
+/// Shortens the description of a message to its name and, if it fits, its first field other than
+/// the epoch or round.
 pub fn short(message: &str) -> String {
     let (name, rest) = message.split_once('(').unwrap_or((message, ""));
     let name = name.trim_end().trim_start_matches("a ");

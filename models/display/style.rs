@@ -3,7 +3,8 @@
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
-/// Returns the maximum line width: the width of the terminal, or 100 for a pipe or a file.
+/// Returns the maximum line width: the width of the terminal, limited to between 80 and 140, or 100
+/// for a pipe or a file.
 pub fn columns() -> usize {
     static COLUMNS: OnceLock<usize> = OnceLock::new();
     *COLUMNS.get_or_init(|| {

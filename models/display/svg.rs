@@ -52,7 +52,7 @@ pub enum LaneRole {
     Down,
     /// Running, but neither a leader nor a follower.
     Idle,
-    /// A follower.
+    /// A follower, or a connected client.
     Follows,
     /// A leader.
     Leads,
@@ -563,7 +563,7 @@ impl Pen {
     }
 }
 
-/// Wraps `text` at spaces into lines of at most `chars` characters. Splits longer label.
+/// Wraps `text` at spaces into lines of at most `chars` characters. Splits longer words.
 fn lines_of(text: &str, chars: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {

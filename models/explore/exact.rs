@@ -16,7 +16,8 @@ use search::memory;
 pub struct ExactCount {
     /// The number of distinct states.
     pub distinct: usize,
-    /// The number of states that have the same hash as another state. The normal search skips them.
+    /// The number of states that have the same hash as a different state that was found earlier.
+    /// The normal search skips them.
     pub collisions: usize,
     /// Whether the search visited every state.
     pub complete: bool,

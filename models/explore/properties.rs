@@ -5,7 +5,7 @@
 
 use stateright::{Model, Property};
 
-/// The maximum index of invariants in one model.
+/// The maximum number of invariants in one model.
 pub const MAX_INVARIANTS: usize = 31;
 
 /// A model whose invariants and witnesses have indices below [`MAX_INVARIANTS`].

@@ -31,7 +31,8 @@ pub fn table<'a>(
     StreamingTable::new(columns, 1)
 }
 
-/// Returns the cells for the search of one case.
+/// Returns the table row for one search of a mutant: its name, the model and bounds, the invariant
+/// that it must violate, and the cost of the search.
 pub fn row(name: &str, case: &dyn MutantCase, outcome: &Outcome) -> [String; 6] {
     let [steps, states, time] = cost(outcome);
     [

@@ -1,4 +1,4 @@
-//! Reports in JSON. They contain everything that the text reports show.
+//! The reports that `check` prints with `--json`.
 //!
 //! Spec: `spec/8-reports.md`.
 

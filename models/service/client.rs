@@ -83,7 +83,8 @@ impl Receiver<'_> {
         self.client.connection = None;
     }
 
-    /// Handles the news that the session has ended.
+    /// Marks the client's session as ended and drops its watches. Checks that the committed history
+    /// allows the service to report that the session has ended.
     fn on_end(&mut self) {
         self.client.ended = true;
         self.client.watches.clear();
@@ -237,7 +238,7 @@ impl Receiver<'_> {
     }
 
     /// Checks that all watch events up to `zxid` have arrived before a message that shows that
-    /// zxid.
+    /// zxid. `set_again` is true if the message is the response to setWatches.
     fn check_events_arrived(&mut self, zxid: Zxid, set_again: bool) {
         let (history, identities) = (self.history, self.identities());
         let missed = self.client.watches.iter().find(|watch| {
@@ -262,8 +263,9 @@ impl Receiver<'_> {
         }
     }
 
-    /// Advances the watches to `zxid`. Earlier changes have either been reported or are hidden by
-    /// an ACL.
+    /// Sets `since` to `zxid` for each watch that setWatches has just restored (`set_again`) or
+    /// that has a change hidden by an ACL. The client expects no more events for changes up to
+    /// `since`.
     fn advance_watches(&mut self, zxid: Zxid, set_again: bool) {
         let (history, identities) = (self.history, self.identities());
         for watch in &mut self.client.watches {

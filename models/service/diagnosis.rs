@@ -1,7 +1,8 @@
 //! Explains a violated invariant by naming the clients, servers and values involved.
 //!
-//! Each predicate on states has one function here, which must agree with it. Violations that a
-//! client detects in a message are explained by processing that message again.
+//! Each invariant on states has an explanation function, here or in `convergence.rs`, which must
+//! agree with its predicate. Violations that a client detects in a message are explained by
+//! processing that message again.
 //!
 //! Spec: `spec/invariants.toml`.
 

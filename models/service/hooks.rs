@@ -25,7 +25,7 @@ pub enum Mutant {
     /// The production code, without any change.
     #[default]
     Unmodified,
-    /// The origin responds to a write when it forwards it, before it is committed.
+    /// The client's server responds to a write when it forwards it, before it is committed.
     ReplyWhenForwarded,
     /// A read is served immediately, ahead of the connection's pending writes.
     ReadOvertakesWrite,
@@ -87,7 +87,7 @@ pub enum Mutant {
     MissedDeletionUnreported,
     /// A write with an unknown outcome gets an error that means "no effect".
     InDoubtWriteFails,
-    /// The origin does not apply its own clients' writes to its tree.
+    /// A server does not apply its own clients' writes to its tree.
     OriginSkipsWrite,
     /// removeRecursive checks the parent's ACL, but no ACL inside the subtree.
     RemovalIgnoresAcl,

@@ -318,7 +318,8 @@ pub fn sequential_names(world: &World) -> Vec<(usize, &'static str)> {
         .collect()
 }
 
-/// Returns the slot, expected version and result of each completed conditional write.
+/// Returns the slot, the path with its expected version, and the result of each completed set or
+/// delete that expects a version.
 pub fn conditional<'a>(
     model: &'a Model,
     world: &'a World,

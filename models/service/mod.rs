@@ -74,8 +74,8 @@ pub enum Action {
     Disconnect { client: usize, late: u8 },
     /// A client detects that its server has crashed. Messages that it has not received are lost.
     DetectCrash(usize),
-    /// A server receives the next late request, or else the end, of the dropped connection `index`
-    /// of `client`.
+    /// A server receives the next late request on the dropped connection `index` of `client`. If no
+    /// request is left, the server learns that the connection is closed.
     DeliverLate { client: usize, index: usize },
     /// A datagram is delivered. It stays in the network and can be delivered again.
     Deliver(Interned<Envelope>),

@@ -1,6 +1,7 @@
-//! A ghost log of all client requests and their results, and its linearizability check.
+//! A ghost log of requests and their results, and its linearizability check.
 //!
-//! No server or client reads this log.
+//! The log holds the writes, each sync that a getData follows, session expirations, and deletions
+//! of unused znodes. Other reads need not be linearizable. No server or client reads this log.
 //!
 //! Spec: `spec/invariants.toml`.
 
@@ -15,8 +16,8 @@ pub const SLOTS: u8 = 8;
 /// The requests so far, with their results.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RequestLog {
-    /// The requests by slot. `None` means that a request was not sent or is known to have had no
-    /// effect.
+    /// The requests by slot. `None` means that a request was not sent, is of a kind that is not
+    /// logged, or is known to have had no effect.
     requests: Vec<Option<Request>>,
     /// The invariants that a received message has violated, as a bit set indexed like the list of
     /// invariants.

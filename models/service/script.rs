@@ -296,7 +296,7 @@ const PERSISTENT: CreateMode = CreateMode::Persistent;
 const EPHEMERAL: CreateMode = CreateMode::Ephemeral;
 const SEQUENTIAL: CreateMode = CreateMode::PersistentSequential;
 
-/// The default scenario, with one znode and no clients.
+/// The default field values for a scenario: one znode and no clients.
 pub const EMPTY: Scenario = Scenario {
     name: "",
     about: "",

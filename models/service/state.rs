@@ -44,8 +44,8 @@ pub struct Watch {
     pub kind: WatchKind,
     /// The watched path.
     pub path: &'static str,
-    /// Ghost state: the zxid of the last response that confirmed the watch, or of the last event of
-    /// a persistent watch.
+    /// Ghost state: only changes after this zxid can fire the watch. It advances when setWatches
+    /// restores the watch, when an ACL hides a change, and when a persistent watch fires.
     pub since: Zxid,
 }
 
@@ -104,7 +104,7 @@ pub struct Client {
     pub ended: bool,
     /// The number of operations that the client has sent.
     pub sent: u8,
-    /// The operations that have a response, as a bit set.
+    /// The operations that have a response other than SessionExpired or SessionMoved, as a bit set.
     pub completed: u8,
     /// The last zxid that the client has seen.
     pub seen: Zxid,

@@ -125,9 +125,10 @@ impl Model {
 
     /// Returns whether a datagram can never have an effect again.
     ///
-    /// An origin tracks a stream only while it serves under the same leader. A later leader rejects
-    /// the stream, and the origin ignores that rejection. A Forward therefore matters only while a
-    /// leader would accept it, or while its origin would react to a rejection.
+    /// The server that forwards a stream of writes (its origin) tracks the stream only while it
+    /// serves under the same leader. A later leader rejects the stream, and the origin ignores that
+    /// rejection. A Forward therefore matters only while a leader would accept it, or while its
+    /// origin would react to a rejection.
     fn is_obsolete(&self, world: &World, envelope: Interned<Envelope>) -> bool {
         let Envelope { src, dst, message } = envelope.get();
         let awaits = |origin: ServerId, leader: ServerId, stream| {
@@ -146,7 +147,7 @@ impl Model {
             // Without the acknowledgement, the write is only retransmitted, which adds no new
             // state.
             PeerMsg::Accepted { stream, .. } => !self.has_streams() || !awaits(*dst, *src, *stream),
-            // A Touch can be lost, so the model lets active sessions expire anyway. Digests differ
+            // The model lets any session expire, as if its Touch messages were lost. Digests differ
             // only in mutants. The oracle chooses the next leader.
             PeerMsg::Touch { .. }
             | PeerMsg::DigestMismatch { .. }

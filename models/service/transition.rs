@@ -38,7 +38,7 @@ pub enum Input {
     Crashes,
     /// The server starts at this time, in milliseconds.
     Starts(i64),
-    /// On the leader, the first session times out while the others stay active.
+    /// On the leader, the given session times out while the sessions in the list stay active.
     SessionTimeout(SessionId, Vec<SessionId>),
     /// This local session times out.
     LocalSessionTimeout(SessionId),

@@ -170,8 +170,9 @@ const MODELS: &[(&str, u64)] = &[
     (service::NAME, 30_000),
 ];
 
-/// Runs the simulations that `options` select. Returns `Ok(false)` if a run fails or an expected
-/// kind of event never occurs.
+/// Runs the simulations that `options` select. Returns `Ok(false)` if a run fails, an expected kind
+/// of event never occurs in a full-size simulation, or a signal interrupts the command. With a
+/// mutant, the simulation passes only if a run fails.
 pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Result<bool, String> {
     let chosen =
         |(name, _): &&(&str, u64)| options.model.as_deref().is_none_or(|model| model == *name);

@@ -75,8 +75,8 @@ pub struct Plan<'a> {
     seeds: Range<u64>,
     /// The seeds of all shards.
     all: Range<u64>,
-    /// Whether there are at least as many runs and steps as by default. Only then must every
-    /// expected kind of event occur.
+    /// Whether the simulation has no mutant, is not a shard, and has at least the default numbers
+    /// of runs and steps. Only then must every expected kind of event occur.
     is_full_size: bool,
     limits: Limits,
     started: Instant,
@@ -123,7 +123,8 @@ impl<'a> Plan<'a> {
         run::interrupted() || self.limits.max_time.is_some_and(|max| elapsed >= max)
     }
 
-    /// Makes the runs in this process.
+    /// Makes the runs in this process and writes their statistics to standard output, for the
+    /// parent process to read.
     pub fn run_batch(&self) -> Result<(), String> {
         let (seeds, steps) = (self.seeds.clone(), self.options.steps);
         let stats = self.simulation.batch(seeds, steps, &|| self.is_over());

@@ -96,8 +96,8 @@ fn replay<M: RandomWalk>(
     None
 }
 
-/// Returns `action` if it is enabled, otherwise the last enabled action of the same kind between
-/// the same servers.
+/// Returns `action` if it is enabled. Otherwise returns the last enabled action that has the same
+/// kind, involves the same servers and changes the state.
 fn possible<M: RandomWalk>(model: &M, state: &M::State, action: &M::Action) -> Option<M::Action> {
     if model.is_possible(state, action) {
         return Some(action.clone());

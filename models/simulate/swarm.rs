@@ -146,7 +146,7 @@ impl EventWeights {
         }
         for (action, weight) in actions.iter().zip(weights) {
             let kind = M::kind(action);
-            // Round up, so that an enabled action never gets weight zero.
+            // Round up, so that an action gets weight zero only if its kind has weight zero.
             *weight = (*weight * self.kinds[kind] * SCALE).div_ceil(shares[kind]);
         }
     }

@@ -78,7 +78,7 @@ impl<M: RandomWalk> Properties<M> {
     }
 }
 
-/// One seed in this many makes a run that aims at crash points.
+/// One seed in this many makes a run that aims at crash points, if the model has any.
 const CRASH_POINT_SEED_INTERVAL: u64 = 4;
 
 /// Makes the run for `seed`, with at most `steps` steps, and adds it to `stats`.

@@ -2,8 +2,8 @@
 //!
 //! A model interns the parts of its states for the lifetime of the process. That helps a search,
 //! but a random walk keeps reaching new states and would fill the memory. Each child process
-//! therefore exits after a few hundred runs. The result does not depend on the number or the speed
-//! of the processes.
+//! therefore makes only one small batch of runs. The result does not depend on the number or the
+//! speed of the processes.
 
 use super::stats::Stats;
 use std::ops::Range;

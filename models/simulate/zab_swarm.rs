@@ -133,8 +133,9 @@ impl ZabSwarm {
 
 /// Draws the bounds of a normal run.
 ///
-/// Most ensembles are small, because there faults affect a quorum soonest. Each kind of fault is
-/// disabled in half of the runs, and some runs have at most one kind. Some runs are long.
+/// Most ensembles are small, because there faults affect a quorum soonest. A quarter of the runs
+/// have at most one kind of fault besides timeouts. In the other runs, each kind is disabled with
+/// probability 1/2. Some runs are long.
 fn draw_bounds(rng: &mut Rng) -> Bounds {
     let servers = *rng.pick(&[2, 3, 3, 3, 3, 3, 4, 4, 5, 5]);
     let observers = *rng.pick(&[0, 0, 0, 1, 2]);
@@ -148,7 +149,7 @@ fn draw_bounds(rng: &mut Rng) -> Bounds {
     };
     let (crashes, outages, disk_errors) = (fault(0, 12), fault(1, 4), fault(2, 6));
     let (wipes, link_failures) = (fault(3, 4), fault(4, 8));
-    // Without timeouts, a run cannot recover from a failed election, so this is rare.
+    // Without timeouts, a run cannot recover from a failed election, so few runs have none.
     let timeouts = if rng.one_in(8) {
         0
     } else {
@@ -294,8 +295,7 @@ impl RandomWalk for Environment {
     }
 
     /// A crash point is a crash or an outage that keeps only part of the saves with which a server
-    /// adopts
-    /// an epoch.
+    /// adopts an epoch.
     fn is_crash_point(&self, world: &World, action: &Action) -> bool {
         let interrupts_adoption = |server: ServerId, left: crate::zab::action::CrashOutcome| {
             let process = &world.server(server).get().process;

@@ -62,8 +62,8 @@ pub struct Window {
 /// `Ok(false)` if an invariant is violated or durable data was lost.
 ///
 /// # Errors
-/// Fails if a journal is unreadable, modified or from a different ensemble, or if an output file
-/// cannot be written.
+/// Fails if a journal is unreadable, modified or from a different ensemble, if the replay diverges
+/// from a journal, or if an output file cannot be written.
 pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bool, Error> {
     let mut run = Run::open(dirs, wanted(window, output))?;
     while run.step()? {}
@@ -163,8 +163,9 @@ impl Run {
         })
     }
 
-    /// Selects the server with the earliest next input, among those that do not wait for an unsent
-    /// message. If all servers wait, the earliest one receives its message anyway.
+    /// Selects the server with the earliest next input, among those that do not wait. A server
+    /// waits if that input is a message that has not been sent yet and the sender's journal has not
+    /// ended. If all servers wait, the earliest one receives its message anyway.
     fn next_server(&self) -> Option<(ServerId, Option<MessageId>)> {
         let waiting = self.servers.iter().filter_map(|(id, server)| {
             let at = server.next.as_ref()?.at;

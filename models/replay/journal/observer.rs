@@ -16,9 +16,9 @@ use verification::prelude::*;
 use zab::{DurableMark, Entry, Message, Payload, Role, State, Storage, Zab};
 use znode::Txn;
 
-/// The invariants are evaluated in every relevant state while the abridged histories have about
-/// this many transactions or fewer. Beyond that they are evaluated less often, because their cost
-/// is quadratic.
+/// The invariants are evaluated in every relevant state while each abridged history has fewer than
+/// twice this many transactions. Beyond that they are evaluated less often, because their cost is
+/// quadratic.
 const FULL_CHECK_TXNS: usize = 64;
 
 /// A server's real state, and the abridged form that the invariants see.

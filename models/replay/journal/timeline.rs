@@ -451,7 +451,8 @@ impl Timeline {
     }
 }
 
-/// Returns the periods without a leader, starting from the first leader.
+/// Returns the periods without a leader, starting from the first leader. A final period shorter
+/// than a second is omitted, because the journals do not end at exactly the same time.
 fn gaps(intervals: &[Interval], end: u64) -> Vec<(u64, u64)> {
     let leads = intervals
         .iter()
