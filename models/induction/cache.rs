@@ -30,7 +30,7 @@ pub struct StepCache {
 pub struct Step {
     pub after: Number,
     pub sent: Vec<Number>,
-    /// Whether a leader failed to send a learner all the proposals that it needs.
+    /// Whether a leader failed to send a synchronized follower a proposal or the commit point.
     pub leaves_behind: bool,
     /// Whether the server sent a message that depends on data that is not durable yet.
     pub sends_too_early: bool,

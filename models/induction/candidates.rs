@@ -60,7 +60,7 @@ impl TakenStep {
     }
 }
 
-/// The ghost state after a step, with its candidates if the check is thorough.
+/// The ghost state after a step, with its candidates if `Options::is_thorough` is set.
 struct NextGhost {
     facts: Facts,
     all: Option<Candidates>,

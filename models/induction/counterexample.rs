@@ -23,7 +23,7 @@ pub struct Counterexample {
     pub of: Vec<Subject>,
 }
 
-/// A step with its source and target states.
+/// A step, with the server before and after it. `then` is the ghost state after the step.
 #[derive(Clone, Debug)]
 pub struct Taken {
     pub before: Server,

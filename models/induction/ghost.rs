@@ -177,8 +177,8 @@ impl Ghost {
             .chain(initial)
     }
 
-    /// Returns the highest zxid that a quorum has held or can still hold in an epoch. Returns
-    /// `None` if no quorum can ever join the epoch.
+    /// Returns the highest zxid of an epoch's history that a quorum has held or can still hold.
+    /// Returns `None` if the epoch has not started, or if no quorum can ever join it.
     pub fn possible(&self, epoch: Epoch) -> Option<Zxid> {
         let may_have = |zxid: &Zxid| {
             is_quorum(|id| {

@@ -211,8 +211,9 @@ fn is_leader_prefix(facts: &Facts, id: ServerId, disk: &Storage<Writes>) -> bool
     };
     let (accepted, current) = (disk.accepted_epoch, disk.current_epoch);
     let lineage = &disk.lineage;
-    // Only a server with its full history must have the lineage of its current epoch. A later
-    // leader can truncate or replace all of that epoch.
+    // The lineage must include the current epoch only if the server still has everything that it
+    // held in that epoch. After a later promise, the next leader can truncate or replace that
+    // history.
     let is_whole = || facts.lineage_of(current).as_ref() == Some(lineage);
     // The server learned of the commit in its accepted epoch or an earlier one.
     let snapshot = disk.history.snapshot().zxid;

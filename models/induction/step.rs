@@ -63,7 +63,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Removes Refuse messages and clears the set of diverged peers. This model has no epoch ids,
+    /// Removes Reject messages and clears the set of diverged peers. This model has no epoch ids,
     /// so a server with a snapshot from an epoch can mistake a repeated NewEpoch for a different
     /// history and reject it. For safety, a rejection is equivalent to a lost message.
     pub fn drop_refuse_messages(&mut self) {
@@ -134,7 +134,8 @@ fn found(variant: Mutant, server: &Server, left: CrashOutcome) -> Option<Storage
     }
 }
 
-/// Starts a server from `disk`. Returns `None` if transactions are missing from the disk.
+/// Starts a server from `disk`. Returns `None` if the disk lacks a part of the initial history of
+/// its current epoch, because a real server refuses to start from such a disk.
 pub fn started(zab: &Zab<Writes>, id: ServerId, disk: Storage<Writes>) -> Option<Outcome> {
     if disk.incomplete_epoch().is_some() {
         return None;

@@ -215,7 +215,8 @@ fn better_supporter<'a, P: Payload>(
     let is_better = |sid: &ServerId| {
         others(*sid).is_some_and(|other| match other.role() {
             // A server is not a candidate if its own history excludes it or if it declines
-            // leadership. A server that knows its links may decline because of them.
+            // leadership. A server that knows its links may decline because of them, so it is not
+            // compared either.
             Role::Looking(theirs)
                 if theirs.round == election.round && theirs.vote == election.vote =>
             {
@@ -373,7 +374,7 @@ pub fn integrity<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     })
 }
 
-/// Witness: a follower has delivered a transaction.
+/// Witness: a server that is not leading has delivered a transaction.
 pub fn follower_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.running()
         .any(|(_, state)| !state.is_leading() && !delivered(state).is_empty())
@@ -526,7 +527,8 @@ fn agree<P: Recorded>(a: &Storage<P>, b: &Storage<P>) -> bool {
     common.is_none_or(|last| a.get(..=last) == b.get(..=last))
 }
 
-/// Witness: the histories of two servers start with the same transaction and end differently.
+/// Witness: the histories of two servers start with the same transaction and end at different
+/// zxids.
 pub fn histories_fork<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.pairs_of_running().any(|(a, b)| {
         let ends = |s: &State<P>| s.storage().history.last_zxid();
@@ -581,7 +583,8 @@ pub fn epochs_ordered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     })
 }
 
-/// Witness: a server has promised an epoch that it has not adopted yet.
+/// Witness: a server that has adopted an epoch has promised a later one, and has not adopted that
+/// one yet.
 pub fn epoch_promised<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.servers
         .iter()

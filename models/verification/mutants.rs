@@ -32,7 +32,7 @@ mutants! {
         Unmodified,
         /// The leader commits a transaction without waiting for a quorum.
         CommitWithoutQuorum,
-        /// Half of the voters count as a quorum.
+        /// A set of servers counts as a quorum although it lacks one more voter.
         HalfIsQuorum,
         /// A majority of the voters counts as a quorum, regardless of their weights.
         WeightsIgnored,

@@ -115,9 +115,9 @@ pub trait Obsolescence<P: Payload> {
         faults: FaultModel,
     ) -> bool;
 
-    /// Returns whether `message` can never affect `to` differently than `other`, which has the same
-    /// sender. Of several equivalent messages, only the one from the latest round is not
-    /// superseded.
+    /// Returns whether `other`, a later message from the same sender, makes `message` redundant:
+    /// `message` can never affect `to` differently than `other`. Of several equivalent messages,
+    /// only the latest is not superseded.
     fn is_superseded(
         &self,
         to: &Peer<'_, P>,
@@ -240,9 +240,10 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         }
         let (least, election) = to.election(faults);
         match (n.peer_state, other.peer_state) {
-            // A vote that can no longer convince the recipient only triggers a response once the
-            // recipient follows or leads, and any other vote triggers the same response. While the
-            // recipient is LOOKING, it has already sent everything that it could respond.
+            // A vote that the recipient can no longer adopt has only one effect: the recipient
+            // responds with its role once it follows or leads. The later vote triggers the same
+            // response. While the recipient is LOOKING, it would respond only with a vote that it
+            // has already sent.
             (PeerState::Looking(vote), PeerState::Looking(late)) => {
                 let order = n.round.cmp(&other.round);
                 let is_earlier = order.then_with(|| vote.order(&late)) == Ordering::Less;
@@ -302,7 +303,8 @@ fn least_epoch<P: Payload>(
 }
 
 /// Returns whether a notification belongs to a round that its recipient has permanently left. A
-/// vote is not obsolete while the response to it may be useful to its sender.
+/// vote is not obsolete while the response to it may be useful to its sender, and a notification
+/// from an established leader never is.
 fn is_over<P: Payload>(
     zab: &Zab<P>,
     from: Sender,
@@ -357,8 +359,8 @@ fn is_irrelevant_to_follower<P: Payload>(
 
 /// Whether a server leads a given epoch, or can still do so.
 enum Leadership<'a, P: Payload> {
-    /// The server has promised a later epoch, or this epoch without leading it. It will never lead
-    /// it.
+    /// The server does not lead the epoch now, and has promised it or a later one. It will never
+    /// lead it again.
     Over,
     Possible,
     Now(&'a Stage<P>),

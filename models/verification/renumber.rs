@@ -25,7 +25,8 @@ pub struct Renumbering<F, G> {
     pub cut: Zxid,
     /// Maps an epoch to its new number.
     pub epoch: F,
-    /// Maps an accepted epoch, which may occur nowhere else in the state, to its new number.
+    /// Maps an accepted epoch to its new number. If `epoch` does not retain that epoch, this may
+    /// round it down to one that is retained.
     pub promised: G,
 }
 

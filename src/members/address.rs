@@ -46,7 +46,8 @@ impl PeerAddress {
         &self.addresses[0].peer
     }
 
-    /// Returns an endpoint on which both servers would listen, if there is one.
+    /// Returns an endpoint that appears in the addresses of both servers, if there is one. Election
+    /// ports count, and wildcard hosts do not.
     pub fn shared_with(&self, other: &Self) -> Option<Endpoint> {
         let theirs = other.endpoints();
         self.endpoints()

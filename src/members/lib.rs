@@ -52,7 +52,8 @@ pub struct MembersError {
     pub problem: String,
     /// A suggestion for how to fix the error.
     pub hint: String,
-    /// Whether ZooKeeper would accept the lines, which only exceed a limit of keepright.
+    /// Whether the error is only a limit of keepright, such as a server id above 255. ZooKeeper
+    /// would accept the line.
     pub is_bound: bool,
 }
 
@@ -190,8 +191,8 @@ impl Members {
     /// the `server.N=...` lines in `joining`.
     ///
     /// # Errors
-    /// Fails if the list has groups or weights, a line is malformed, two servers would share an
-    /// address, or no voter remains.
+    /// Fails if the list has groups or weights, an id or line is malformed, a joining server has no
+    /// client port, two servers would share an address, or no voter remains.
     pub fn change(&self, leaving: &[&str], joining: &[&str]) -> Result<Self, MembersError> {
         if !self.groups.is_empty() {
             let problem = "votes have groups and weights".to_owned();

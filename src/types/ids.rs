@@ -127,9 +127,9 @@ impl fmt::Debug for EpochId {
 
 /// An election round, which ZooKeeper calls the logical clock.
 ///
-/// A server counts the elections that it has entered or learned about. The count restarts at 1
-/// whenever the server accepts a new epoch. The accepted epoch is durable, so a vote from before
-/// that epoch belongs to an earlier round even after a restart.
+/// A server counts the elections that it has entered or learned about. The count restarts at 1 in
+/// the first election after the server has accepted a later epoch. The accepted epoch is durable,
+/// so a vote from before that epoch belongs to an earlier round even after a restart.
 ///
 /// ```
 /// use types::{Epoch, Round};

@@ -46,10 +46,12 @@ pub struct Config {
     pub establish_timeout: Duration,
     /// The time for which a server waits for a better vote once a quorum supports its vote.
     pub finalize_wait: Duration,
-    /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch.
+    /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch
+    /// without an election.
     pub max_counter: u32,
-    /// The number of transactions before a snapshot that a server keeps, so that a learner that is
-    /// slightly behind does not need the whole snapshot.
+    /// The maximum number of transactions before a snapshot that a server keeps, so that a learner
+    /// that is slightly behind does not need the whole snapshot. A leader also keeps those that an
+    /// active learner has not acknowledged.
     pub retain: usize,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,

@@ -31,7 +31,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Step l.3.1: handles a transaction that the service submits.
     pub(crate) fn on_propose(&mut self, txn: P::Txn) -> StepOutcome {
         if self.state.next_zxid().is_none() {
-            // The service keeps the transaction and submits it again later.
+            // The transaction is dropped. The service checks `next_zxid` before it submits one.
             return StepOutcome::Ignored(Ignored::CannotPropose);
         }
         if self.conflicts_with_reconfiguration(&txn) {
@@ -105,8 +105,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.set_timer(Timer::Peer(peer));
 
         if previous >= Some(zxid) && self.leader().active.contains(peer) {
-            // The Ack is a heartbeat, a delayed message, or comes from a server whose disk was
-            // replaced. The learner may be stuck at a gap, so resend the next transaction.
+            // The Ack reports no progress. It is a heartbeat or a delayed message, or the learner's
+            // disk was replaced. The learner may be stuck at a gap, so resend the next transaction.
             self.send_entries(peer, zxid, 1);
             return StepOutcome::Handled;
         }
@@ -349,8 +349,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
 /// Log compaction, in any role.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Stores the service's snapshot and drops older transactions. A leader keeps those that an
-    /// active learner has not acknowledged.
+    /// Stores the service's snapshot and drops older transactions, except for the last
+    /// `Config::retain`. A leader also keeps those that an active learner has not acknowledged.
     pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
         let (config, state) = (&self.zab.config, self.state.to_mut());
         let slowest = state.broadcast().and_then(|broadcast| {

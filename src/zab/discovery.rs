@@ -46,7 +46,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.send_status();
     }
 
-    /// Step f.1.2: promises the proposed epoch, unless this server has promised a later one.
+    /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch. A
+    /// voter ignores the proposal if it has promised a later epoch.
     ///
     /// Departs from ZooKeeper: D05, D50 in `spec/deviations.toml`.
     pub(crate) fn on_new_epoch(&mut self, peer: ServerId, proposal: NewEpoch) -> StepOutcome {
@@ -116,7 +117,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let (follower, storage) = (self.follower(), &self.state.storage);
         let summary = self.reported_summary();
         // In the paper, every learner sends its whole history. Here, only a learner that is ahead
-        // of the leader sends data, and only as much as the leader lacks.
+        // of the leader sends data, and usually only the transactions that the leader lacks.
         let newer = (summary > follower.leader_summary).then(|| {
             let history = &storage.history;
             match history.difference(follower.leader_summary.last_zxid, summary.last_zxid) {
@@ -317,8 +318,9 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Proposes a later epoch if the current proposal cannot reach a quorum. This happens when too
-    /// many voters had already accepted the epoch and therefore cannot promise it again.
+    /// Proposes a later epoch if the learners that are in contact cannot give the current proposal
+    /// a quorum of promises. This happens when too many voters had already accepted the epoch and
+    /// therefore cannot promise it again.
     ///
     /// Departs from ZooKeeper: D06 in `spec/deviations.toml`.
     pub(crate) fn retry_epoch_if_needed(&mut self) {
@@ -475,7 +477,8 @@ impl<P: Payload> Step<'_, '_, P> {
         for (&peer, report) in reports {
             if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
                 // A quorum supports the selected history, so a rejection should not end the role.
-                // Reports come from the network, so the code below does not rely on that.
+                // Reports come from the network, so the other branch still checks that this server
+                // leads.
                 let _ = self.reject(peer, epoch, report.summary(), divergence);
             } else if self.state.broadcast().is_some() {
                 self.synchronize(peer, report.last_zxid);

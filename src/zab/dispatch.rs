@@ -50,7 +50,7 @@ impl<P: Payload> Zab<P> {
     /// Handles an input like [`Actor::on_msg`], and returns the outcome for logs and traces.
     ///
     /// # Panics
-    /// Panics if `id` is not a server id (1 to 255).
+    /// Panics if `id` is too large for a server id (above 255).
     pub fn handle(
         &self,
         id: Id,
@@ -76,7 +76,7 @@ impl<P: Payload> Zab<P> {
     /// Handles a timeout like [`Actor::on_timeout`], and returns the outcome for logs and traces.
     ///
     /// # Panics
-    /// Panics if `id` is not a server id (1 to 255).
+    /// Panics if `id` is too large for a server id (above 255).
     pub fn handle_timeout(
         &self,
         id: Id,
@@ -163,7 +163,8 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Handles the suspected failure of a peer. A learner that loses its leader starts a new
-    /// election. A leader drops the learner, and starts a new election if no quorum remains.
+    /// election. A leader drops the learner. If it is established and no quorum remains, it starts
+    /// a new election.
     pub(crate) fn on_peer_timeout(&mut self, peer: ServerId) -> StepOutcome {
         if self.state.following() == Some(peer) {
             return self.step_down(ElectionReason::LeaderTimeout(peer));
@@ -180,8 +181,9 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Returns whether this leader is established but no longer has a quorum of active followers. A
-    /// leader that is not yet established keeps waiting until [`Timer::Establish`] fires.
+    /// Returns whether this leader is established but no longer forms a quorum with its active
+    /// followers. Recovering voters do not count. A leader that is not yet established keeps
+    /// waiting until [`Timer::Establish`] fires.
     pub(crate) fn has_lost_quorum(&self) -> bool {
         self.leader().established() && !self.is_quorum(&self.state.counted_servers(self.me))
     }

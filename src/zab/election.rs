@@ -4,8 +4,9 @@
 //!
 //! 1. A LOOKING server enters a new round and votes for itself.
 //! 2. When it receives a better [`Vote`], it adopts that vote and sends it to all voters.
-//! 3. When a quorum supports its vote, it waits briefly for a better one. Then it leads if the vote
-//!    names it, and follows the candidate otherwise.
+//! 3. When a quorum supports its vote, it waits briefly for a better one, unless all reachable
+//!    voters already agree. Then it leads if the vote names it, and follows the candidate
+//!    otherwise.
 //!
 //! A server that starts while a leader exists follows that leader without an election.
 //!
@@ -105,8 +106,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let (own_round, candidate) = (self.election().round, self.election().vote.leader);
         match peer_state {
             PeerState::Looking(vote) => self.on_vote(peer, round, vote),
-            // The peer is not a candidate, but it can support one in its own round. Join that
-            // round.
+            // The peer is not a candidate, but it can support one if both are in the same round.
+            // Join the peer's round.
             PeerState::Asking if self.is_voter(peer) && round > own_round => {
                 self.change_vote(round, self.own_vote());
                 StepOutcome::Handled
@@ -235,8 +236,9 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Ends the election if all reachable voters support this server's vote. If only a quorum does,
-    /// starts [`Timer::Finalize`] to wait for a better vote.
+    /// Does nothing until a quorum supports this server's vote. Then ends the election at once if
+    /// all reachable voters support the vote and the candidate's last membership change is the same
+    /// as this server's. Otherwise starts [`Timer::Finalize`] to wait for a better vote.
     pub(crate) fn check_support(&mut self) {
         let Election {
             round,
@@ -248,7 +250,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return;
         }
         let missing = self.reachable_voters().difference(&supporters);
-        // If the candidate has a different membership, this server does not know all voters.
+        // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();
         if missing.is_empty() && knows_all_voters {
             self.conclude_election(vote.leader, round);
@@ -328,8 +330,8 @@ impl<P: Payload> Step<'_, '_, P> {
         Message::Notification(Notification { round, peer_state })
     }
 
-    /// Returns this server's vote for itself. A server that is not eligible to lead uses the lowest
-    /// possible vote. It can still vote for a peer that considers it a voter.
+    /// Returns this server's vote for itself. A server that is not eligible to lead describes an
+    /// empty history in that vote. It can still vote for a peer that considers it a voter.
     fn own_vote(&self) -> Vote {
         let summary = if self.may_lead() {
             self.state.summary()

@@ -1,6 +1,7 @@
 //! The history of transactions, and the differences (DIFF, TRUNC, SNAP) between two histories.
 //!
-//! A history keeps its transactions in zxid order, and drops only those that its snapshot covers.
+//! A history keeps its transactions in zxid order. Compaction drops only transactions that the
+//! snapshot covers.
 //!
 //! Spec: `spec/0-assumptions.md`. Departs from ZooKeeper: D08 in `spec/deviations.toml`.
 
@@ -302,8 +303,8 @@ impl<P: Payload> History<P> {
 
 /// One step that brings a history closer to another: ZooKeeper's DIFF, TRUNC or SNAP.
 ///
-/// DIFF and TRUNC name the zxid at which they start, so a delayed or duplicated step does not
-/// apply.
+/// DIFF and TRUNC name the zxid at which they start. A receiver whose history ends elsewhere
+/// ignores them, which protects it from delayed and duplicated steps.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "P::Txn: Serialize, P::Snapshot: Serialize",

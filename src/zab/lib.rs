@@ -16,7 +16,7 @@
 //! has a number, its *epoch*. A transaction is identified by its *zxid*, which consists of the
 //! epoch and a counter.
 //!
-//! Each server keeps three values on disk ([`Storage`]):
+//! The core protocol keeps three values on each server's disk ([`Storage`]):
 //!
 //! | field | in the paper | meaning |
 //! | --- | --- | --- |

@@ -1,10 +1,10 @@
 //! The inputs of the actor: messages from other servers, and events from its own runtime.
 //!
 //! The network may lose, duplicate, delay and reorder messages. Each message therefore states a
-//! fact that its sender never retracts, and carries the epoch or election round by which the
-//! receiver recognizes a stale message.
+//! fact that its sender never retracts. All messages except FollowerInfo carry the epoch or
+//! election round to which they belong, so that the receiver can recognize a stale message.
 //!
-//! Spec: the message tables of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
+//! Spec: the "Messages" sections of `spec/1-election.md` to `spec/4-broadcast.md`. Departs from
 //! ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::extensions::lineage::{Divergence, Lineage};
@@ -25,8 +25,9 @@ pub enum Msg<P: Payload> {
     Peer(Message<P>),
     /// Reports that this number of pending saves, counted from the oldest, are now durable.
     Saved(usize),
-    /// Asks the leader to propose a transaction. The actor drops it unless
-    /// [`State::next_zxid`](crate::State::next_zxid) is `Some`.
+    /// Asks the leader to propose a transaction. The actor drops it if
+    /// [`State::next_zxid`](crate::State::next_zxid) is `None`, or if it would start a second
+    /// reconfiguration while one is in flight.
     Propose(P::Txn),
     /// Provides the state of the service at a committed transaction, so that the actor can drop
     /// older transactions.
@@ -73,7 +74,8 @@ pub enum Message<P: Payload> {
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FollowerInfo {
-    /// The highest epoch that the learner has accepted. The leader proposes a higher one.
+    /// The highest epoch that the learner has accepted. The leader proposes an epoch above those of
+    /// a quorum of voters.
     pub accepted_epoch: Epoch,
 }
 
@@ -81,7 +83,7 @@ pub struct FollowerInfo {
 /// take part in the same epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rejection {
-    /// The epoch that the leader of the two servers has proposed.
+    /// The epoch in which one of the two servers leads, or proposes to lead, the other.
     pub epoch: Epoch,
     /// The sender's current epoch.
     pub current_epoch: Epoch,

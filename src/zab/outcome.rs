@@ -33,9 +33,11 @@ pub enum Ignored {
     NoElection,
     /// The sender and the receiver of a notification both have a leader already.
     BothDecided,
-    /// The sender or its candidate is not a voter (ZOOKEEPER-3769).
+    /// The sender or its candidate is not a voter (ZOOKEEPER-3769), or a non-member sent AckEpoch
+    /// without a promise.
     NoVote,
-    /// The notification is from an earlier election round.
+    /// The notification is from an earlier election round, or it asks for a leader that this server
+    /// does not know.
     EarlierRound,
     /// The notification names a candidate or leader to which this server has no link.
     Unreachable,
@@ -65,9 +67,9 @@ pub enum ElectionReason {
     /// Discovery did not finish within initLimit, because these servers have empty disks and the
     /// others are not a quorum.
     EmptyDisks(ServerSet),
-    /// This leader has sent nothing for syncLimit, or the link to it is down.
+    /// The learner has received nothing from this leader for syncLimit, or the link to it is down.
     LeaderTimeout(ServerId),
-    /// This follower has timed out, and the leader has no quorum without it.
+    /// This follower has timed out or its link is down, and the leader has no quorum without it.
     QuorumLost(ServerId),
     /// This voter has accepted a later epoch than the one that the leader has started.
     HigherEpoch(ServerId),

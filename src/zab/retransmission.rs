@@ -39,9 +39,10 @@ impl<P: Payload> Step<'_, '_, P> {
         match self.follower().epoch {
             Some(epoch) if storage.current_epoch < epoch => self.ack_epoch(epoch),
             Some(epoch) if !self.has_promised_later_epoch(epoch) => self.acknowledge(epoch),
-            // Either the learner does not know the epoch yet, or it joined without a vote and has
-            // since become a voter. In that case an Ack would break its promise. Reporting the
-            // accepted epoch makes the leader start a later one.
+            // Either the learner does not know the epoch yet, or it joined as a non-voter despite
+            // its promise for a later epoch and has since become a voter. In that case an Ack would
+            // break the promise. Reporting the accepted epoch makes the leader step down, which
+            // leads to a later epoch.
             Some(_) | None => {
                 let accepted_epoch = storage.accepted_epoch;
                 self.send(
@@ -85,10 +86,11 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: sends a synchronized learner up to `limit` transactions after `from`.
+    /// Leader: sends a synchronized learner up to `limit` transactions after `from`, or the
+    /// snapshot if those transactions have been compacted.
     pub(crate) fn send_entries(&mut self, peer: ServerId, from: Zxid, limit: usize) {
         if from < self.state.storage.history.start() {
-            // The next transactions have been compacted, and the learner could not close the gap.
+            // The next transactions have been compacted, so only the snapshot can close the gap.
             return self.send_snapshot(peer);
         }
         let epoch = self.broadcast().epoch;

@@ -169,7 +169,8 @@ pub struct Report<P: Payload> {
 pub struct Diverged {
     /// Where and why the histories diverge.
     pub divergence: Divergence,
-    /// The summary of the peer's history. The peer is readmitted if this changes.
+    /// The summary of the peer's history. The peer is readmitted if it votes for itself with a
+    /// different one.
     pub summary: StateSummary,
     /// The election round in which the divergence was detected.
     pub round: Round,

@@ -23,7 +23,8 @@ pub struct Storage<P: Payload> {
     pub current_epoch: Epoch,
     /// The logged transactions (the paper's `h.f`).
     pub history: History<P>,
-    /// The epochs that have transactions in the history, followed by the current epoch.
+    /// The epochs that have transactions in the history, followed by the current epoch. A long
+    /// lineage keeps only the first epoch and the newest ones.
     pub lineage: Lineage,
     /// Whether the disk holds everything that this server has ever promised.
     pub disk_state: DiskState,
@@ -96,10 +97,12 @@ pub enum DiskState {
     #[default]
     Intact,
     /// The disk was empty at startup, and it is unknown whether it held data before. The server
-    /// counts toward a quorum if no other server has data either.
+    /// counts toward a quorum if no other server in the discovery has data either, or if the
+    /// configured voters have changed.
     New,
-    /// The disk was empty while other servers had data. The server counts toward a quorum only
-    /// after a leader has readmitted it.
+    /// The disk was empty while other servers had data, or while `db.autocreate` was false. The
+    /// server counts toward a quorum only after a leader has readmitted it, or if all voters start
+    /// an empty ensemble together.
     Wiped,
 }
 

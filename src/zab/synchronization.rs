@@ -13,7 +13,7 @@
 //! The paper sends the whole history, and the learner adopts history and epoch atomically. Like
 //! ZooKeeper, we send only a [`Difference`], and the learner saves twice. **It must save the
 //! history before the current epoch.** Otherwise a crash could leave the new epoch with an old
-//! history. That server would win the next discovery, and committed transactions would be lost.
+//! history. That server could win the next discovery, and committed transactions would be lost.
 //!
 //! Spec: `spec/3-synchronization.md`.
 
@@ -66,7 +66,8 @@ impl<P: Payload> Step<'_, '_, P> {
         if is_recovering {
             storage.disk_state = DiskState::Wiped;
         }
-        // An adopted history was saved before, and saves become durable in order.
+        // If the leader adopted a learner's history, it has already requested that save. Saves
+        // become durable in order, so the history is durable before the epoch.
         storage.current_epoch = epoch;
         self.save();
     }
@@ -75,7 +76,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// learner whose history ends at `last`.
     ///
     /// The leader keeps no record of the transfer. The learner reports again after each step, and
-    /// the same report always produces the same response.
+    /// the leader computes the next step from that report.
     ///
     /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
     pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
@@ -157,7 +158,8 @@ impl<P: Payload> Step<'_, '_, P> {
             .history
             .apply(&step, self.state.committed)
         else {
-            // The step does not start where this history ends.
+            // The step does not start where this history ends, or it is malformed or would remove a
+            // committed transaction.
             return StepOutcome::Ignored(Ignored::Gap);
         };
         if history.last_zxid().epoch() > epoch {

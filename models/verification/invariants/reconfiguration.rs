@@ -43,8 +43,8 @@ pub(super) fn changes<'a, P: Recorded>(e: &Ensemble<'a, P>) -> Vec<Delivered<'a,
     all
 }
 
-/// Returns a membership that should hold the last delivered transaction but of which its `holders`
-/// are not a quorum.
+/// Returns a membership in which `holders` are not a quorum, although the last delivered
+/// transaction needs one. `holders` are the servers that have that transaction on disk.
 ///
 /// The transaction that proposes a membership needs a quorum of the old and of the new membership.
 /// Later transactions need a quorum of the new one.

@@ -174,7 +174,8 @@ pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     !e.record.left_behind
 }
 
-/// Witness: a leader has a proposal that a synchronized learner has not acknowledged.
+/// Witness: an established leader has made a proposal, and a synchronized learner has acknowledged
+/// only the initial history.
 pub fn late_joiner_behind<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.epochs().any(|(_, state, broadcast)| {
         broadcast.established

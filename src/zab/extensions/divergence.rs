@@ -37,8 +37,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.check_compatible(proposal.summary(), &proposal.lineage)
     }
 
-    /// Checks that a proposed epoch with the number of this server's current epoch also has the
-    /// same id. `leader_last` is the last zxid of the proposing leader.
+    /// Checks that the proposed epoch has the same id as this server's current epoch, if both have
+    /// the same number. `leader_last` is the last zxid of the proposing leader.
     fn check_epoch_id(
         &self,
         epoch: Epoch,
@@ -84,7 +84,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Learner: checks that this server's history may be truncated to match the history of a leader
     /// with this lineage.
     pub(crate) fn check_truncation(&self, lineage: &Lineage) -> Result<(), Divergence> {
-        // The leader's last zxid is unknown, and its current epoch may grow without limit.
+        // The leader's last zxid is unknown, so assume that its current epoch has any number of
+        // transactions.
         let (ours, last) = (self.state.storage.history_id(), Zxid(u64::MAX));
         let result = ours.may_follow(HistoryId { lineage, last }, self.known_committed());
         mutant!(self.hooks, result = lineage_check());
@@ -197,7 +198,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 }
                 let rejected: ServerSet = state.diverged.keys().copied().collect();
                 let remaining = self.voter_config().voters().difference(&rejected);
-                // The peer's timeout no longer has an effect, so check the quorum here.
+                // The timeout of a rejected peer has no effect, so check the quorum here.
                 !self.is_quorum(&remaining) || (was_active && self.has_lost_quorum())
             }
         };

@@ -28,8 +28,9 @@ pub struct EpochRecord {
     pub id: EpochId,
     /// The last zxid of the epoch's initial history.
     pub after: Zxid,
-    /// The configured voters when the epoch started. The set is empty if the history contains its
-    /// own membership, because all epochs that extend such a history use the same voters.
+    /// The configured voters when the epoch started. The set is empty if the initial history
+    /// contains a membership, because the history then determines the voters and the configuration
+    /// does not.
     pub voters: ServerSet,
 }
 
@@ -66,7 +67,7 @@ pub struct Divergence {
 /// The reason why two histories have diverged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reason {
-    /// Both histories have transactions from an epoch with this number, but the epoch ids differ.
+    /// Both servers know an epoch with this number, but the epoch ids differ.
     DuplicateEpoch(Epoch),
     /// Truncation would remove transactions that are known to be committed, up to this zxid.
     Committed(Zxid),
@@ -125,8 +126,9 @@ impl Lineage {
         self.0.last()
     }
 
-    /// Returns the lineage after a history that ends at `record.after` has started this epoch.
-    /// Earlier epochs without transactions are dropped.
+    /// Returns this lineage with `record` appended as the current epoch. Earlier epochs that have
+    /// no transactions up to `record.after` are dropped. If the lineage is full, the oldest record
+    /// after the first is dropped too.
     pub fn begin(&self, record: EpochRecord) -> Self {
         let mut records = self.up_to(record.after).0.to_vec();
         records.push(record);
@@ -154,15 +156,15 @@ impl Lineage {
         Self::of(spans.collect())
     }
 
-    /// Returns the records of the epochs whose initial history ends at or before `end`. A history
-    /// that ends at `end` cannot have started any other epoch.
+    /// Returns the records of the epochs whose initial history ends at or before `end`. The store
+    /// keeps only these when it truncates the log to `end`, because it no longer has the whole
+    /// initial history of any other epoch.
     pub fn begun_by(&self, end: Zxid) -> Self {
         let records = self.0.iter().filter(|record| record.after <= end);
         Self::of(records.copied().collect())
     }
 
-    /// Returns the record of
-    /// the epoch that wrote the transaction `zxid`, if it is known.
+    /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
     pub(crate) fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
         self.0.iter().rev().find(|record| record.after < zxid)
     }
@@ -295,7 +297,8 @@ impl<'a> HistoryId<'a> {
     }
 }
 
-/// Returns whether a majority of `one` and a majority of `other` can be disjoint.
+/// Returns whether a majority of `one` and a majority of `other` can be disjoint. Returns false if
+/// either set is empty, which means that the voters were not recorded.
 fn disjoint_quorums(one: &ServerSet, other: &ServerSet) -> bool {
     let majority = |set: &ServerSet| set.len() / 2 + 1;
     let known = !one.is_empty() && !other.is_empty();

@@ -72,8 +72,8 @@ impl<'a> VoterConfig<'a> {
     }
 
     /// Returns the observers, which receive only committed transactions. A server that is neither a
-    /// voter nor an observer is treated as a follower without a vote. It is about to join, or has
-    /// left.
+    /// voter nor an observer is treated as a follower without a vote. Such a server is about to
+    /// join, has left, or has weight 0.
     pub fn observers(self) -> ServerSet {
         match self.next {
             None => self.now.observers,

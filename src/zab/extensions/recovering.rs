@@ -45,8 +45,8 @@ pub(crate) struct DiskGroups {
 
 impl<P: Payload> Zab<P> {
     /// Decides whether the servers in `disks` may start an epoch with this history. Returns the
-    /// servers that do not count toward a quorum at first, or `None` if the others are not a
-    /// quorum.
+    /// servers that do not count toward a quorum at first, or `None` if the servers that do count
+    /// are not a quorum.
     pub(crate) fn recovering_voters(
         &self,
         history: &History<P>,
@@ -61,12 +61,12 @@ impl<P: Payload> Zab<P> {
 
         // When an ensemble starts for the first time, all disks are new, so they must count.
         let is_bootstrap = history.last_zxid() == Zxid::ZERO && disks.intact.is_empty();
-        // If all voters take part, no other quorum can exist, and even wiped disks may count. At
-        // least one disk must not be wiped: with `db.autocreate=false`, the operator has to declare
-        // a server as new.
+        // If all voters take part in the first start, no other quorum can exist, and even wiped
+        // disks may count. At least one disk must not be wiped: with `db.autocreate=false`, the
+        // operator has to declare a server as new.
         let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
         // New disks also count if the configured voters have changed and a majority of the previous
-        // voters takes part. This lets a single server grow into an ensemble.
+        // voters takes part with their data. This lets a single server grow into an ensemble.
         let is_resized = lineage
             .epoch_of(history.last_zxid())
             .is_some_and(|previous| {
@@ -195,7 +195,8 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// After a commit, lets those recovering voters count again that had caught up before the
-    /// committed transaction was proposed.
+    /// committed transaction was proposed. Also marks the leader's own disk as intact once the
+    /// leader counts.
     pub(crate) fn readmit_recovered(&mut self) {
         let (me, committed) = (self.me, self.state.committed);
         let last = self.state.storage.history.last_zxid();
@@ -212,7 +213,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
 /// The learner's side of recovery.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Handles a Commit that states that this learner counts toward a quorum.
+    /// Handles a Commit that states that this learner counts toward a quorum. A new disk becomes
+    /// intact.
     ///
     /// A learner with a wiped disk must not trust that statement. The leader may have sent it for
     /// the previous disk, before it learned of the loss. The learner therefore reports again, and
