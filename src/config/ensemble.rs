@@ -135,7 +135,7 @@ impl Parser {
         }
     }
 
-    /// Returns the default id of a standalone server.
+    /// Returns the default id of a standalone server: the id in its only server line, or else 1.
     fn standalone_id(&self) -> ServerId {
         let named = self.members.servers().keys().next();
         named.copied().unwrap_or(ServerId(1))

@@ -35,8 +35,9 @@ pub(crate) fn enabled_commands(
     read_only_mode: bool,
 ) -> BTreeSet<String> {
     match listed {
-        // As in ZooKeeper, these are always enabled. Its scripts need `srvr`, and read-only clients
-        // use `isro` to find a server that has a leader.
+        // As in ZooKeeper, `srvr` is always enabled, because its scripts need it. In read-only mode
+        // `isro` is enabled too, because read-only clients use it to find a server that has a
+        // leader.
         Some(items) => {
             let always = [Some("srvr"), read_only_mode.then_some("isro")];
             let always = always.into_iter().flatten().map(str::to_owned);

@@ -44,7 +44,8 @@ use types::quorum::{Membership, ServerSet};
 /// The validated configuration of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The unit of the two limits below, and of heartbeats (`tickTime`).
+    /// The length of a tick, the unit of the two limits below and of the default session timeouts
+    /// (`tickTime`).
     pub tick_time: Duration,
     /// The number of ticks in which a follower must connect to the leader and synchronize
     /// (`initLimit`).
@@ -62,8 +63,8 @@ pub struct Config {
     pub client_port: Option<u16>,
     /// The address to which the plaintext client port is bound. `None` means all addresses.
     pub client_address: Option<String>,
-    /// The maximum number of connections per client address and port (`maxClientCnxns`). 0 means no
-    /// limit.
+    /// The maximum number of connections from one IP address to each client port
+    /// (`maxClientCnxns`). 0 means no limit.
     pub max_client_cnxns: u32,
     /// The maximum total number of client connections (`maxCnxns`). 0 means no limit.
     pub max_cnxns: u32,

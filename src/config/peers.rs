@@ -1,7 +1,7 @@
 //! The keys for authentication and encryption between servers.
 //!
-//! A server never uses plaintext, and never trusts a peer, beyond what its configuration allows. A
-//! key that asks for an unsupported protection is an error.
+//! If credentials are configured, a server exchanges plaintext with its peers only if
+//! `portUnification` allows it. A key that asks for an unsupported protection is an error.
 //!
 //! Spec: `spec/6-server.md`.
 

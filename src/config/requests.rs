@@ -41,7 +41,7 @@ const STANDALONE_ENABLED: &str = "standaloneEnabled";
 /// If `no`, the leader serves no clients.
 pub(crate) const LEADER_SERVES: &str = "leaderServes";
 
-/// The key that disables ACL checks if its value is `yes_or_no`.
+/// The key that disables ACL checks if its value is `yes`.
 pub const SKIP_ACL: &str = "skipACL";
 
 /// The time in milliseconds within which a new connection must request a session.

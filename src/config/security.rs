@@ -152,7 +152,7 @@ const IGNORED: [&str; 11] = [
 const PROVIDER: &str = "authProvider.";
 const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 const ENSEMBLE_PROVIDER: &str = "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider";
-/// The providers that are always enabled.
+/// The providers that are available without an `authProvider` line.
 const BUILT_IN: [&str; 3] = [
     "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
     "org.apache.zookeeper.server.auth.IPAuthenticationProvider",

@@ -12,7 +12,8 @@ use std::net::{IpAddr, Ipv4Addr};
 /// minimum.
 const STRICT_MINIMUM_KEYS: [&str; 3] = ["tickTime", "initLimit", "syncLimit"];
 
-/// Keys without effect that ZooKeeper requires to be `true` or `false`.
+/// Keys that ZooKeeper requires to be `true` or `false`. Except for `multiAddress.enabled`, they
+/// have no effect in keepright.
 const SWITCHES: [&str; 5] = [
     "syncEnabled",
     "sslQuorumReloadCertFiles",
@@ -59,7 +60,7 @@ impl Parser {
         }
     }
 
-    /// Parses `yes_or_no` or `no`.
+    /// Parses `yes` or `no`.
     pub(crate) fn yes_or_no(
         &self,
         line: Option<usize>,

@@ -44,8 +44,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// ensemble is likely to have reached. Clients that saw the old ensemble can then connect, and old
 /// servers cannot win an election.
 const RESTORE_EPOCH_GAP: u32 = 1000;
-/// The only voter of the epoch that a restore creates. Ensembles do not use this highest id, so no
-/// quorum of an old ensemble intersects it, and the two histories are recognized as diverged.
+/// The only voter of the epoch that a restore creates. We assume that the old ensemble did not use
+/// this highest id. Then none of its quorums contains this voter, and the two histories are
+/// recognized as diverged.
 const RESTORE_VOTER: ServerId = ServerId(255);
 
 const SCRATCH: &str = "keepright.restoring";

@@ -22,8 +22,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-/// A large file is flushed each time this many bytes were written. A flush makes everything durable
-/// that the device has received, so without this limit the log would wait for a whole snapshot.
+/// A large file is flushed each time this many bytes were written. A flush waits for all data that
+/// the device has received, so without this limit a flush of the log could wait for a whole
+/// snapshot.
 const MAX_UNFLUSHED_BYTES: usize = 1 << 20;
 /// The step by which a large file is shrunk before it is removed.
 const SHRINK_STEP_BYTES: u64 = 4 << 20;

@@ -1,7 +1,7 @@
 //! The durable high-water mark, which lets recovery detect a missing log tail.
 //!
 //! A missing file in the middle of the log leaves a gap in the zxids, but a missing tail looks like
-//! a shorter history. The file `keepright.mark` therefore stores one checksummed line: the
+//! a shorter history. The file `keepright.reached` therefore stores one checksummed line: the
 //! accepted epoch, the current epoch, a zxid up to which everything was durable (hexadecimal), and
 //! the name of the file that contained it.
 //!
@@ -42,7 +42,8 @@ impl HighWaterMark {
         }
     }
 
-    /// Fails if the recovered history, which ends at `end`, is shorter than this mark.
+    /// Fails if the recovered history, which ends at `end`, is shorter than this mark. The mark is
+    /// ignored if the recovered `accepted` epoch is higher than the mark's.
     pub(crate) fn check(
         self,
         layout: &Layout,

@@ -1,7 +1,7 @@
 //! Recovers a data directory at startup.
 //!
-//! Recovery fails if any transaction that may have been acknowledged is missing. It discards only
-//! the remains of an interrupted write at the end of a log file.
+//! Recovery fails if it finds that a transaction that may have been acknowledged is missing. It
+//! discards only the remains of an interrupted write at the end of a log file.
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
@@ -104,7 +104,7 @@ pub(crate) struct Examined<P: Payload> {
 
 /// A change that recovery makes to the directory.
 pub(crate) enum Repair {
-    /// Removes a log without transactions, because a new log may need its name.
+    /// Removes the last log if it has no transactions, because a new log may need its name.
     Remove(PathBuf),
     /// Rewrites the last log without its torn tail. This happens even if nothing is torn: after a
     /// failed flush the data may exist only in the page cache, and a second flush would not write

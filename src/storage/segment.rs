@@ -12,7 +12,8 @@ use crate::format::HEADER;
 use std::fs::File;
 use std::path::PathBuf;
 
-/// The maximum size of one preallocation. About one flush in a thousand includes one.
+/// The maximum size of one preallocation. With one small transaction per flush, about one flush in
+/// a thousand includes a preallocation.
 const MAX_PREALLOCATION_BYTES: u64 = 256 << 10;
 /// A log that is shorter than this is not preallocated.
 const MIN_PREALLOCATED_LOG_BYTES: u64 = 4 << 10;

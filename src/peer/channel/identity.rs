@@ -224,7 +224,7 @@ impl Identity {
     }
 
     /// Checks that a peer's certificate matches its configured host, if verification is enabled for
-    /// its role.
+    /// its role. A peer without a configured host, such as a joining server, passes the check.
     pub(super) fn verify_hostname(
         &self,
         presented: Option<&[CertificateDer<'_>]>,

@@ -40,8 +40,8 @@ const KEY_LIFETIME: Duration = Duration::from_secs(600);
 const OLD_KEY_GRACE: Duration = Duration::from_secs(10);
 /// A channel that receives nothing for this long is removed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The limits on incoming handshakes: new ones per heartbeat interval, and unfinished ones in
-/// total.
+/// The limits on incoming handshakes: first flights (new or repeated) that are handled per
+/// heartbeat interval, and unfinished handshakes in total.
 const MAX_HANDSHAKES_PER_TICK: u32 = 16;
 const MAX_PENDING_HANDSHAKES: usize = 256;
 /// The minimum interval between warnings about the same peer.

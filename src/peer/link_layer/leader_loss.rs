@@ -5,7 +5,7 @@
 //! follow you", which makes it a leader without followers. In ZooKeeper, a closed TCP connection
 //! prevents this. Over UDP, a follower uses three signals instead:
 //!
-//! * a vote that the leader cast after its epoch began;
+//! * a vote that the leader cast after it was elected;
 //! * an epoch-ended notice, which a former leader sends in response to an acknowledgement;
 //! * a notification that the leader now follows another server.
 //!
@@ -13,8 +13,8 @@
 //! message from before the leader's election must never count as such a signal.
 //!
 //! Conversely, a prospective leader waits for its followers until `initLimit` expires, and
-//! meanwhile takes no part in elections. It stops waiting when too many voters are in a later
-//! round.
+//! meanwhile takes no part in elections. A voter in a later round will not join it, so it stops
+//! waiting when the remaining voters are not a quorum.
 //!
 //! Spec: `spec/6-server.md`.
 
@@ -39,8 +39,8 @@ pub fn signals_leader_loss(state: &State<ZooKeeper>, peer: ServerId, message: &P
     let has_left = match notification.peer_state {
         PeerState::Looking(_) | PeerState::Asking if notification.round > follower.round => true,
         PeerState::Looking(_) => follower.epoch.is_some_and(is_in_epoch),
-        // This notification may have no round. But this follower serves, so its leader was a voter
-        // and has lost its vote since.
+        // A non-voter may report round zero, so the round proves nothing. But this follower serves,
+        // so its leader was a voter when it was elected and has become a non-voter since.
         PeerState::Asking => follower.serving,
         PeerState::Following(_) => notification.round >= follower.round,
         PeerState::Leading { .. } => false,
@@ -50,9 +50,9 @@ pub fn signals_leader_loss(state: &State<ZooKeeper>, peer: ServerId, message: &P
 
 /// Creates the response to a server that tries to follow this server, which is itself a follower.
 ///
-/// This happens when a server starts last and is preferred by every server that has not decided
-/// yet. The response names the actual leader. It is the only protocol message that the actor does
-/// not create.
+/// This can happen to a server that starts just as the others finish an election: it elects this
+/// server, which then decides for another one. The response names the actual leader. It is the only
+/// protocol message that the actor does not create.
 pub fn redirect(state: &State<ZooKeeper>, message: &PeerMsg) -> Option<PeerMsg> {
     let (Role::Following(follower), PeerMsg::Zab(Message::FollowerInfo(_))) =
         (state.role(), message)

@@ -157,7 +157,8 @@ impl LinkLayer {
         std::mem::take(&mut self.to_encode)
     }
 
-    /// Sends a message that was encoded in the background, if its recipient is still relevant.
+    /// Sends a message that was encoded in the background, if its recipient is still this server's
+    /// leader or one of its learners.
     pub fn on_encoded(&mut self, now: Instant, state: &State<ZooKeeper>, encoded: Encoded) {
         let Encoded { to, bytes } = encoded;
         self.waiting.remove(to);

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// The limits on the number and the total size of incomplete messages. A single message may be
-/// larger. An evicted message is lost, so both limits exceed the capacity of a sender's queue.
+/// larger. An evicted message is lost, so both limits are well above what a sender keeps in flight.
 const MAX_INCOMPLETE_MESSAGES: usize = 8192;
 const MAX_INCOMPLETE_BYTES: usize = 64 << 20;
 /// The maximum distance between the end of a fragment and the number of bytes received so far.

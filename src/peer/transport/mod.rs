@@ -157,8 +157,8 @@ impl Transport {
 
     /// Sets the members of the ensemble. The address of a non-member is learned from its datagrams.
     ///
-    /// Links to the previous members stay until the next change, because committing this change
-    /// needs them, above all a leader that is being removed.
+    /// Links to the previous members stay until the next change. Committing this change still needs
+    /// those servers, especially if the leader itself is being removed.
     pub fn set_members(&mut self, members: ServerSet) {
         self.links.retain(self.members.union(&members));
         self.members = members;

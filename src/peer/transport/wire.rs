@@ -59,7 +59,8 @@ pub(super) const MESSAGE_OVERHEAD_BYTES: usize = HEADER_BYTES + 4;
 /// The maximum number of fragments in the bitmap of an acknowledgement.
 pub(super) const ACK_SPAN_FRAGMENTS: u32 = 8 * 1024;
 
-/// The id of a fragmented message. It is unique per sender, even across restarts.
+/// The id of a fragmented message. Each sender counts up from a random number, so ids are very
+/// unlikely to repeat after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MessageId(pub(super) u64);
 

@@ -295,7 +295,7 @@ fn failed_snapshot_leaves_no_file_and_is_not_fatal() {
     let mut opened = open(&layout).unwrap();
     let saves = script(&[Op::Append(4), Op::Compact(4, 0), Op::Append(1)]);
     assert_eq!(write(&mut opened.store, &saves[..1], 1), 1);
-    // The third call is the first write of the snapshot.
+    // The first call creates the snapshot file, and the second is its first write.
     let faults = Faults::new(dir.path(), Plan::Once(1, Fault::Torn(3)));
     opened.store.disk.faults = Some(Arc::new(faults));
     assert_eq!(write(&mut opened.store, &saves[1..], 1), 2);

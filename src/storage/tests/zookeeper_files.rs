@@ -209,8 +209,8 @@ fn acl_created_during_a_fuzzy_snapshot_is_taken_from_the_log() {
 
 #[test]
 fn zookeeper_killed_during_a_record_loses_only_that_record() {
-    // The length of the first record ends in the same byte as the end marker. The second record is
-    // larger than ZooKeeper's buffer.
+    // The length of `small` ends in the same byte as the end marker. `large` is larger than
+    // ZooKeeper's write buffer.
     let small = (0..400)
         .map(|length| create_with(3, "/torn", &vec![7; length], &acl::open_unsafe(), false))
         .find(|body| body.len() & 0xff == 0x42)
