@@ -19,8 +19,8 @@ impl<T> Rounds<T> {
     ) -> Result<Self, Box<dyn Error>> {
         let mut samples: Vec<Vec<T>> = ensembles.iter().map(|_| Vec::new()).collect();
         for round in 0..usize::from(count) {
-            for sample in 0..ensembles.len() {
-                let index = (round + sample) % ensembles.len();
+            for turn in 0..ensembles.len() {
+                let index = (round + turn) % ensembles.len();
                 let named = |error| format!("{}: {error}", ensembles[index].name());
                 samples[index].push(measure(&ensembles[index]).map_err(named)?);
             }

@@ -379,13 +379,13 @@ fn process_with_a_different_search_is_rejected() {
         thread::spawn(move || connect(&hosts, index, index as u64, &mut || Ok(())).map(drop))
     };
     let (first, second) = (meet(0), meet(1));
-    let report = second
+    let error = second
         .join()
         .expect("no panic")
         .expect_err("another purpose");
     assert!(
-        report.to_string().contains("runs a different search"),
-        "{report}"
+        error.to_string().contains("runs a different search"),
+        "{error}"
     );
     assert!(first.join().expect("no panic").is_err());
 }

@@ -33,8 +33,8 @@ fn messages(facts: &Facts, src: ServerId, dst: ServerId) -> Vec<Message<Writes>>
         .map(|server_ghost| server_ghost.accepted.0)
         .max();
     let latest = latest.max(Some(facts.universe.epochs)).unwrap_or_default();
-    let taken = (0..=latest).map(Epoch);
-    let mut all: Vec<_> = taken
+    let accepted_epochs = (0..=latest).map(Epoch);
+    let mut all: Vec<_> = accepted_epochs
         .map(|accepted_epoch| Message::FollowerInfo(zab::FollowerInfo { accepted_epoch }))
         .collect();
     for epoch in (0..=known.server_ghost(src).accepted.0).map(Epoch) {

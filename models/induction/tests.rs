@@ -135,8 +135,8 @@ fn variant(name: &str) -> Mutant {
 #[test]
 fn every_lemma_is_in_the_spec_with_a_mutant_that_breaks_it() {
     let chapter = include_str!("../../spec/14-induction.md");
-    let rows = chapter.lines().filter_map(|known_history| {
-        let (id, rest) = known_history.strip_prefix("| `")?.split_once("` | ")?;
+    let rows = chapter.lines().filter_map(|line| {
+        let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
         let (_, mutant) = rest.strip_suffix("` |")?.rsplit_once(" | `")?;
         Some((id, mutant))
     });

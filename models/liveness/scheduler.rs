@@ -224,12 +224,17 @@ impl Scheduler<'_> {
 
     /// Describes each step of the next round.
     pub fn describe_round(&self, schedule: Schedule, ensemble: &RoundState) -> Vec<String> {
-        let mut describe = Vec::new();
+        let mut descriptions = Vec::new();
         let inputs = self.inputs(schedule, ensemble);
         for ((id, member), inputs) in (1..).map(ServerId).zip(&ensemble.members).zip(inputs) {
-            self.run_server_round(id, member, inputs, Some(&mut |what| describe.push(what)));
+            self.run_server_round(
+                id,
+                member,
+                inputs,
+                Some(&mut |what| descriptions.push(what)),
+            );
         }
-        describe
+        descriptions
     }
 
     /// Runs one round at one server: it starts if required, its saves become durable, it handles

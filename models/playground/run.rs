@@ -232,8 +232,8 @@ impl Run {
     /// Returns the steps that led to the frames from index `first` on.
     pub fn steps(&self, first: usize) -> Vec<Step> {
         let frames = self.frames[first..].iter();
-        let transition = frames.filter_map(|frame| frame.transition.as_ref());
-        transition.map(|transition| transition.step).collect()
+        let transitions = frames.filter_map(|frame| frame.transition.as_ref());
+        transitions.map(|transition| transition.step).collect()
     }
 }
 

@@ -136,9 +136,9 @@ impl RequestLog {
                     && mask & !*done & bit != 0
                 {
                     *done |= bit;
-                    let reported = tester.on_return(*slot, ret.clone());
+                    let recorded = tester.on_return(*slot, ret.clone());
                     assert!(
-                        reported.is_ok(),
+                        recorded.is_ok(),
                         "a request returns once, after it was sent"
                     );
                 }
@@ -146,8 +146,8 @@ impl RequestLog {
         };
         for (slot, request) in &sent {
             complete_up_to(&mut tester, request.after, &mut returned);
-            let reported = tester.on_invoke(*slot, step(scenario, *slot));
-            assert!(reported.is_ok(), "a request is sent once");
+            let recorded = tester.on_invoke(*slot, step(scenario, *slot));
+            assert!(recorded.is_ok(), "a request is sent once");
         }
         complete_up_to(&mut tester, u32::MAX, &mut returned);
         tester.is_consistent()

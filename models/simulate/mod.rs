@@ -239,8 +239,8 @@ fn variant<V: Copy + Default>(
         return Ok(V::default());
     };
     mutants.get(name).copied().ok_or_else(|| {
-        let settings = format!("mutant to simulate in {model}");
-        unknown(&settings, name, mutants.keys().copied())
+        let what = format!("mutant to simulate in {model}");
+        unknown(&what, name, mutants.keys().copied())
     })
 }
 

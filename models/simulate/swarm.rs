@@ -139,8 +139,8 @@ impl EventWeights {
         let mut shares = vec![0; self.kinds.len()];
         weights.clear();
         for action in actions {
-            let [actors, other] = M::parties(action).map(usize::from);
-            let weight = self.actors[actors % PARTIES] * self.other[other % PARTIES];
+            let [actor, other] = M::parties(action).map(usize::from);
+            let weight = self.actors[actor % PARTIES] * self.other[other % PARTIES];
             shares[M::kind(action)] += weight;
             weights.push(weight);
         }

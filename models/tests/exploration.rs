@@ -120,8 +120,8 @@ fn estimate_of_remaining_states_is_within_a_factor_of_four() {
                 "{model} {bounds}, depth {depth}: estimated while the levels still grow"
             );
             let factor = estimate / left;
-            let index = format!("{model} {bounds}, depth {depth}: {estimate} for {left}");
-            assert!(factor < 4.0 && factor > 0.25, "{index}");
+            let context = format!("{model} {bounds}, depth {depth}: {estimate} for {left}");
+            assert!(factor < 4.0 && factor > 0.25, "{context}");
         }
         assert!(estimates >= 2, "{model} {bounds} has too few estimates");
     }

@@ -331,8 +331,8 @@ fn rejects_missing_and_invalid_files_and_reports_the_path() {
     std::fs::write(&file, "[1, 2]").expect("a file");
     assert!(error_text(file).contains("not a trace file"));
     let output = explore::output::OutputFiles::default();
-    let error_text = files::run(&[folder.path().to_owned()], model_of, None, &output);
-    assert!(error_text.expect_err("a directory").contains("directory"));
+    let result = files::run(&[folder.path().to_owned()], model_of, None, &output);
+    assert!(result.expect_err("a directory").contains("directory"));
 }
 
 fn assert_narrow(text: &str) {
@@ -458,9 +458,9 @@ fn vacuous_invariants_fail_only_with_default_bounds() {
             vacuous
         });
     assert!(vacuous.count() > 0);
-    let counterexample = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
-    assert!(counterexample(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
-    assert!(counterexample(Witnesses::Required).starts_with("FAILED: vacuous"));
+    let conclusion_text = |witnesses| summary::conclusion(&runs, 1, witnesses).to_string();
+    assert!(conclusion_text(Witnesses::Optional).starts_with("PASSED: nothing is violated"));
+    assert!(conclusion_text(Witnesses::Required).starts_with("FAILED: vacuous"));
     let asked = |bounds| {
         let all = AllBounds {
             shared: bounds,
@@ -508,11 +508,11 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     let (name, case) = mutants::all().next().expect("there are mutants");
     let (outcome, counterexample) = case.exploration().find_violation(name, LIMITS, true);
     let (invariant, steps) = (case.invariant(), outcome.depth - 1);
-    let counterexample: Vec<_> = counterexample.into_iter().collect();
+    let counterexamples: Vec<_> = counterexample.into_iter().collect();
     let passed = Conclusion::new(Verdict::Passed, "");
     let report = parsed(&json::mutants(
         &[(name, case, outcome)],
-        &counterexample,
+        &counterexamples,
         None,
         &passed,
     ));
@@ -527,7 +527,7 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
     );
     let trace = &report["counterexamples"][0]["trace"];
     let trace: Trace = serde_json::from_value(trace.clone()).expect("a trace");
-    assert_eq!(trace, counterexample[0].trace);
+    assert_eq!(trace, counterexamples[0].trace);
 
     let results: Vec<_> = bugs::all()
         .iter()

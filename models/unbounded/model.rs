@@ -91,8 +91,8 @@ impl Unbounded {
             quotient::canonical(&self.environment, parts, world, self.retain());
         if numbering.trims() {
             // Trimming the shared prefix can make different messages equal, so normalize again.
-            let normalize = self.normalize(memory, next);
-            return self.canonical(memory, &normalize);
+            let normalized = self.normalize(memory, next);
+            return self.canonical(memory, &normalized);
         }
         if numbering.live_epochs() > self.bounds.epochs.unwrap_or(MAX_LIVE_EPOCHS).into() {
             self.pruned_steps.fetch_add(1, Relaxed);

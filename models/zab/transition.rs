@@ -361,8 +361,8 @@ impl Environment {
                 sent: for_it.collect(),
             };
             let changes_sender = after.sender_hash != before.sender_hash;
-            let remote_effects = to != server && (changes_sender || !effect.sent.is_empty());
-            remote_effects.then(|| {
+            let is_affected = to != server && (changes_sender || !effect.sent.is_empty());
+            is_affected.then(|| {
                 let effect = self.effects.intern(effect, |_| Images::new());
                 let number = effect.number();
                 RemoteEffect {

@@ -147,10 +147,10 @@ impl Parser {
 
     /// Builds an error at the file and line of a security key.
     pub(crate) fn key_error(&self, key: &str, problem: String, hint: &str) -> ConfigError {
-        let address = self.security.get(key);
+        let setting = self.security.get(key);
         ConfigError {
-            file: address.map_or_else(|| self.file.clone(), |value| value.file.clone()),
-            line: address.and_then(|value| value.line),
+            file: setting.map_or_else(|| self.file.clone(), |value| value.file.clone()),
+            line: setting.and_then(|value| value.line),
             problem: format!("{key}: {problem}"),
             hint: hint.to_owned(),
         }

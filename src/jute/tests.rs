@@ -426,17 +426,17 @@ fn operation_and_path_are_read_from_a_truncated_request() {
         mode: CreateMode::Persistent,
         with_stat: true,
     };
-    let peek_operation = |request: &Request, length: usize| {
+    let peek = |request: &Request, length: usize| {
         let message = encode_request(1, request);
         super::peek_operation(&message[4..4 + length])
     };
     let expected = |name, path: &str| Some((name, path.to_owned()));
-    assert_eq!(peek_operation(&create, 60), expected("create", "/large"));
-    assert_eq!(peek_operation(&create, 14), expected("create", "/l"));
-    assert_eq!(peek_operation(&create, 7), None);
+    assert_eq!(peek(&create, 60), expected("create", "/large"));
+    assert_eq!(peek(&create, 14), expected("create", "/l"));
+    assert_eq!(peek(&create, 7), None);
     let multi = Request::Multi(vec![create.clone()]);
-    assert_eq!(peek_operation(&multi, 60), expected("multi", "/large"));
-    assert_eq!(peek_operation(&Request::Ping, 8), None);
+    assert_eq!(peek(&multi, 60), expected("multi", "/large"));
+    assert_eq!(peek(&Request::Ping, 8), None);
 }
 
 #[test]

@@ -191,14 +191,14 @@ mod system {
     /// # Errors
     /// Returns the errors of `recvmsg(2)`, and `WouldBlock` if no datagram is waiting.
     pub fn receive(socket: &Receiver, buffer: &mut [u8]) -> io::Result<(SocketAddr, usize, usize)> {
-        let mut capacity = nix::cmsg_space!(i32);
+        let mut control_buffer = nix::cmsg_space!(i32);
         let mut parts = [IoSliceMut::new(buffer)];
         let received = socket.try_io(Interest::READABLE, |socket| {
             let (fd, flags) = (socket.as_raw_fd(), MsgFlags::empty());
             Ok(recvmsg::<SockaddrStorage>(
                 fd,
                 &mut parts,
-                Some(&mut capacity),
+                Some(&mut control_buffer),
                 flags,
             )?)
         })?;
@@ -306,7 +306,7 @@ mod tests {
             .set_nonblocking(true)
             .expect("a nonblocking socket");
         let receiver = super::receiver(receiver).expect("a runtime");
-        let datagrams: Vec<u8> = (0..10_000).map(|entry| (entry / 1400) as u8).collect();
+        let datagrams: Vec<u8> = (0..10_000).map(|offset| (offset / 1400) as u8).collect();
         send(&sender, to, &datagrams, 1400).expect("sending succeeds");
         let (mut buffer, mut found) = (vec![0; 1 << 16], Vec::new());
         while found.len() < 8 {

@@ -481,9 +481,9 @@ async fn too_large(
     limit: usize,
 ) -> io::Error {
     let read = timeout(PREFIX_TIMEOUT, frames.take(length.min(PREFIX_BYTES))).await;
-    let peek_operation = read.ok().and_then(Result::ok);
-    let peek_operation = peek_operation.and_then(|start| jute::peek_operation(&start));
-    let what = match peek_operation {
+    let operation = read.ok().and_then(Result::ok);
+    let operation = operation.and_then(|start| jute::peek_operation(&start));
+    let what = match operation {
         Some((name, path)) => format!("a {name} of {path}"),
         None => "a message".to_owned(),
     };

@@ -49,7 +49,7 @@ impl ListCache {
 
     fn find(&self, version: &ListVersion) -> Option<Vec<u8>> {
         let entries = self.entries();
-        let (_, message) = entries.iter().find(|(entries, _)| entries == version)?;
+        let (_, message) = entries.iter().find(|(cached, _)| cached == version)?;
         Some(message.clone())
     }
 

@@ -109,10 +109,10 @@ fn name(path: &Path) -> String {
 }
 
 fn parse(line: &str) -> Option<(HighWaterMark, String)> {
-    let mut text = line.splitn(4, ' ');
-    let accepted = Epoch(text.next()?.parse().ok()?);
-    let current = Epoch(text.next()?.parse().ok()?);
-    let zxid = Zxid(u64::from_str_radix(text.next()?, 16).ok()?);
+    let mut fields = line.splitn(4, ' ');
+    let accepted = Epoch(fields.next()?.parse().ok()?);
+    let current = Epoch(fields.next()?.parse().ok()?);
+    let zxid = Zxid(u64::from_str_radix(fields.next()?, 16).ok()?);
     let write_mark = HighWaterMark {
         accepted,
         current,
@@ -120,7 +120,7 @@ fn parse(line: &str) -> Option<(HighWaterMark, String)> {
     };
     // The current epoch never exceeds the accepted one. Recovery would copy such invalid epochs to
     // their files.
-    (current <= accepted).then_some((write_mark, text.next()?.to_owned()))
+    (current <= accepted).then_some((write_mark, fields.next()?.to_owned()))
 }
 
 #[cfg(test)]

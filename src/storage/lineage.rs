@@ -64,14 +64,14 @@ pub(crate) fn format(disk_state: DiskState, lineage: &Lineage) -> String {
 }
 
 pub(crate) fn parse(line: &str) -> Option<(DiskState, Lineage)> {
-    let mut text = line.split(' ');
-    let disk_state = match text.next()? {
+    let mut fields = line.split(' ');
+    let disk_state = match fields.next()? {
         "kept" => DiskState::Intact,
         "new" => DiskState::New,
         "forgot" => DiskState::Wiped,
         _ => return None,
     };
-    let records: Option<Vec<_>> = text.map(record).collect();
+    let records: Option<Vec<_>> = fields.map(record).collect();
     let records = records?;
     let ordered = records
         .windows(2)

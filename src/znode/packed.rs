@@ -162,8 +162,8 @@ impl<'a> Znode<'a> {
 impl PartialEq for Znode<'_> {
     fn eq(&self, other: &Self) -> bool {
         // Compare pointers first, because comparing long data is as slow as copying it.
-        let position = |znode: &Self| znode.long.map(|data| data.as_ptr_range());
-        let has_data = || position(self) == position(other) || self.long == other.long;
+        let pointers = |znode: &Self| znode.long.map(|data| data.as_ptr_range());
+        let has_data = || pointers(self) == pointers(other) || self.long == other.long;
         self.bytes == other.bytes && self.has(other.acl) && has_data()
     }
 }

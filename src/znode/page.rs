@@ -89,10 +89,10 @@ impl Page {
     /// Returns the pages that result from replacing a byte range with a znode, or from removing it.
     /// If the znode does not fit, the page is split at that range, so siblings that are created in
     /// order leave full pages.
-    pub(super) fn with(&self, position: Range<usize>, znode: Option<Znode<'_>>) -> Pages {
+    pub(super) fn with(&self, byte_range: Range<usize>, znode: Option<Znode<'_>>) -> Pages {
         let (before, after) = (
-            &self.bytes()[..position.start],
-            &self.bytes()[position.end..],
+            &self.bytes()[..byte_range.start],
+            &self.bytes()[byte_range.end..],
         );
         let part = |pieces: &[&[u8]]| match pieces.iter().map(|piece| piece.len()).sum() {
             0 => None,
@@ -102,7 +102,7 @@ impl Page {
         let Some(znode) = znode else {
             return part(&[before, after]).into_iter().collect();
         };
-        let limit = if position.is_empty() {
+        let limit = if byte_range.is_empty() {
             FILL_LIMIT_BYTES
         } else {
             MAX_PAGE_BYTES

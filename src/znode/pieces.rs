@@ -16,7 +16,7 @@ pub(super) fn join<const STACK_BYTES: usize, R>(
         let start = end;
         end += piece.len();
         match joined.get_mut(start..end) {
-            Some(position) => position.copy_from_slice(piece),
+            Some(target) => target.copy_from_slice(piece),
             None => return take(&pieces.concat()),
         }
     }

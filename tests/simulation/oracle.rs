@@ -123,24 +123,24 @@ impl Oracle {
             }
         }
         let (committed, history) = (zab.committed(), &zab.storage().history);
-        let server_commits = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
+        let last_committed = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
         let ends = |history: &History<_>| (history.start(), history.last_zxid());
-        let histories = self.histories.get(&sid);
-        if committed == server_commits
-            && histories.is_some_and(|histories| ends(histories) == ends(history))
+        let previous = self.histories.get(&sid);
+        if committed == last_committed
+            && previous.is_some_and(|previous| ends(previous) == ends(history))
         {
             return Ok(());
         }
-        let histories = self.histories.insert(sid, history.clone());
-        if committed == server_commits {
+        let previous = self.histories.insert(sid, history.clone());
+        if committed == last_committed {
             return Ok(());
         }
-        let mut after = server_commits;
-        if history.start() > server_commits {
+        let mut after = last_committed;
+        if history.start() > last_committed {
             // One step can commit transactions and compact them into a snapshot. They may then
             // exist only in this server's previous history.
-            if let Some(histories) = histories.filter(|histories| histories.covers(self.last())) {
-                let entries = histories.after(self.last());
+            if let Some(previous) = previous.filter(|previous| previous.covers(self.last())) {
+                let entries = previous.after(self.last());
                 let new = entries.take_while(|entry| entry.zxid <= committed);
                 new.for_each(|entry| self.append(entry));
             }

@@ -21,7 +21,7 @@ const READ_RETRY: Duration = Duration::from_millis(5);
 impl World {
     /// Encodes a server's output and sends it to the client.
     pub(super) fn send_output(&mut self, stream: u64, output: ClientOutput) {
-        let responses = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
+        let is_response = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
         let message = match output {
             ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
             ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
@@ -41,7 +41,7 @@ impl World {
             known.unread_bytes,
         );
         if let Some(port) = self.port(sid, process_id) {
-            let responses = usize::from(responses);
+            let responses = usize::from(is_response);
             port.scheduler
                 .on_output(connection(stream), responses, bytes);
         }

@@ -57,8 +57,8 @@ impl Live<'_> {
             };
             let mut all: Vec<SmallVec<[_; 3]>> = vec![SmallVec::new()];
             for (id, lost) in world.ids().zip(&lost) {
-                let retain = keeps(id).then(|| (None, self.node(id, world.server(id))));
-                let choices: Endings = retain.into_iter().chain(lost.iter().copied()).collect();
+                let retained = keeps(id).then(|| (None, self.node(id, world.server(id))));
+                let choices: Endings = retained.into_iter().chain(lost.iter().copied()).collect();
                 let with = |before: &SmallVec<[_; 3]>, choice| {
                     let mut all = before.clone();
                     all.push(choice);

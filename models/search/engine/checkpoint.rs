@@ -43,7 +43,7 @@ pub struct CheckpointInfo {
 impl CheckpointInfo {
     /// Lists the checkpoints in a directory. Unreadable files are skipped.
     pub fn all_in(directory: &Path) -> BTreeSet<Self> {
-        let files = |location: &Path| fs::read_dir(location).into_iter().flatten().flatten();
+        let files = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         let searches = files(directory).map(|search| search.path());
         let kept = searches.flat_map(|search| files(&search).map(|file| file.path()));
         kept.filter_map(|file| Self::of(&file)).collect()

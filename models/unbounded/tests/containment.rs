@@ -222,7 +222,7 @@ fn real_election_refines_the_oracle() {
                     Some(_) | None => None,
                 };
                 let same = same.and_then(|same| oracle.local_step(&before, &world.budget, same));
-                let (then, repeated) = same.map_or((before, Vec::new()), |step| {
+                let (then, expected_sent) = same.map_or((before, Vec::new()), |step| {
                     (step.process, step.sent.into_vec())
                 });
                 assert!(
@@ -234,7 +234,7 @@ fn real_election_refines_the_oracle() {
                     .iter()
                     .flat_map(|reach| &reach.effect.get().sent);
                 let is_sent = sent.all(|sent| {
-                    matches!(sent.message, Message::Notification(_)) || repeated.contains(sent)
+                    matches!(sent.message, Message::Notification(_)) || expected_sent.contains(sent)
                 });
                 assert!(is_sent, "{action:?} in\n{world:?}");
             }

@@ -104,9 +104,9 @@ fn renumbering_commutes_with_steps() {
                 (other.record, other.budget) == (after.record, after.budget)
                     && nodes.all(|(more, node)| {
                         more.process == node.process
-                            && node.inbox.iter().all(|repeated| {
-                                more.inbox.contains(repeated)
-                                    || offers_nothing(&node.inbox, repeated)
+                            && node.inbox.iter().all(|envelope| {
+                                more.inbox.contains(envelope)
+                                    || offers_nothing(&node.inbox, envelope)
                             })
                     })
             };

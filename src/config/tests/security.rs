@@ -74,8 +74,8 @@ fn enforced_schemes_must_be_usable() {
     assert_eq!(enforced, ["digest", "ip"]);
     let ensemble = |lines: &str| {
         let config = load(&format!("dataDir=DIR\nclientPort=1\n{lines}"), None).unwrap();
-        let verify_hostnames = config.security.ensemble?;
-        Some(verify_hostnames.into_iter().collect::<Vec<_>>())
+        let names = config.security.ensemble?;
+        Some(names.into_iter().collect::<Vec<_>>())
     };
     let provider =
         "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n";

@@ -111,11 +111,11 @@ fn imported_password(session: SessionId) -> Bytes {
     const FACTOR: u64 = 0x5_DEEC_E66D;
     const MASK: u64 = (1 << 48) - 1;
     let mut state = (session.0 as u64 ^ 0xB341_5C00 ^ FACTOR) & MASK;
-    let warning = (0..4).flat_map(|_| {
+    let password = (0..4).flat_map(|_| {
         state = state.wrapping_mul(FACTOR).wrapping_add(0xB) & MASK;
         ((state >> 16) as u32).to_le_bytes()
     });
-    warning.collect()
+    password.collect()
 }
 
 #[cfg(test)]

@@ -212,6 +212,6 @@ fn leaders_two_trees_share_their_znodes() {
     else {
         panic!("server 1 is not the leader");
     };
-    let position = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
-    assert_eq!(position(service.tree()), position(&leading.tree));
+    let data_pointer = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
+    assert_eq!(data_pointer(service.tree()), data_pointer(&leading.tree));
 }

@@ -637,8 +637,8 @@ fn write_after_a_proposed_expiry_has_no_effect() {
     assert_eq!(harness.log.len(), ended);
     harness.commits = true;
     harness.settle();
-    let outputs = client.reply(1, ended as u32, Err(ErrorCode::SessionExpired));
-    assert_eq!(harness.receive(client.id), [outputs, ClientOutput::Close]);
+    let expired = client.reply(1, ended as u32, Err(ErrorCode::SessionExpired));
+    assert_eq!(harness.receive(client.id), [expired, ClientOutput::Close]);
 }
 
 #[test]

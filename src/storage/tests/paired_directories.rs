@@ -50,12 +50,12 @@ fn rejected(layout: &Layout, text: &[&str]) {
     for dir in [layout.snapshots(), layout.logs()] {
         fs::create_dir_all(dir).unwrap();
     }
-    let checked = pairing::examine(layout).unwrap_err().to_string();
+    let examine_error = pairing::examine(layout).unwrap_err().to_string();
     let error = match open(layout) {
         Err(error @ StorageError::DirectoryMismatch { .. }) => error.to_string(),
         other => panic!("{:?}", other.map(|found| all(&found.storage().history))),
     };
-    assert_eq!(checked, error);
+    assert_eq!(examine_error, error);
     for word in text {
         assert!(error.contains(word), "{word}: {error}");
     }

@@ -60,7 +60,7 @@ impl Listed {
             .iter()
             .flat_map(|exemption| &exemption.regions);
         let fitting: Vec<_> = regions
-            .filter(|position| names.contains(position))
+            .filter(|region| names.contains(region))
             .cloned()
             .collect();
         self.used.extend(fitting.iter().cloned());

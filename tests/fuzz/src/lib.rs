@@ -56,9 +56,9 @@ impl Target {
     pub fn run(&self, bytes: &[u8]) {
         let taken = memory::peak_during(|| (self.run)(bytes));
         let (own, each) = self.memory_limit;
-        let peak = own + each * bytes.len();
+        let limit = own + each * bytes.len();
         assert!(
-            taken <= peak,
+            taken <= limit,
             "{}: {taken} bytes of memory for {} bytes",
             self.name,
             bytes.len()

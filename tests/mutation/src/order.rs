@@ -53,12 +53,12 @@ impl<'a> Accesses<'a> {
         touched
     }
 
-    fn change(&mut self, position: &mut Expr) {
-        match path(position) {
+    fn change(&mut self, target: &mut Expr) {
+        match path(target) {
             Some(path) => drop(self.changed.insert(path)),
-            None => self.visit_expr_mut(position),
+            None => self.visit_expr_mut(target),
         }
-        if let Expr::Index(it) = position {
+        if let Expr::Index(it) = target {
             self.visit_expr_mut(&mut it.index);
         }
     }

@@ -230,10 +230,10 @@ fn unauthenticated_handshakes_use_bounded_resources_and_block_no_member() {
         for (_, hello) in outsider.take_outbox() {
             pair.accepts(0, ServerId(3), &hello);
         }
-        let handshake_budget = pair.servers[0].outbox.len();
+        let replies = pair.servers[0].outbox.len();
         assert!(
-            handshake_budget <= MAX_HANDSHAKES_PER_TICK as usize,
-            "{handshake_budget} in round {round}"
+            replies <= MAX_HANDSHAKES_PER_TICK as usize,
+            "{replies} in round {round}"
         );
         let arrived = pair.run_intervals(1);
         assert!(round < 20 || arrived == [true; 2], "round {round}");

@@ -29,8 +29,8 @@ fn halves_of_two_messages_with_one_id_are_not_joined() {
         incoming.on_fragment(now, &part_of(other, 7, 1)),
         Err(InvalidFragment)
     );
-    let info = incoming.on_fragment(now, &part_of(one, 7, 1));
-    assert_eq!(info, Ok(Some(one.to_vec())));
+    let reassembled = incoming.on_fragment(now, &part_of(one, 7, 1));
+    assert_eq!(reassembled, Ok(Some(one.to_vec())));
 }
 
 #[test]
@@ -84,31 +84,32 @@ fn restarted_sender_with_smaller_ids_is_received_despite_old_fragments() {
     }
     let later = now + Duration::from_millis(1);
     assert_eq!(incoming.on_fragment(later, &part(3, 0)), Ok(None));
-    let info = incoming.on_fragment(later, &part(3, 1));
-    assert_eq!(info, Ok(Some(b"partpart".to_vec())));
+    let reassembled = incoming.on_fragment(later, &part(3, 1));
+    assert_eq!(reassembled, Ok(Some(b"partpart".to_vec())));
 }
 
 #[test]
 fn the_latest_messages_are_remembered_and_the_latest_incomplete_ones_kept() {
     let mut now = Instant::now();
-    let (mut info, mut half) = (Incoming::default(), Incoming::default());
+    let (mut complete, mut half) = (Incoming::default(), Incoming::default());
     let part = |id, index| part_of(b"partpart", id, index);
     let count = 10_000; // This exceeds both limits.
     for id in 0..count {
         now += Duration::from_micros(1);
         assert_eq!(half.on_fragment(now, &part(id, 0)), Ok(None));
-        assert_eq!(info.on_fragment(now, &part(id, 0)), Ok(None));
+        assert_eq!(complete.on_fragment(now, &part(id, 0)), Ok(None));
         assert!(
-            info.on_fragment(now, &part(id, 1))
+            complete
+                .on_fragment(now, &part(id, 1))
                 .is_ok_and(|m| m.is_some())
         );
     }
     // A late duplicate does not start a new message.
-    assert_eq!(info.on_fragment(now, &part(count - 1, 0)), Ok(None));
-    assert_eq!(info.incomplete(), 0);
+    assert_eq!(complete.on_fragment(now, &part(count - 1, 0)), Ok(None));
+    assert_eq!(complete.incomplete(), 0);
     // The oldest ids are forgotten, so that memory stays bounded.
-    assert_eq!(info.on_fragment(now, &part(0, 0)), Ok(None));
-    assert!(info.incomplete() > 0);
+    assert_eq!(complete.on_fragment(now, &part(0, 0)), Ok(None));
+    assert!(complete.incomplete() > 0);
     let last = half.on_fragment(now, &part(count - 1, 1));
     assert_eq!(last, Ok(Some(b"partpart".to_vec())));
 }
@@ -122,12 +123,12 @@ fn slow_message_is_kept_and_stalled_message_is_dropped() {
     let part = |id, index| part_of(message, id, index);
     assert_eq!(incoming.on_fragment(start, &part(1, 0)), Ok(None));
     for (index, seconds) in [(0, 0), (1, 20), (2, 40)] {
-        let info = incoming.on_fragment(at(seconds), &part(2, index));
-        assert_eq!(info, Ok(None));
+        let reassembled = incoming.on_fragment(at(seconds), &part(2, index));
+        assert_eq!(reassembled, Ok(None));
     }
     assert_eq!((incoming.begun(), incoming.incomplete()), (1, 12));
-    let info = incoming.on_fragment(at(60), &part(2, 3));
-    assert_eq!(info, Ok(Some(message.to_vec())));
+    let reassembled = incoming.on_fragment(at(60), &part(2, 3));
+    assert_eq!(reassembled, Ok(Some(message.to_vec())));
 }
 
 /// Returns an acknowledgement of the first `base` fragments of message `id`.
