@@ -130,7 +130,7 @@ fn report(
     let known = MODELS.iter().find(|(name, _)| *name == settings.model);
     let (model, default_runs) = known.ok_or_else(|| {
         unknown(
-            "model to simulate",
+            "model",
             &settings.model,
             MODELS.iter().map(|(name, _)| *name),
         )

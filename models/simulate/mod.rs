@@ -180,7 +180,7 @@ pub fn simulate(options: &Options, limits: Limits, files: &OutputFiles) -> Resul
     if models.is_empty() {
         let name = options.model.as_deref().unwrap_or_default();
         let known = MODELS.iter().map(|(name, _)| *name);
-        return Err(unknown("model to simulate", name, known));
+        return Err(unknown("model", name, known));
     }
     if options.model.is_none() && (options.mutant.is_some() || options.invariant.is_some()) {
         return Err("a mutant or an invariant needs a model: check simulate MODEL ...".to_owned());
