@@ -118,8 +118,8 @@ Examples:
   check live service                       requests complete and sessions are cleaned up
   check live service --scenario moves --reconnects 1
   check live unbounded                     every fair run of the unbounded model
-  check live paxos                         progress and known livelocks of another protocol
   check live --election                    the same with the real election
+  check live paxos                         progress and known livelocks of another protocol
   check live --mutant no_new_epoch --svg it.svg
   check live --election --mutant zk1419    an election that never ends
 

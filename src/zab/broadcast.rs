@@ -107,7 +107,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if previous >= Some(zxid) && self.leader().active.contains(peer) {
             // The Ack reports no progress. It is a heartbeat or a delayed message, or the learner's
             // disk was replaced. The learner may be stuck at a gap, so resend the next transaction.
-            self.send_entries(peer, zxid, 1);
+            self.send_entries(peer, epoch, zxid, 1);
             return StepOutcome::Handled;
         }
         self.leader_mut().active.insert(peer);
@@ -135,7 +135,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     fn send_missed_proposals(&mut self, peer: ServerId, acked: Zxid) {
         mutant!(self.hooks, return skip_missed_proposals());
-        self.send_entries(peer, acked, usize::MAX);
+        self.send_entries(peer, self.broadcast().epoch, acked, usize::MAX);
     }
 
     /// Commits everything that is durable on a quorum, and notifies the learners. The first commit
@@ -168,7 +168,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let observers = self.voter_config().observers();
         for peer in self.broadcast().synchronized().iter() {
             if was_established && observers.contains(peer) {
-                self.send_entries(peer, previous, usize::MAX);
+                self.send_entries(peer, self.broadcast().epoch, previous, usize::MAX);
             } else {
                 self.send_commit(peer, self.state.committed);
             }

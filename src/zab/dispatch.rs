@@ -190,5 +190,5 @@ impl<P: Payload> Step<'_, '_, P> {
 }
 
 fn server_id(id: Id) -> ServerId {
-    ServerId::from_actor(id).expect("the id of a Zab actor must be a server id (1 to 255)")
+    ServerId::from_actor(id).expect("the id of a Zab actor must be a server id (0 to 255)")
 }

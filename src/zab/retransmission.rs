@@ -55,7 +55,10 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Leader: sends each active learner what it may lack according to its last status.
     fn repeat_to_learners(&mut self) {
-        let Some(&Broadcast { established, .. }) = self.state.broadcast() else {
+        let Some(&Broadcast {
+            epoch, established, ..
+        }) = self.state.broadcast()
+        else {
             return self.repeat_new_epoch();
         };
         let learners = self.leader().active;
@@ -64,7 +67,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 // The learner responds with AckEpoch, which triggers the next synchronization step.
                 None => self.announce_epoch(ServerSet::of(peer)),
                 Some(&acked) => {
-                    self.send_entries(peer, acked, MAX_RESENT_TXNS);
+                    self.send_entries(peer, epoch, acked, MAX_RESENT_TXNS);
                     if established {
                         self.send_commit(peer, self.state.committed);
                     }
@@ -88,12 +91,11 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Leader: sends a synchronized learner up to `limit` transactions after `from`, or the
     /// snapshot if those transactions have been compacted.
-    pub(crate) fn send_entries(&mut self, peer: ServerId, from: Zxid, limit: usize) {
+    pub(crate) fn send_entries(&mut self, peer: ServerId, epoch: Epoch, from: Zxid, limit: usize) {
         if from < self.state.storage.history.start() {
             // The next transactions have been compacted, so only the snapshot can close the gap.
             return self.send_snapshot(peer);
         }
-        let epoch = self.broadcast().epoch;
         for message in self.zab.entries(self.state, peer, epoch, from).take(limit) {
             self.out.send(peer.into(), Msg::Peer(message));
         }

@@ -9,9 +9,9 @@ use zab::State;
 /// in memory and on disk. Only an operator may discard it.
 pub fn standalone_writes_kept<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.servers.iter().all(|s| {
-        let mut storages = s.state.map(State::storage).into_iter().chain([s.disk]);
+        let storages = || s.state.map(State::storage).into_iter().chain([s.disk]);
         let mut alone = e.record.alone.iter().filter(|(sid, _)| *sid == s.id);
-        alone.all(|(_, entry)| storages.all(|storage| whole(storage).any(|t| t == entry)))
+        alone.all(|(_, entry)| storages().all(|storage| whole(storage).any(|t| t == entry)))
     })
 }
 

@@ -203,7 +203,7 @@ fn read_heartbeat(mut rest: &[u8]) -> Option<LinkHeartbeat> {
         let is_set = move |bit: &u8| byte >> bit & 1 == 1;
         (0..8).filter(is_set).map(move |bit| 8 * index + bit)
     });
-    let receives_from: ServerSet = ids.filter(|id| *id > 0).map(ServerId).collect();
+    let receives_from: ServerSet = ids.map(ServerId).collect();
     (*shutting_down < 2).then_some(LinkHeartbeat {
         sequence,
         receives_from,
@@ -340,12 +340,12 @@ mod tests {
     }
 
     #[test]
-    fn heartbeat_ignores_server_0_and_rejects_an_invalid_shutdown_flag() {
+    fn heartbeat_includes_server_0_and_rejects_an_invalid_shutdown_flag() {
         let mut heartbeat = [0; 5 + SERVER_BITMAP_BYTES];
         heartbeat[5] = 0b11;
         assert_eq!(
             read_heartbeat(&heartbeat).unwrap().receives_from,
-            ServerSet::of(ServerId(1))
+            [ServerId(0), ServerId(1)].into_iter().collect()
         );
         heartbeat[4] = 2;
         assert_eq!(read_heartbeat(&heartbeat), None);
