@@ -56,7 +56,7 @@ impl Run {
         discoveries.find(|found| self.invariants.iter().any(|ids| ids.id == found.property))
     }
 
-    /// Returns whether the search violated the invariant, or found the witness, named `property`.
+    /// Returns whether the search found a counterexample or a witness for `property`.
     pub fn found(&self, property: &str) -> bool {
         let mut discoveries = self.outcome.discoveries.iter();
         discoveries.any(|found| found.property == property)

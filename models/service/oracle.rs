@@ -79,7 +79,7 @@ impl Copy {
     }
 }
 
-/// The replication interface that one server's service uses during a step.
+/// The model's replacement for Zab, as one server's service sees it during a step.
 pub struct Oracle<'a> {
     pub me: ServerId,
     pub copy: &'a mut Copy,

@@ -64,7 +64,7 @@ pub struct Edit<'a> {
 enum NodeChange<'a> {
     /// This server takes the step.
     Own,
-    /// Another server takes the step, which affects this node.
+    /// The node changes as a side effect of another server's step.
     Reached(&'a RemoteEffect),
 }
 

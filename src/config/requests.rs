@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The boolean keys. [`STANDALONE_ENABLED`] and [`DIGESTS`] default to true, and the others to
-/// false.
+/// Feature switches whose value is `true` or `false`. [`STANDALONE_ENABLED`] and [`DIGESTS`] default
+/// to true, and the others in this list to false.
 pub(crate) const SWITCHES: [&str; 11] = [
     AUDIT,
     "extendedTypesEnabled",

@@ -18,7 +18,7 @@ pub(super) enum SessionKind {
     Renewed,
 }
 
-/// The token bucket.
+/// A token bucket that limits the rate of new connections.
 #[derive(Debug)]
 pub(super) struct Throttle {
     config: ConnectionThrottle,

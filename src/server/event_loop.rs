@@ -105,7 +105,7 @@ pub struct EventLoop<S> {
     sent_broadcast: bool,
     /// The clock readings that the actor received last.
     time: Time,
-    /// The time at which the next link heartbeat is due.
+    /// The transport's next heartbeat time when last checked, to detect that a heartbeat was sent.
     next_link_heartbeat: Option<Instant>,
     state_logger: StateLogger,
     silence: SilenceMonitor,

@@ -237,7 +237,8 @@ impl Observer {
         }
     }
 
-    /// Abridges every history again, after the window has moved.
+    /// Rebuilds the shortened copy of each server's history, on which the invariants are evaluated.
+    /// This is needed whenever `self.window` omits a different set of old transactions.
     fn view_all(&mut self) {
         for watched in self.servers.values_mut() {
             let ObservedServer { disk, state, .. } = &*watched;

@@ -326,7 +326,7 @@ impl Transport {
         }
     }
 
-    /// Takes one received epoch-ended notice, with its sender.
+    /// Removes and returns one notice that a peer no longer leads an epoch.
     pub fn take_epoch_ended(&mut self) -> Option<(ServerId, Epoch)> {
         self.ended_epochs.pop_first()
     }

@@ -127,8 +127,8 @@ impl Lineage {
     }
 
     /// Returns this lineage with `record` appended as the current epoch. Earlier epochs that have
-    /// no transactions up to `record.after` are dropped. If the lineage is full, the oldest record
-    /// after the first is dropped too.
+    /// no transactions up to `record.after` are dropped. If the lineage is full, the second-oldest
+    /// record is dropped too, and the oldest is kept.
     pub fn begin(&self, record: EpochRecord) -> Self {
         let mut records = self.up_to(record.after).0.to_vec();
         records.push(record);

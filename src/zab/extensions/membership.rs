@@ -51,7 +51,7 @@ impl<'a> VoterConfig<'a> {
         [self.now].into_iter().chain(next)
     }
 
-    /// Returns whether `servers` are a quorum of each membership.
+    /// Returns whether `servers` are a quorum of the current membership and of any proposed one.
     pub fn is_quorum(self, servers: &ServerSet) -> bool {
         let mut memberships = self.memberships();
         memberships.all(|membership| membership.is_quorum(servers))
