@@ -4,7 +4,7 @@
     tests/book/commands.py DIRECTORY [--timeout SECONDS]
 
 DIRECTORY contains both programs. Each page gets an empty working directory, and its commands run in
-order. A command must exit with code 0. A search or a server that is still running after the given
+order. A command must succeed. A search or a server that is still running after the given
 time is interrupted and reported as "started". Use a large --timeout to let the searches finish.
 
 The operator pages name machines and directories that do not exist here. They run against a local
@@ -31,7 +31,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 # Commands that cannot run here, with the reason.
 SKIPPED = {
-    "--hosts hosts.txt": "needs several machines; tests/together.rs tests this option",
+    "--hosts hosts.txt": "needs several machines; tests/distributed.rs tests this option",
     "--runs 1000000": "takes hours; tests/simulate.rs tests shards",
     "check merge": "needs the shards; tests/simulate.rs tests it",
 }
@@ -177,7 +177,9 @@ def run_page(page, scratch, timeout):
             code, output = run(line, work, timeout)
             # A search with a time limit may end as INCOMPLETE.
             limited = code == 1 and "--max-time" in line and "INCOMPLETE" in output
-            if code in (0, None) or limited:
+            # Replaying a counterexample reports its violation.
+            replayed = code == 1 and line.startswith("check replay") and "as recorded" in output
+            if code in (0, None) or limited or replayed:
                 print(f"{'started' if code is None else 'passed':8} {label}", flush=True)
             else:
                 print(f"FAILED   {label}\nexit code {code}\n{output[-2000:]}", flush=True)
