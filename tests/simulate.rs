@@ -86,7 +86,7 @@ fn invalid_arguments_are_rejected_with_a_hint() {
         ),
         (
             "simulate service --mutant no_trunc",
-            "expected one of: reply_before_events",
+            "expected one of: cleanup_against_committed",
         ),
         ("simulate --mutant no_trunc", "needs a model"),
         ("simulate zab --shard 4/3", "with I from 1 to N"),
