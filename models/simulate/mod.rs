@@ -239,7 +239,7 @@ fn variant<V: Copy + Default>(
         return Ok(V::default());
     };
     mutants.get(name).copied().ok_or_else(|| {
-        let what = format!("mutant to simulate in {model}");
+        let what = format!("{model} mutant");
         unknown(&what, name, mutants.keys().copied())
     })
 }
