@@ -10,20 +10,29 @@ def run(*words, text=None):
     subprocess.run(words, check=True, input=text, text=True, stdout=subprocess.DEVNULL)
 
 
+def new_namespace():
+    """Start a process that keeps a new network namespace alive, and wait until it has entered it.
+
+    A device that is given to the process any earlier ends up in the router's namespace.
+    """
+    holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 3600"], stdout=subprocess.PIPE)
+    if not holder.stdout.readline():
+        raise RuntimeError("could not create a network namespace")
+    return holder
+
+
 class Network:
     def __init__(self, ids):
         run("ip", "link", "set", "lo", "up")
         with open("/proc/sys/net/ipv4/ip_forward", "w") as file:
             file.write("1")
-        # A namespace exists while a process runs in it.
-        self.holders = {sid: subprocess.Popen(["unshare", "--net", "sleep", "3600"]) for sid in ids}
+        self.holders = {sid: new_namespace() for sid in ids}
         self.cuts = set()
         for sid, holder in self.holders.items():
             self.join(sid, holder.pid)
 
     def join(self, sid, pid):
-        while subprocess.run(["ip", "link", "add", f"to{sid}", "type", "veth", "peer", "name", "eth0", "netns", str(pid)]).returncode:
-            pass  # The process has not entered its namespace yet, so the name is still in use here.
+        run("ip", "link", "add", f"to{sid}", "type", "veth", "peer", "name", "eth0", "netns", str(pid))
         run("ip", "addr", "add", f"10.77.{sid}.254/24", "dev", f"to{sid}")
         run("ip", "link", "set", f"to{sid}", "up")
         for words in (
