@@ -138,7 +138,7 @@ trait Erased: Send + Sync {
     fn property_ids(&self) -> [Vec<&'static str>; 2];
     fn holds(&self, index: usize, state: &AnyState) -> bool;
     fn is_witness(&self, index: usize, state: &AnyState) -> bool;
-    fn sentence(&self, action: &AnyAction) -> String;
+    fn description(&self, action: &AnyAction) -> String;
     fn info(&self) -> ModelInfo;
     fn lines(&self, before: Option<&AnyState>, state: &AnyState) -> Vec<StateLine>;
     fn reason(&self, before: &AnyState, action: &AnyAction) -> Option<String>;
@@ -198,7 +198,7 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
         (self.witnesses[index].condition)(&self.model, inner(&state.state))
     }
 
-    fn sentence(&self, action: &AnyAction) -> String {
+    fn description(&self, action: &AnyAction) -> String {
         self.model.format_action(inner(&action.0))
     }
 
@@ -299,7 +299,7 @@ impl Model for AnyModel {
     }
 
     fn format_action(&self, action: &AnyAction) -> String {
-        self.model.sentence(action)
+        self.model.description(action)
     }
 
     fn format_step(&self, before: &AnyState, action: AnyAction) -> Option<String> {

@@ -46,7 +46,7 @@ fn replay_step<M: Checked>(
 ) -> Result<PathStep<M>, Error> {
     let impossible = || Error::ImpossibleStep {
         number,
-        description: format!("{} ({})", recorded.sentence, recorded.action),
+        description: format!("{} ({})", recorded.description, recorded.action),
     };
     let mut actions = Vec::new();
     model.actions(before, &mut actions);
@@ -60,8 +60,8 @@ fn replay_step<M: Checked>(
         .ok_or_else(impossible)?;
     let replayed = Step::of(model, before, &action, &state);
     let position = format!("step {number}");
-    let sentence = |step: &Step| Some(step.sentence.clone());
-    compare(&position, sentence(recorded), sentence(&replayed))?;
+    let description = |step: &Step| Some(step.description.clone());
+    compare(&position, description(recorded), description(&replayed))?;
     compare_lines(&position, &recorded.lines, &replayed.lines)?;
     let sent = |step: &Step| Some(format!("sends {:?}", step.sent));
     compare(&position, sent(recorded), sent(&replayed))?;

@@ -47,7 +47,7 @@ pub struct Step {
     /// The serialized action. It is unique among the actions enabled in the previous state.
     pub action: Value,
     /// The description of the action.
-    pub sentence: String,
+    pub description: String,
     /// The messages that this step sends for the first time.
     pub sent: Vec<String>,
     /// The state after the step.
@@ -114,13 +114,13 @@ impl Trace {
         );
         for (number, step) in (1..).zip(&self.steps) {
             let Step {
-                sentence,
+                description,
                 sent,
                 lines,
                 ..
             } = step;
             let number = format!("{number}.");
-            push_step(&mut text, palette, &number, sentence, lines, sent);
+            push_step(&mut text, palette, &number, description, lines, sent);
         }
         if let Some(invariant) = &self.invariant {
             let why = self.explanation.as_deref().unwrap_or("it does not hold");
@@ -142,12 +142,12 @@ impl Step {
         action: &M::Action,
         after: &M::State,
     ) -> Self {
-        let sentence = model.format_action(action);
+        let description = model.format_action(action);
         Self {
             action: model.action_to_json(action),
-            sentence: match model.reason(before, action) {
-                Some(reason) => format!("{sentence}; {reason}"),
-                None => sentence,
+            description: match model.reason(before, action) {
+                Some(reason) => format!("{description}; {reason}"),
+                None => description,
             },
             sent: model.sent(before, after),
             lines: model.lines(Some(before), after),
@@ -250,12 +250,12 @@ fn push_step(
     text: &mut String,
     palette: Palette,
     number: &str,
-    sentence: &str,
+    description: &str,
     lines: &[StateLine],
     sent: &[String],
 ) {
-    let sentence = wrapped(&format!("{number:>3} "), 4, sentence);
-    let _ = writeln!(text, "{}", palette.strong(&sentence));
+    let description = wrapped(&format!("{number:>3} "), 4, description);
+    let _ = writeln!(text, "{}", palette.strong(&description));
     for StateLine {
         text: line,
         changed,

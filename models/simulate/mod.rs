@@ -135,8 +135,8 @@ impl<S: Swarm> Simulation for S {
         let (invariant, panic) = match failure {
             Failure::Invariant(id) => (Some(*id), None),
             Failure::Panic(message) => {
-                let sentence = panicking.map(|action| walk.model.format_action(&action));
-                let last = sentence.map_or(String::new(), |message| format!("then {message}\n"));
+                let description = panicking.map(|action| walk.model.format_action(&action));
+                let last = description.map_or(String::new(), |message| format!("then {message}\n"));
                 (None, Some(format!("{last}  PANIC: {message}\n")))
             }
         };

@@ -30,7 +30,7 @@ impl TraceBuilder {
     fn take(&mut self, action: Option<model::Action>, step: Step, after: World) {
         self.path.last_mut().expect("there is a first state").1 = action;
         self.path.push((after, None));
-        self.descriptions.push(step.sentence.clone());
+        self.descriptions.push(step.description.clone());
         self.steps.push(step);
     }
 
@@ -80,8 +80,8 @@ impl Live<'_> {
         };
         let about = model.info();
         let mut diagram = model.environment.diagram(&builder.path);
-        for (row, sentence) in diagram.rows.iter_mut().zip(&builder.descriptions) {
-            row.text.clone_from(sentence);
+        for (row, description) in diagram.rows.iter_mut().zip(&builder.descriptions) {
+            row.text.clone_from(description);
         }
         diagram.violation = Some(format!("{property}: {explanation}"));
         let trace = Trace {
@@ -117,7 +117,7 @@ impl Live<'_> {
             let mut all = self.transitions(&cache, live_state);
             let Transition { event, step } = all.swap_remove(taken.number);
             last = taken.to;
-            let (action, sentence) = match event {
+            let (action, description) = match event {
                 // This event is printed on the same line as the promises that follow it.
                 Event::Last { .. } => {
                     ending = event.to_string();
@@ -129,7 +129,7 @@ impl Live<'_> {
             let after = self.world(step.to.nodes());
             let trace_step = Step {
                 action: Value::Null,
-                sentence,
+                description,
                 sent: explain::sent(builder.last(), &after),
                 lines: explain::lines(Some(builder.last()), &after),
             };
