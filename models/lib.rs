@@ -11,6 +11,7 @@ mod bugs;
 #[cfg(not(target_family = "wasm"))]
 mod cli;
 mod compare;
+mod error;
 mod liveness;
 mod mutants;
 pub mod playground;
@@ -45,7 +46,10 @@ pub fn main() -> std::process::ExitCode {
         Err(error) => {
             // Wrap the message only for people. Scripts get a single line.
             if std::io::stderr().is_terminal() {
-                errln!("{}", display::style::wrapped("check: ", 4, &error));
+                errln!(
+                    "{}",
+                    display::style::wrapped("check: ", 4, &error.to_string())
+                );
             } else {
                 errln!("check: {error}");
             }

@@ -2,6 +2,7 @@
 //!
 //! Every engine checks the same model and properties. Only complete searches are reported.
 
+use crate::error::{Error, Result};
 use crate::zab::model::Environment;
 use clap::ValueEnum;
 use search::engine::{self, End, Limits, Progress};
@@ -39,7 +40,7 @@ pub struct Measurement {
 }
 
 /// Searches a model without limits and measures the search. Fails if an invariant is violated.
-pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Measurement, String> {
+pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Measurement> {
     let started = Instant::now();
     let measured = |distinct, generated, depth| {
         let seconds = started.elapsed().as_secs_f64();
@@ -50,8 +51,7 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
             generated,
             depth,
             seconds,
-            peak_bytes: memory::peak()
-                .map_err(|error| format!("cannot measure the peak memory: {error}"))?,
+            peak_bytes: memory::peak().map_err(Error::io("cannot measure the peak memory"))?,
         })
     };
     let stateright = |model: Environment| {
@@ -75,8 +75,8 @@ pub fn measure(model: Environment, engine: Engine, threads: usize) -> Result<Mea
 
 fn by_stateright(
     done: impl Checker<Environment>,
-    measured: impl Fn(usize, usize, usize) -> Result<Measurement, String>,
-) -> Result<Measurement, String> {
+    measured: impl Fn(usize, usize, usize) -> Result<Measurement>,
+) -> Result<Measurement> {
     // Measure first, because reconstructing the paths of the discoveries is not part of the search.
     let measured = measured(
         done.unique_state_count(),
@@ -94,8 +94,8 @@ fn by_stateright(
     }
 }
 
-fn incomplete() -> String {
-    "an invariant is violated, so the search is incomplete; see check run".to_owned()
+fn incomplete() -> Error {
+    Error::usage("an invariant is violated, so the search is incomplete; see check run")
 }
 
 #[cfg(test)]
@@ -132,7 +132,7 @@ mod tests {
             let broken = mutants::ALL[0].case.environment();
             let error = measure(broken, engine, threads).expect_err("the mutant is caught");
             assert!(
-                error.contains("an invariant is violated"),
+                error.to_string().contains("an invariant is violated"),
                 "{engine:?}: {error}"
             );
         }

@@ -3,17 +3,17 @@
 //! The models share some options. An option that has no effect on the selected model is an error.
 
 use super::AllBounds;
+use crate::error::{Error, Result};
 use crate::service::{self, bounds::Options};
 use crate::unbounded;
 use crate::zab::bounds::Bounds;
-use display::unknown::unknown;
 use protocols::{self, protocol::ProtocolInfo};
 
 /// Returns the bounds of the service model, or `None` if no bound was given.
 pub fn of_service(
     bounds: Option<Bounds>,
     options: Option<Options>,
-) -> Result<Option<service::bounds::Bounds>, String> {
+) -> Result<Option<service::bounds::Bounds>> {
     if bounds.is_none() && options.is_none() {
         return Ok(None);
     }
@@ -26,16 +26,15 @@ pub fn of_service(
         ..Bounds::new(3, 2, 1, 0)
     };
     if bounds != shared {
-        return Err(
+        return Err(Error::usage(
             "the service model accepts only --servers, --crashes, --snapshots and --unreduced of the Zab bounds; \
- for its own bounds, see check run --help"
-                .to_owned(),
-        );
+ for its own bounds, see check run --help",
+        ));
     }
     let options = options.unwrap_or_default();
     let scenario = service::script::find(&options.scenario).ok_or_else(|| {
         let known = service::script::ALL.iter().map(|s| s.name);
-        unknown("scenario", &options.scenario, known)
+        Error::unknown("scenario", &options.scenario, known)
     })?;
     Ok(Some(service::bounds::Bounds {
         servers: bounds.servers,
@@ -52,7 +51,7 @@ pub fn of_service(
 }
 
 /// Returns the bounds of the unbounded model, or `None` if no bound was given.
-pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds>, String> {
+pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds>> {
     let AllBounds {
         shared,
         service,
@@ -68,50 +67,43 @@ pub fn of_unbounded(given: AllBounds) -> Result<Option<unbounded::bounds::Bounds
     let given = bounds.unwrap_or(defaults);
     let bounds = alive.unwrap_or_default().of(given);
     if given != bounds.shared() {
-        return Err(
+        return Err(Error::usage(
             "the unbounded model has no budgets. It accepts --servers, --observers, --weights, --pending-saves and \
  --unreduced. With --snapshots 1, --disk-errors 1, --wipes 1 or --reconfigure 1=IDS, that event can \
- happen any number of times"
-                .to_owned(),
-        );
+ happen any number of times",
+        ));
     }
     given.validate()?;
     Ok(Some(bounds.validate()?))
 }
 
 /// Fails if an option of the unbounded model was given.
-pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<(), String> {
+pub fn not_of_unbounded(alive: Option<unbounded::bounds::Options>) -> Result<()> {
     match alive {
         None => Ok(()),
-        Some(_) => Err(
-            "--epochs, --max-in-flight, --overlap and --election apply only to the unbounded model"
-                .to_owned(),
-        ),
+        Some(_) => Err(Error::usage(
+            "--epochs, --max-in-flight, --overlap and --election apply only to the unbounded model",
+        )),
     }
 }
 
 /// Returns `bounds`, or fails if an option of the service model was given.
-pub fn not_of_service(
-    bounds: Option<Bounds>,
-    options: Option<Options>,
-) -> Result<Option<Bounds>, String> {
+pub fn not_of_service(bounds: Option<Bounds>, options: Option<Options>) -> Result<Option<Bounds>> {
     match options {
         None => Ok(bounds),
-        Some(_) => Err(
-            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply only to the service model"
-                .to_owned(),
-        ),
+        Some(_) => Err(Error::usage(
+            "--scenario, --operations, --elections, --reconnects, --expirations and --sweeps apply only to the service model",
+        )),
     }
 }
 
 /// Fails if an option of the other protocols was given.
-pub fn not_of_others(others: Option<&protocols::bounds::Options>) -> Result<(), String> {
+pub fn not_of_others(others: Option<&protocols::bounds::Options>) -> Result<()> {
     match others {
         None => Ok(()),
-        Some(_) => Err(
-            "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other protocols"
-                .to_owned(),
-        ),
+        Some(_) => Err(Error::usage(
+            "--proposers, --acceptors, --partitions, --timely and --claim apply only to the other protocols",
+        )),
     }
 }
 
@@ -120,7 +112,7 @@ pub fn of_protocol(
     info: &ProtocolInfo,
     shared: Option<Bounds>,
     options: Option<&protocols::bounds::Options>,
-) -> Result<Option<protocols::bounds::Bounds>, String> {
+) -> Result<Option<protocols::bounds::Bounds>> {
     let defaults = Bounds::new(3, 2, 1, 0);
     let options = options.cloned().unwrap_or_default();
     if shared.is_none() && options.sets_no_bounds() {
@@ -143,10 +135,10 @@ pub fn of_protocol(
     };
     let (name, first) = (info.name, info.bounds[0]);
     if shared != known {
-        return Err(format!(
+        return Err(Error::usage(format!(
             "the model {name} accepts only --timeouts, --crashes, --partitions, --timely, and {}",
             first.size_options()
-        ));
+        )));
     }
     let given = (options.proposers, options.acceptors);
     let size = match first.servers {
@@ -159,7 +151,8 @@ pub fn of_protocol(
         _ if given != (None, None) => None,
         _ => Some(protocols::bounds::Bounds::servers(servers).writes(writes)),
     };
-    let size = size.ok_or_else(|| format!("the model {name} has {}", first.size_options()))?;
+    let size =
+        size.ok_or_else(|| Error::usage(format!("the model {name} has {}", first.size_options())))?;
     Ok(Some(protocols::bounds::Bounds {
         timeouts,
         crashes,

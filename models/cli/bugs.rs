@@ -2,13 +2,13 @@
 
 use super::mutants::caught;
 use crate::bugs::{self, Bug, Category};
+use crate::error::{Error, Result};
 use crate::mutants::controls::{Controls, find_violation};
 use crate::mutants::{self, cases};
 use crate::report::bugs::{BugResult, comparison_with_tlc, explanation, heading};
 use crate::report::{self, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
-use display::unknown::unknown;
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
@@ -24,7 +24,7 @@ pub fn run(
     smallest: bool,
     limits: Limits,
     output: &OutputOptions,
-) -> Result<bool, String> {
+) -> Result<bool> {
     let print = |text: &str| {
         if !output.json {
             outln!("{text}");
@@ -81,12 +81,12 @@ pub fn run(
     Ok(conclusion.is_passed())
 }
 
-fn find(name: &str) -> Result<&'static Bug, String> {
+fn find(name: &str) -> Result<&'static Bug> {
     bugs::find(name).ok_or_else(|| {
         if mutants::everywhere().any(|(mutant, _)| mutant == name) {
-            format!("{name} is a mutant: check mutants {name}")
+            Error::usage(format!("{name} is a mutant: check mutants {name}"))
         } else {
-            unknown(
+            Error::unknown(
                 "bug",
                 &bugs::canonical_name(name),
                 bugs::all().iter().map(|bug| &*bug.name),

@@ -2,6 +2,7 @@
 //!
 //! If no matching checkpoint exists, `--resume` fails instead of silently starting again.
 
+use crate::error::{Error, Result};
 use clap::Args;
 use search::engine::{CheckpointConfig, CheckpointInfo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,22 +40,18 @@ impl CheckpointOptions {
 
     /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at
     /// once and not hours later.
-    pub fn spill_directory(&self) -> Result<Option<&'static Path>, String> {
+    pub fn spill_directory(&self) -> Result<Option<&'static Path>> {
         let Some(directory) = self.spill.clone() else {
             return Ok(None);
         };
         std::fs::create_dir_all(&directory)
-            .map_err(|error| format!("--spill: {}: {error}", directory.display()))?;
+            .map_err(Error::io(format!("--spill: {}", directory.display())))?;
         Ok(Some(Box::leak(directory.into_boxed_path())))
     }
 
     /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches.
     /// When resuming, a checkpoint must match one of them and the number of `processes`.
-    pub fn config(
-        &self,
-        planned: &[String],
-        processes: usize,
-    ) -> Result<Option<CheckpointConfig>, String> {
+    pub fn config(&self, planned: &[String], processes: usize) -> Result<Option<CheckpointConfig>> {
         let Some(directory) = self.directory() else {
             return Ok(None);
         };
@@ -64,13 +61,13 @@ impl CheckpointOptions {
                 |info: &CheckpointInfo| info.processes == processes && planned.contains(&info.what);
             if !saved.iter().any(is_planned) {
                 let path = directory.display();
-                return Err(match saved.last() {
+                return Err(Error::usage(match saved.last() {
                     None => format!("--resume: there is no checkpoint in {path}"),
                     Some(info) => format!(
                         "--resume: the checkpoint in {path} belongs to a different search: {}",
                         difference(info, planned, processes)
                     ),
-                });
+                }));
             }
         }
         Ok(Some(CheckpointConfig {

@@ -2,12 +2,12 @@
 //!
 //! Spec: `spec/14-induction.md`.
 
+use crate::error::{Error, Result};
 use crate::mutants::cases;
 use clap::Args;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::table::{grouped, seconds};
-use display::unknown::unknown;
 use induction::{Options as Induction, Report, Universe};
 use search::engine::Limits;
 use std::time::Instant;
@@ -35,14 +35,14 @@ pub struct Options {
 
 /// Runs the induction. Returns `Ok(true)` if it holds for the unmodified protocol or fails for the
 /// selected mutant.
-pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
+pub fn run(options: &Options, limits: Limits) -> Result<bool> {
     let variant = match &options.mutant {
         None => Mutant::Unmodified,
         Some(name) => {
             let mut all = cases::all();
             let names = || cases::all().map(|(name, _)| name);
             let case = all.find(|(known, _)| known == name);
-            case.ok_or_else(|| unknown("mutant", name, names()))?
+            case.ok_or_else(|| Error::unknown("mutant", name, names()))?
                 .1
                 .variant
         }

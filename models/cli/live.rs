@@ -9,6 +9,7 @@
 use super::run::{self, Engine, Format};
 use super::select::{self, Plan};
 use super::{AllBounds, bounds};
+use crate::error::{Error, Result};
 use crate::liveness::converge;
 use crate::liveness::fair_runs::{self, Report};
 use crate::mutants::cases;
@@ -22,7 +23,6 @@ use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::style::Palette;
 use display::table::{grouped, seconds};
-use display::unknown::unknown;
 use explore::coverage::Coverage;
 use explore::output::OutputFiles;
 use explore::trace_file;
@@ -72,13 +72,13 @@ const MUTANT_STATE_LIMITS: [usize; 4] = [300, 3_000, 30_000, 300_000];
 
 impl Options {
     /// Returns the selected checks. Fails if an option does not apply to the selected model.
-    pub fn checks(&self) -> Result<Vec<Check>, String> {
+    pub fn checks(&self) -> Result<Vec<Check>> {
         let needs_unbounded =
             self.mutant.is_some() || self.svg.is_some() || self.unbounded.is_some();
         let implied = needs_unbounded.then_some(unbounded::NAME);
         let Some(model) = self.model.as_deref().or(implied) else {
             if self.bounds.is_some() || self.service.is_some() {
-                return Err("bounds need a model: check live MODEL ...".to_owned());
+                return Err(Error::usage("bounds need a model: check live MODEL ..."));
             }
             let convergence = Check::Convergence(converge::runs(None));
             return Ok(vec![
@@ -90,11 +90,15 @@ impl Options {
         };
         if needs_unbounded && model != unbounded::NAME {
             bounds::not_of_unbounded(self.unbounded)?;
-            return Err("--mutant and --svg apply only to the model unbounded".to_owned());
+            return Err(Error::usage(
+                "--mutant and --svg apply only to the model unbounded",
+            ));
         }
         let is_protocol = protocols::find(model).is_some();
         if self.worst && (is_protocol || [unbounded::NAME, service::NAME].contains(&model)) {
-            return Err("--worst applies only to the bounded Zab models".to_owned());
+            return Err(Error::usage(
+                "--worst applies only to the bounded Zab models",
+            ));
         }
         let check = match model {
             unbounded::NAME => self.fair_runs_check()?,
@@ -105,45 +109,47 @@ impl Options {
         Ok(vec![check])
     }
 
-    fn convergence_check(&self, spec: &'static Spec) -> Result<Check, String> {
+    fn convergence_check(&self, spec: &'static Spec) -> Result<Check> {
         let name = spec.setting.name;
         let runs = match bounds::not_of_service(self.bounds, self.service.clone())? {
             Some(bounds) if bounds.por => {
-                return Err(
-                    "--por skips states, but check live must start from every state".to_owned(),
-                );
+                return Err(Error::usage(
+                    "--por skips states, but check live must start from every state",
+                ));
             }
             Some(bounds) => vec![(spec, spec.validate(bounds)?)],
             None => converge::runs(Some(name)),
         };
         if runs.is_empty() {
-            return Err(format!(
+            return Err(Error::usage(format!(
                 "the model {name} has no default bounds for check live; give bounds"
-            ));
+            )));
         }
         Ok(Check::Convergence(runs))
     }
 
-    fn service_check(&self) -> Result<Check, String> {
+    fn service_check(&self) -> Result<Check> {
         let bounds = bounds::of_service(self.bounds, self.service.clone())?;
         Ok(Check::Search(select::service_liveness(bounds)))
     }
 
-    fn protocol_check(&self, name: &str) -> Result<Check, String> {
+    fn protocol_check(&self, name: &str) -> Result<Check> {
         if self.bounds.is_some() || self.service.is_some() {
-            return Err(format!(
+            return Err(Error::usage(format!(
                 "to check {name} with other bounds, use check run {name}"
-            ));
+            )));
         }
         let plan = select::plan(Some(name), AllBounds::default())?;
         Ok(Check::Search(progress_only(plan)))
     }
 
-    fn fair_runs_check(&self) -> Result<Check, String> {
+    fn fair_runs_check(&self) -> Result<Check> {
         let default = Bounds::new(3, 2, 1, 0);
         let given = bounds::not_of_service(self.bounds, self.service.clone())?.unwrap_or(default);
         if given != default && given != default.with_pending_saves() {
-            return Err("check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves".to_owned());
+            return Err(Error::usage(
+                "check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves",
+            ));
         }
         let mut bounds = self.unbounded.unwrap_or_default().of(given);
         if bounds.election {
@@ -162,7 +168,7 @@ fn progress_only(mut plan: Plan) -> Plan {
 
 /// Runs the selected checks until one does not pass. Returns `Ok(true)` if all properties hold, or
 /// if the selected mutant is caught.
-pub fn run(options: &Options, limits: Limits) -> Result<bool, String> {
+pub fn run(options: &Options, limits: Limits) -> Result<bool> {
     for check in options.checks()? {
         let conclusion = match check {
             Check::Convergence(runs) => converge::run_all(
@@ -196,7 +202,7 @@ fn check_fair_runs(
     options: &Options,
     bounds: unbounded::bounds::Bounds,
     limits: Limits,
-) -> Result<Conclusion, String> {
+) -> Result<Conclusion> {
     let (report, conclusion) = match &options.mutant {
         None => {
             let report =
@@ -207,8 +213,9 @@ fn check_fair_runs(
         Some(name) => {
             let mut all = cases::all();
             let case = all.find(|(known, _)| known == name);
-            let (name, case) =
-                case.ok_or_else(|| unknown("mutant", name, cases::all().map(|(name, _)| name)))?;
+            let (name, case) = case.ok_or_else(|| {
+                Error::unknown("mutant", name, cases::all().map(|(name, _)| name))
+            })?;
             let mut model = Unbounded::for_liveness(bounds, case.variant);
             model.environment.mutant = Some(name);
             let report = search_for(&model, limits);

@@ -1,6 +1,6 @@
 //! The command line of `check`: its subcommands and options, and the dispatch to each of them.
 //!
-//! Commands return `Ok(false)` if a check fails, and an error message if they cannot run.
+//! Commands return `Ok(false)` if a check fails, and an [`Error`] if they cannot run.
 
 mod bench;
 mod bounds;
@@ -21,6 +21,7 @@ mod tests;
 mod workers;
 
 use crate::compare;
+use crate::error::{Error, Result};
 
 use crate::replay::files;
 use crate::replay::journal;
@@ -251,7 +252,7 @@ enum Command {
 }
 
 impl Scope {
-    fn plan(self) -> Result<Plan, String> {
+    fn plan(self) -> Result<Plan> {
         select::plan(self.model.as_deref(), self.bounds)
     }
 }
@@ -291,7 +292,7 @@ impl Cli {
     }
 
     /// Runs the command. Returns `Ok(false)` if a check fails.
-    pub fn run(self) -> Result<bool, String> {
+    pub fn run(self) -> Result<bool> {
         if let Some(number) = self.hash_seed() {
             intern::set_hash_seed(number);
         }
@@ -312,17 +313,19 @@ impl Cli {
                 Ok(results.finish())
             }
             Some(Command::Explain { journals, page }) => Ok(journal::explain(&journals, &page)?),
-            Some(Command::Compare { json, limits }) => compare::run(limits.get(), json),
+            Some(Command::Compare { json, limits }) => Ok(compare::run(limits.get(), json)),
             Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
                 .map(|()| true)
-                .map_err(String::from),
+                .map_err(Error::from),
             Some(Command::List { filter, json }) => print_list(filter.as_deref(), json),
             Some(Command::Live { options, limits }) => live::run(&options, limits.get()),
             Some(Command::Induct { options, limits }) => induct::run(&options, limits.get()),
             Some(Command::Exact { scope, limits }) => {
                 let plan = scope.plan()?;
                 if plan.runs.is_empty() {
-                    return Err("--claim does not apply to check exact; use check run".to_owned());
+                    return Err(Error::usage(
+                        "--claim does not apply to check exact; use check run",
+                    ));
                 }
                 Ok(exact::run(plan.runs, limits.get()))
             }
@@ -349,9 +352,9 @@ impl Cli {
                 options,
                 files,
                 limits,
-            }) => simulate::simulate(&options, limits.get(), &files),
+            }) => simulate::simulate(&options, limits.get(), &files).map_err(Error::Usage),
             Some(Command::Merge { results, files }) => {
-                simulate::merge(&results, Limits::none(1), &files)
+                simulate::merge(&results, Limits::none(1), &files).map_err(Error::Usage)
             }
             Some(Command::Explore {
                 model,
@@ -384,7 +387,7 @@ impl Cli {
     }
 }
 
-fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool, String> {
+fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool> {
     let selection = list::Filter::new(filter);
     if as_json {
         outln!("{:#}", json::list(&selection));
@@ -392,25 +395,21 @@ fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool, String> {
     }
     let text = list::text(&selection);
     if text.is_empty() {
-        return Err(format!(
+        return Err(Error::usage(format!(
             "nothing matches {:?}; to see everything: check list",
             filter.unwrap_or_default()
-        ));
+        )));
     }
     outln!("{}", text.trim_end());
     Ok(true)
 }
 
 /// Rejects `--save` and `--svg` without a name, because there would be many counterexamples.
-fn require_name_for_files(
-    command: &str,
-    name: Option<&str>,
-    output: &OutputOptions,
-) -> Result<(), String> {
+fn require_name_for_files(command: &str, name: Option<&str>, output: &OutputOptions) -> Result<()> {
     if name.is_none() && output.files.are_wanted() {
-        return Err(format!(
+        return Err(Error::usage(format!(
             "--save and --svg need a single counterexample: check {command} NAME --save FILE"
-        ));
+        )));
     }
     Ok(())
 }
@@ -421,21 +420,21 @@ fn replay(
     port: Option<u16>,
     files: &OutputFiles,
     window: Option<journal::Window>,
-) -> Result<bool, String> {
+) -> Result<bool> {
     match paths.iter().filter(|path| path.is_dir()).count() {
-        0 if window.is_some() => Err("--from and --to apply only to journals".to_owned()),
+        0 if window.is_some() => Err(Error::usage("--from and --to apply only to journals")),
         0 => files::run(paths, reopen::model_of, port, files),
         journals if journals < paths.len() => {
             let mut others = paths.iter().filter(|path| !path.is_dir());
             let other = others.next().map(|path| path.display().to_string());
-            Err(format!(
+            Err(Error::usage(format!(
                 "{} is not a directory, but other arguments are: pass either trace files or journal directories",
                 other.unwrap_or_default()
-            ))
+            )))
         }
-        _ if port.is_some() => {
-            Err("--explore applies only to trace files, not to journals".to_owned())
-        }
+        _ if port.is_some() => Err(Error::usage(
+            "--explore applies only to trace files, not to journals",
+        )),
         _ => Ok(journal::run(paths, &window.unwrap_or_default(), files)?),
     }
 }

@@ -1,12 +1,12 @@
 //! `check mutants`: verifies that the invariants detect deliberately broken code.
 
 use crate::bugs;
+use crate::error::{Error, Result};
 use crate::mutants::controls::{Controls, find_violation};
 use crate::mutants::{self, unbounded};
 use crate::report::{cases, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
-use display::unknown::unknown;
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
@@ -20,7 +20,7 @@ pub fn run(
     in_unbounded_model: bool,
     limits: Limits,
     output: &OutputOptions,
-) -> Result<bool, String> {
+) -> Result<bool> {
     let mut selected: Vec<_> = if in_unbounded_model {
         unbounded::all().collect()
     } else {
@@ -28,15 +28,21 @@ pub fn run(
     };
     if let Some(name) = name {
         if !selected.iter().any(|(known, _)| *known == name) {
-            return Err(if in_unbounded_model && mutants::find(name).is_some() {
-                format!(
-                    "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
-                )
-            } else if bugs::find(name).is_some() {
-                format!("{name} is a historical bug: check bugs {name}")
-            } else {
-                unknown("mutant", name, selected.iter().map(|(name, _)| *name))
-            });
+            return Err(Error::usage(
+                if in_unbounded_model && mutants::find(name).is_some() {
+                    format!(
+                        "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
+                    )
+                } else if bugs::find(name).is_some() {
+                    format!("{name} is a historical bug: check bugs {name}")
+                } else {
+                    display::unknown::unknown(
+                        "mutant",
+                        name,
+                        selected.iter().map(|(name, _)| *name),
+                    )
+                },
+            ));
         }
         selected.retain(|(known, _)| *known == name);
     }

@@ -1,6 +1,7 @@
 //! Rebuilds the model from which a saved trace was recorded.
 
 use super::{AllBounds, bounds, select};
+use crate::error::{Error, Result};
 use crate::liveness::convergence;
 use crate::mutants::cases;
 use crate::service;
@@ -22,14 +23,17 @@ struct Flags {
 }
 
 /// Builds the model that `trace` names, with its bounds, mutant and invariant.
-pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
+pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
     let flags = Flags::try_parse_from(trace.bounds.split_whitespace()).map_err(|error| {
         let error = error.to_string();
         let first = error.lines().next().unwrap_or_default().to_owned();
-        format!("cannot parse the bounds {:?}: {first}", trace.bounds)
+        Error::usage(format!(
+            "cannot parse the bounds {:?}: {first}",
+            trace.bounds
+        ))
     })?;
     if trace.model == unbounded::NAME {
-        let bounds = bounds::of_unbounded(flags.bounds)?.ok_or(NO_BOUNDS)?;
+        let bounds = bounds::of_unbounded(flags.bounds)?.ok_or_else(no_bounds)?;
         let ids = match &trace.invariant {
             None => unbounded::invariants(bounds),
             Some(id) => vec![invariant(trace, id)?],
@@ -46,7 +50,11 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     if let Some(kind) = protocols::find(&trace.model) {
         let given = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let mutant = Some(trace.variant.as_str()).filter(|name| *name != trace::UNMODIFIED);
-        return Ok(kind.reopen(given.ok_or(NO_BOUNDS)?, mutant, trace.invariant.as_deref())?);
+        return Ok(kind.reopen(
+            given.ok_or_else(no_bounds)?,
+            mutant,
+            trace.invariant.as_deref(),
+        )?);
     }
     bounds::not_of_others(others.as_ref())?;
     if trace.model == service::NAME {
@@ -57,11 +65,13 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>, String> {
     Ok(Box::new(environment_of(trace, bounds)?))
 }
 
-const NO_BOUNDS: &str = "the trace has no bounds";
+fn no_bounds() -> Error {
+    Error::usage("the trace has no bounds")
+}
 
-fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment, String> {
+fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment> {
     let spec = select::find(&trace.model)?;
-    let bounds = bounds.ok_or(NO_BOUNDS)?;
+    let bounds = bounds.ok_or_else(no_bounds)?;
     let ids = match &trace.invariant {
         None => spec.invariants(),
         Some(id) => vec![invariant(trace, id)?],
@@ -76,24 +86,21 @@ fn environment_of(trace: &Trace, bounds: Option<Bounds>) -> Result<Environment, 
 }
 
 /// Returns the mutant of the Zab actor that `trace` names.
-fn variant(trace: &Trace) -> Result<Mutant, String> {
+fn variant(trace: &Trace) -> Result<Mutant> {
     let mut variants = Mutant::ALL.iter();
     let variant = variants.find(|variant| format!("{variant:?}") == trace.variant);
     variant.copied().ok_or_else(|| unknown_variant(trace))
 }
 
 /// Looks up the id of the invariant that `trace` violates.
-fn invariant(trace: &Trace, id: &str) -> Result<&'static str, String> {
+fn invariant(trace: &Trace, id: &str) -> Result<&'static str> {
     let all = catalogue::ALL.iter().flat_map(|spec| spec.invariants());
     let known = all.chain(convergence::IDS).find(|known| *known == id);
     known.ok_or_else(|| unknown_invariant(trace, id))
 }
 
-fn service_of(
-    trace: &Trace,
-    bounds: Option<service::bounds::Bounds>,
-) -> Result<service::Model, String> {
-    let bounds = bounds.ok_or(NO_BOUNDS)?;
+fn service_of(trace: &Trace, bounds: Option<service::bounds::Bounds>) -> Result<service::Model> {
+    let bounds = bounds.ok_or_else(no_bounds)?;
     let variant = service::mutants::find(&trace.variant).ok_or_else(|| unknown_variant(trace))?;
     let mut ids: Vec<_> = service::invariants::ALL.iter().map(|i| i.id).collect();
     if let Some(id) = &trace.invariant {
@@ -105,14 +112,16 @@ fn service_of(
     Ok(service::Model::new(bounds, variant, &ids, false))
 }
 
-fn unknown_variant(trace: &Trace) -> String {
+fn unknown_variant(trace: &Trace) -> Error {
     let Trace { variant, model, .. } = trace;
-    format!(
+    Error::usage(format!(
         "{model} has no mutant {variant}: the file is corrupt or was written by another version"
-    )
+    ))
 }
 
-fn unknown_invariant(trace: &Trace, id: &str) -> String {
+fn unknown_invariant(trace: &Trace, id: &str) -> Error {
     let model = &trace.model;
-    format!("{model} has no invariant {id}: the file is corrupt or was written by another version")
+    Error::usage(format!(
+        "{model} has no invariant {id}: the file is corrupt or was written by another version"
+    ))
 }

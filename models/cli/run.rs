@@ -1,6 +1,7 @@
 //! `check run`: runs the planned searches and prints their results.
 
 use super::select::Plan;
+use crate::error::Result;
 use crate::report::{json, overview};
 use crate::zab::coverage;
 use clap::ValueEnum;
@@ -89,7 +90,7 @@ pub fn run_all(
     limits: Limits,
     format: Format,
     files: &OutputFiles,
-) -> Result<Results, String> {
+) -> Result<Results> {
     let planned = plan.runs.len();
     let runs = search_all(plan.runs, engine, limits, format);
     let mut conclusion = summary::conclusion(&runs, planned, plan.witnesses);

@@ -1,13 +1,13 @@
 //! Selects the models and bounds that a command line asks for.
 
 use super::{AllBounds, bounds};
+use crate::error::{Error, Result};
 use crate::mutants::cases;
 use crate::service;
 use crate::unbounded;
 use crate::zab::bounds::Bounds;
 use crate::zab::catalogue::{self, Spec};
 use crate::zab::model::Environment;
-use display::unknown::unknown;
 use explore::exploration::Exploration;
 use explore::summary::Witnesses;
 use protocols::{self, claims::Claimed, kind::Kind};
@@ -47,7 +47,7 @@ impl Plan {
         kind: &dyn Kind,
         bounds: Option<Bounds>,
         others: Option<protocols::bounds::Options>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self> {
         let bounds = bounds::of_protocol(&kind.info(), bounds, others.as_ref())?;
         let claim = others.and_then(|options| options.claim);
         let mut claims = match (&claim, bounds) {
@@ -57,7 +57,7 @@ impl Plan {
         if let Some(id) = &claim {
             claims.retain(|claimed| claimed.property.id == id);
             if claims.is_empty() {
-                return Err(kind.no_claim(id));
+                return Err(Error::usage(kind.no_claim(id)));
             }
         }
         let runs = match claim {
@@ -74,7 +74,7 @@ impl Plan {
 }
 
 /// Plans the searches for `check run`.
-pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
+pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan> {
     if model == Some(unbounded::NAME) {
         let bounds = bounds::of_unbounded(bounds)?;
         return Ok(Plan {
@@ -98,10 +98,10 @@ pub fn plan(model: Option<&str>, bounds: AllBounds) -> Result<Plan, String> {
     let witnesses = witness_policy(bounds.is_none() && options.is_none());
     let runs = match (model, &bounds, &options) {
         (None, None, None) => return Ok(Plan::all()),
-        (None, ..) => Err(format!(
+        (None, ..) => Err(Error::usage(format!(
             "bounds need a model: check run MODEL ...; {}",
             known_models()
-        )),
+        ))),
         (Some(service::NAME), ..) => Ok(service_runs(
             bounds::of_service(bounds, options)?,
             service::unmodified,
@@ -146,7 +146,7 @@ pub fn to_open(
     model: &str,
     mutant: Option<&str>,
     bounds: AllBounds,
-) -> Result<Box<dyn Exploration>, String> {
+) -> Result<Box<dyn Exploration>> {
     if model == unbounded::NAME {
         return unbounded_to_explore(mutant, bounds::of_unbounded(bounds)?);
     }
@@ -182,7 +182,7 @@ pub fn to_open(
 fn unbounded_to_explore(
     mutant: Option<&str>,
     bounds: Option<unbounded::bounds::Bounds>,
-) -> Result<Box<dyn Exploration>, String> {
+) -> Result<Box<dyn Exploration>> {
     let Some(name) = mutant else {
         let bounds = bounds.unwrap_or(unbounded::BOUNDS[0]);
         return Ok(Box::new(unbounded::unmodified(bounds)));
@@ -190,7 +190,7 @@ fn unbounded_to_explore(
     let all = crate::mutants::unbounded::cases;
     let mut case = all()
         .find(|case| case.name == name)
-        .ok_or_else(|| unknown("mutant of unbounded", name, all().map(|case| case.name)))?;
+        .ok_or_else(|| Error::unknown("mutant of unbounded", name, all().map(|case| case.name)))?;
     case.bounds = bounds.unwrap_or(case.bounds);
     Ok(Box::new(case.model(&unbounded::invariants(case.bounds))))
 }
@@ -199,14 +199,14 @@ fn unbounded_to_explore(
 pub fn service_to_explore(
     mutant: Option<&str>,
     bounds: Option<service::bounds::Bounds>,
-) -> Result<service::Model, String> {
+) -> Result<service::Model> {
     let Some(name) = mutant else {
         return Ok(service::unmodified(bounds.unwrap_or(service::BOUNDS[0])));
     };
     let mut rows = service::mutants::ALL.iter().filter(|m| m.name == name);
     let row = rows.next().ok_or_else(|| {
         let known = service::mutants::all().map(|(name, _)| name);
-        unknown("mutant of service", name, known)
+        Error::unknown("mutant of service", name, known)
     })?;
     let ids: Vec<_> = [row.invariant]
         .into_iter()
@@ -222,7 +222,7 @@ pub fn to_explore(
     model: &str,
     mutant: Option<&str>,
     bounds: Option<Bounds>,
-) -> Result<Environment, String> {
+) -> Result<Environment> {
     let spec = find(model)?;
     let Some(name) = mutant else {
         let bounds = spec.validate(bounds.unwrap_or(spec.bounds[0]))?;
@@ -231,7 +231,7 @@ pub fn to_explore(
     let of_model: Vec<_> = cases::all().filter(|(_, t)| t.model == model).collect();
     let (_, case) = of_model.iter().find(|(n, _)| *n == name).ok_or_else(|| {
         let known = of_model.iter().map(|(name, _)| *name);
-        unknown(&format!("mutant of {model}"), name, known)
+        Error::unknown(&format!("mutant of {model}"), name, known)
     })?;
     let same = of_model.iter().filter(|(_, t)| t.variant == case.variant);
     let ids: BTreeSet<_> = same.map(|(_, case)| case.invariant).collect();
@@ -253,13 +253,13 @@ pub fn to_explore(
 }
 
 /// Finds a bounded Zab model by name.
-pub fn find(name: &str) -> Result<&'static Spec, String> {
+pub fn find(name: &str) -> Result<&'static Spec> {
     if protocols::find(name).is_some() {
-        return Err(format!(
+        return Err(Error::usage(format!(
             "{name} is not a model of Zab: check run, explore, exact, compare and spawn take it"
-        ));
+        )));
     }
-    catalogue::find(name).ok_or_else(|| unknown("model", name, models()))
+    catalogue::find(name).ok_or_else(|| Error::unknown("model", name, models()))
 }
 
 /// Returns the names of all models.

@@ -3,6 +3,7 @@
 use super::limits::SearchLimits;
 use super::run::{self, Engine, Format};
 use super::select::Plan;
+use crate::error::Result;
 use crate::liveness::converge;
 use crate::report::{overview, record};
 use crate::{service, unbounded};
@@ -57,7 +58,7 @@ pub struct Suite {
 
 impl Suite {
     /// Runs the suite. Returns `Ok(true)` if it passes.
-    pub fn run(&self) -> Result<bool, String> {
+    pub fn run(&self) -> Result<bool> {
         let limits = self.limits.get();
         let format = if self.verbose || self.output.json {
             Format::detailed(&self.output)

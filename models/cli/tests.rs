@@ -93,7 +93,7 @@ fn printed_command_opens_the_same_protocol_bounds_and_claim() {
                 panic!("{arguments}: not the explorer");
             };
             let again = bounds::of_protocol(&info, given.shared, given.others.as_ref());
-            assert_eq!(again, Ok(Some(bounds)), "{arguments}");
+            assert_eq!(again.expect(&arguments), Some(bounds), "{arguments}");
         }
     }
 }
@@ -125,10 +125,14 @@ fn assert_valid(example: &str) {
         Some(Command::Run { scope, .. } | Command::Exact { scope, .. }) => scope.plan().map(|_| ()),
         Some(Command::Bugs {
             name: Some(name), ..
-        }) => crate::bugs::find(&name).map(|_| ()).ok_or(name),
+        }) => crate::bugs::find(&name)
+            .map(|_| ())
+            .ok_or(Error::Usage(name)),
         Some(Command::Mutants {
             name: Some(name), ..
-        }) => crate::mutants::find(&name).map(|_| ()).ok_or(name),
+        }) => crate::mutants::find(&name)
+            .map(|_| ())
+            .ok_or(Error::Usage(name)),
         Some(Command::Live { options, .. }) => options.checks().map(|_| ()),
         Some(Command::Explore {
             model,
@@ -145,7 +149,7 @@ fn assert_valid(example: &str) {
 fn analogous_and_inapplicable_bugs_are_found_by_name() {
     for name in ["akka-raft32", "zk2901", "ZOOKEEPER-2901"] {
         let cli = Cli::try_parse_from(["check", "bugs", name]).expect(name);
-        assert_eq!(cli.run(), Ok(true), "{name}");
+        assert!(cli.run().expect(name), "{name}");
     }
 }
 
@@ -251,7 +255,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
     ] {
         let error = match Cli::try_parse_from(line.split_whitespace()) {
             Err(error) => error.to_string(),
-            Ok(cli) => cli.run().expect_err(line),
+            Ok(cli) => cli.run().expect_err(line).to_string(),
         };
         assert!(error.contains(expected), "{line}: {error}");
     }

@@ -6,6 +6,7 @@ use super::checkpoint::CheckpointOptions;
 use super::limits::SearchLimits;
 use super::run::{self, Engine, Format, Results};
 use super::select::Plan;
+use crate::error::{Error, Result};
 use clap::Args;
 use console::errln;
 use distributed::{Hosts, Member, connect};
@@ -56,7 +57,7 @@ impl WorkerOptions {
         plan: Plan,
         limits: &SearchLimits,
         output: &OutputOptions,
-    ) -> Result<Results, String> {
+    ) -> Result<Results> {
         let planned: Vec<String> = plan.runs.iter().map(|run| run.command()).collect();
         let limits = Limits {
             keep: self.checkpoints.config(&planned, self.processes()?)?,
@@ -88,7 +89,7 @@ impl WorkerOptions {
     }
 
     /// Returns the number of worker processes.
-    fn processes(&self) -> Result<usize, String> {
+    fn processes(&self) -> Result<usize> {
         let hosts = self.hosts.as_deref().map(parse).transpose()?;
         Ok(hosts.map_or(self.workers.unwrap_or(1).into(), |hosts| hosts.count()))
     }
@@ -107,13 +108,11 @@ impl WorkerOptions {
 
     /// Starts or waits for the other workers. Returns `None` for a single process without
     /// checkpoints.
-    fn join(&self, planned: &[String], limits: Limits) -> Result<Option<JoinedGroup>, String> {
+    fn join(&self, planned: &[String], limits: Limits) -> Result<Option<JoinedGroup>> {
         let (hosts, index, mut children) = match (self.workers, &self.hosts) {
             (None, None) if self.checkpoints.directory().is_none() => return Ok(None),
             (None, None) => {
-                let member = Box::leak(Box::new(
-                    Member::alone().map_err(|error| error.to_string())?,
-                ));
+                let member = Box::leak(Box::new(Member::alone()?));
                 return Ok(Some(JoinedGroup {
                     member,
                     children: Vec::new(),
@@ -130,12 +129,14 @@ impl WorkerOptions {
         // Checkpointing and resuming add messages, so all workers must agree on these options too.
         let resumes = limits.keep.map(|keep| keep.resume);
         let purpose = fingerprint(&(env!("CARGO_PKG_VERSION"), planned, resumes));
-        let member = connect(&hosts, index, purpose, &mut || check_running(&mut children));
+        let member = connect(&hosts, index, purpose, &mut || {
+            check_running(&mut children).map_err(|error| error.to_string())
+        });
         let member = match member {
             Ok(member) => Box::leak(Box::new(member)),
             Err(error) => {
                 kill_all(&mut children);
-                return Err(error.to_string());
+                return Err(error.into());
             }
         };
         Ok(Some(JoinedGroup { member, children }))
@@ -182,35 +183,35 @@ fn kill_all(children: &mut [Child]) {
 }
 
 /// Parses the value of `--hosts`: a list of addresses, or the path of a file.
-fn parse(hosts: &str) -> Result<Hosts, String> {
+fn parse(hosts: &str) -> Result<Hosts> {
     if hosts.contains(',') {
         Hosts::parse("--hosts", &hosts.replace(',', "\n"))
     } else {
         Hosts::read(Path::new(hosts))
     }
-    .map_err(|error| error.to_string())
+    .map_err(Error::from)
 }
 
 /// Returns `count` unused addresses on localhost.
-fn free_ports(count: usize) -> Result<Vec<String>, String> {
+fn free_ports(count: usize) -> Result<Vec<String>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
     let listeners: Vec<_> = listeners
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("no free port on this machine: {error}"))?;
+        .map_err(Error::io("no free port on this machine"))?;
     let addresses = listeners.iter().map(TcpListener::local_addr);
     let addresses = addresses.map(|address| address.map(|address| address.to_string()));
     addresses
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("no free port on this machine: {error}"))
+        .map_err(Error::io("no free port on this machine"))
 }
 
 /// The options that are not passed on unchanged to a child process.
 const PER_PROCESS_OPTIONS: [&str; 3] = ["--workers", "--threads", "--max-memory"];
 
 /// Starts worker `index` with the options and the limits of this process.
-fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child, String> {
-    let program = std::env::current_exe()
-        .map_err(|error| format!("cannot find this program's executable: {error}"))?;
+fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child> {
+    let program =
+        std::env::current_exe().map_err(Error::io("cannot find this program's executable"))?;
     let mut options = Vec::new();
     let mut given = std::env::args_os().skip(1);
     while let Some(option) = given.next() {
@@ -231,16 +232,16 @@ fn start(hosts: &[String], index: usize, limits: Limits) -> Result<Child, String
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .map_err(|error| format!("cannot start process {index}: {error}"))
+        .map_err(Error::io(format!("cannot start process {index}")))
 }
 
 /// Fails if a child has exited before the search has started.
-fn check_running(children: &mut [Child]) -> Result<(), String> {
+fn check_running(children: &mut [Child]) -> Result<()> {
     for (index, child) in (1..).zip(children) {
         if let Ok(Some(status)) = child.try_wait() {
-            return Err(format!(
+            return Err(Error::usage(format!(
                 "process {index} exited before it joined the search: {status}"
-            ));
+            )));
         }
     }
     Ok(())

@@ -55,9 +55,9 @@ const PROPERTIES: [(PropertyKind, &str); 5] = [
     (PropertyKind::Progress, "progress"),
 ];
 
-/// Searches every protocol and prints the comparison. Returns `Ok(true)` if all results are as
+/// Searches every protocol and prints the comparison. Returns `true` if all results are as
 /// expected.
-pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
+pub fn run(limits: Limits, as_json: bool) -> bool {
     let mut rows = Vec::new();
     for kind in protocols::ALL {
         let info = kind.info();
@@ -97,7 +97,7 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
         });
         if interrupted() {
             Conclusion::new(Verdict::Incomplete, "interrupted").print();
-            return Ok(false);
+            return false;
         }
     }
     rows.push(of_zab(limits));
@@ -108,7 +108,7 @@ pub fn run(limits: Limits, as_json: bool) -> Result<bool, String> {
         print(&rows);
         conclusion.print();
     }
-    Ok(conclusion.is_passed())
+    conclusion.is_passed()
 }
 
 fn verdict<'a>(

@@ -2,6 +2,7 @@
 //!
 //! The `explore` crate compares each replayed step with the recorded one.
 
+use crate::error::{Error, Result};
 use console::outln;
 use explore::exploration::Exploration;
 use explore::output::OutputFiles;
@@ -10,20 +11,15 @@ use explore::trace_file;
 use std::path::{Path, PathBuf};
 
 /// A function that creates the model for which a trace was recorded.
-pub type Open = fn(&Trace) -> Result<Box<dyn Exploration>, String>;
+pub type Open = fn(&Trace) -> Result<Box<dyn Exploration>>;
 
 /// Replays and prints each trace. If `port` is given, opens the explorer on the last one. Returns
 /// `Ok(false)` if a trace violates an invariant.
 ///
 /// # Errors
-/// Returns a message for the user if a trace cannot be replayed, an output file cannot be written
+/// Fails if a trace cannot be replayed, an output file cannot be written
 /// or the explorer cannot start.
-pub fn run(
-    paths: &[PathBuf],
-    open: Open,
-    port: Option<u16>,
-    output: &OutputFiles,
-) -> Result<bool, String> {
+pub fn run(paths: &[PathBuf], open: Open, port: Option<u16>, output: &OutputFiles) -> Result<bool> {
     let mut holds = true;
     let mut last = None;
     for path in paths {
@@ -45,14 +41,14 @@ pub fn run(
 /// Replays one trace file, and returns its model and its report.
 ///
 /// # Errors
-/// Returns a message that names the file if it cannot be read or does not match the current code.
-pub fn file(path: &Path, open: Open) -> Result<(Box<dyn Exploration>, TraceReport), String> {
+/// Returns an error that names the file if it cannot be read or does not match the current code.
+pub fn file(path: &Path, open: Open) -> Result<(Box<dyn Exploration>, TraceReport)> {
     let trace = trace_file::load(path)?;
-    let in_file = |error| format!("{}: {error}", path.display());
+    let in_file = |error| Error::InFile(path.to_owned(), Box::new(error));
     let exploration = open(&trace).map_err(in_file)?;
     let report = exploration
         .replay(&trace)
-        .map_err(|error| in_file(error.to_string()))?;
+        .map_err(|error| in_file(error.into()))?;
     Ok((exploration, report))
 }
 

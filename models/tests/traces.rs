@@ -220,7 +220,7 @@ fn replay_error(change: impl FnOnce(&mut Value)) -> String {
     match files::file(&file, model_of) {
         Ok(_) => "the file was accepted".to_owned(),
         Err(error) => {
-            let named = file.display().to_string();
+            let (error, named) = (error.to_string(), file.display().to_string());
             assert!(error.starts_with(&named), "{error} names the file");
             error[named.len()..].to_owned()
         }
@@ -240,7 +240,7 @@ fn rejects_a_modified_step_and_reports_its_number() {
         "{error_text}"
     );
     assert!(error_text.contains("recorded: s1 down"), "{error_text}");
-    let error_text = replay_error(|file| file["steps"][4]["sentence"] = json!("all is well"));
+    let error_text = replay_error(|file| file["steps"][4]["description"] = json!("all is well"));
     assert!(
         error_text.starts_with(": step 5 differs from the file"),
         "{error_text}"
@@ -319,6 +319,7 @@ fn rejects_missing_and_invalid_files_and_reports_the_path() {
     let error_text = |path: PathBuf| match files::file(&path, model_of) {
         Ok(_) => panic!("{} was taken", path.display()),
         Err(error) => {
+            let error = error.to_string();
             assert!(error.contains(&path.display().to_string()), "{error}");
             error
         }
@@ -332,7 +333,12 @@ fn rejects_missing_and_invalid_files_and_reports_the_path() {
     assert!(error_text(file).contains("not a trace file"));
     let output = explore::output::OutputFiles::default();
     let result = files::run(&[folder.path().to_owned()], model_of, None, &output);
-    assert!(result.expect_err("a directory").contains("directory"));
+    assert!(
+        result
+            .expect_err("a directory")
+            .to_string()
+            .contains("directory")
+    );
 }
 
 fn assert_narrow(text: &str) {

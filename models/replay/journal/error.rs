@@ -68,9 +68,3 @@ impl Error {
         Self::Corrupt { location, problem }
     }
 }
-
-impl From<Error> for String {
-    fn from(error: Error) -> Self {
-        error.to_string()
-    }
-}
