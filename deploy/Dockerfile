@@ -15,7 +15,7 @@ RUN deploy/static.sh /out \
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
-RUN cargo install --locked --root /out --path models
+RUN cargo install --locked --root /out --path models/cli
 
 FROM debian:stable-slim AS check
 COPY --from=build-check /out/bin/check /usr/local/bin/

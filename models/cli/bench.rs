@@ -3,8 +3,8 @@
 //! Every engine checks the same model and properties. Only complete searches are reported.
 
 use crate::error::{Error, Result};
-use crate::zab::model::Environment;
 use clap::ValueEnum;
+use models::zab::model::Environment;
 use search::engine::{self, End, Limits, Progress};
 use search::memory;
 use serde::Serialize;
@@ -101,9 +101,9 @@ fn incomplete() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mutants;
-    use crate::zab::bounds::Bounds;
-    use crate::zab::catalogue;
+    use models::mutants;
+    use models::zab::bounds::Bounds;
+    use models::zab::catalogue;
 
     const ENGINES: [(Engine, usize); 5] = [
         (Engine::Check, 1),

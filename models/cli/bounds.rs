@@ -4,9 +4,9 @@
 
 use super::AllBounds;
 use crate::error::{Error, Result};
-use crate::service::{self, bounds::Options};
-use crate::unbounded;
-use crate::zab::bounds::Bounds;
+use models::service::{self, bounds::Options};
+use models::unbounded;
+use models::zab::bounds::Bounds;
 use protocols::{self, protocol::ProtocolInfo};
 
 /// Returns the bounds of the service model, or `None` if no bound was given.

@@ -1,10 +1,7 @@
 //! `check bugs`: verifies that the models detect historical bugs.
 
 use super::mutants::caught;
-use crate::bugs::{self, Bug, Category};
 use crate::error::{Error, Result};
-use crate::mutants::controls::{Controls, find_violation};
-use crate::mutants::{self, cases};
 use crate::report::bugs::{BugResult, comparison_with_tlc, explanation, heading};
 use crate::report::{self, json};
 use console::outln;
@@ -12,6 +9,9 @@ use display::conclusion::{Conclusion, Verdict};
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
+use models::bugs::{self, Bug, Category};
+use models::mutants::controls::{Controls, find_violation};
+use models::mutants::{self, cases};
 use search::engine::{Limits, Outcome};
 use std::collections::BTreeMap;
 use std::rc::Rc;

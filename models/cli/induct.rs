@@ -3,12 +3,12 @@
 //! Spec: `spec/14-induction.md`.
 
 use crate::error::{Error, Result};
-use crate::mutants::cases;
 use clap::Args;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
 use display::table::{grouped, seconds};
 use induction::{Options as Induction, Report, Universe};
+use models::mutants::cases;
 use search::engine::Limits;
 use std::time::Instant;
 use verification::Mutant;

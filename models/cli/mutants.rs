@@ -1,15 +1,15 @@
 //! `check mutants`: verifies that the invariants detect deliberately broken code.
 
-use crate::bugs;
 use crate::error::{Error, Result};
-use crate::mutants::controls::{Controls, find_violation};
-use crate::mutants::{self, unbounded};
 use crate::report::{cases, json};
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use explore::output::OutputOptions;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
+use models::bugs;
+use models::mutants::controls::{Controls, find_violation};
+use models::mutants::{self, unbounded};
 use search::engine::{End, Limits, Outcome};
 
 /// Searches each mutant, or the mutant called `name`, for a violation of its invariant. Returns

@@ -2,16 +2,16 @@
 
 use super::{AllBounds, bounds, select};
 use crate::error::{Error, Result};
-use crate::liveness::convergence;
-use crate::mutants::cases;
-use crate::service;
-use crate::unbounded::{self, Unbounded};
-use crate::zab::bounds::Bounds;
-use crate::zab::catalogue;
-use crate::zab::model::Environment;
 use clap::Parser;
 use explore::exploration::Exploration;
 use explore::trace::{self, Trace};
+use models::liveness::convergence;
+use models::mutants::cases;
+use models::service;
+use models::unbounded::{self, Unbounded};
+use models::zab::bounds::Bounds;
+use models::zab::catalogue;
+use models::zab::model::Environment;
 use verification::Mutant;
 
 /// Parses the bounds of a trace, which are stored as command-line flags.

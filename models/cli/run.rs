@@ -3,7 +3,6 @@
 use super::select::Plan;
 use crate::error::Result;
 use crate::report::{json, overview};
-use crate::zab::coverage;
 use clap::ValueEnum;
 use console::{errln, outln};
 use display::conclusion::{Conclusion, Verdict};
@@ -13,6 +12,7 @@ use explore::output::{OutputFiles, OutputOptions};
 use explore::run::{Run, interrupted};
 use explore::summary;
 use explore::trace::TraceReport;
+use models::zab::coverage;
 use protocols::claims;
 use search::engine::{End, Limits};
 use serde_json::Value;

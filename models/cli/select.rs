@@ -2,14 +2,14 @@
 
 use super::{AllBounds, bounds};
 use crate::error::{Error, Result};
-use crate::mutants::cases;
-use crate::service;
-use crate::unbounded;
-use crate::zab::bounds::Bounds;
-use crate::zab::catalogue::{self, Spec};
-use crate::zab::model::Environment;
 use explore::exploration::Exploration;
 use explore::summary::Witnesses;
+use models::mutants::cases;
+use models::service;
+use models::unbounded;
+use models::zab::bounds::Bounds;
+use models::zab::catalogue::{self, Spec};
+use models::zab::model::Environment;
 use protocols::{self, claims::Claimed, kind::Kind};
 use std::collections::BTreeSet;
 
@@ -187,7 +187,7 @@ fn unbounded_to_explore(
         let bounds = bounds.unwrap_or(unbounded::BOUNDS[0]);
         return Ok(Box::new(unbounded::unmodified(bounds)));
     };
-    let all = crate::mutants::unbounded::cases;
+    let all = models::mutants::unbounded::cases;
     let mut case = all()
         .find(|case| case.name == name)
         .ok_or_else(|| Error::unknown("mutant of unbounded", name, all().map(|case| case.name)))?;

@@ -4,14 +4,14 @@ use super::limits::SearchLimits;
 use super::run::{self, Engine, Format};
 use super::select::Plan;
 use crate::error::Result;
-use crate::liveness::converge;
 use crate::report::{overview, record};
-use crate::{service, unbounded};
 use clap::Args;
 use console::outln;
 use explore::exploration::Exploration;
 use explore::output::OutputOptions;
 use explore::progress::{recorded_states, set_planned_states};
+use models::liveness::converge;
+use models::{service, unbounded};
 use std::path::PathBuf;
 
 /// The quick suite has every configuration in `spec/checked.txt` with at most this many states.

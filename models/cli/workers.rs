@@ -249,7 +249,7 @@ fn check_running(children: &mut [Child]) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use crate::cli::{Cli, Command};
+    use crate::{Cli, Command};
     use clap::Parser as _;
 
     #[test]

@@ -30,7 +30,7 @@ fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
             continue;
         };
         let hint =
-            "regenerate the steps: cargo test -p keepright-check --lib playground -- --ignored";
+            "regenerate the steps: cargo test -p keepright-models --lib playground -- --ignored";
         let steps = step::read(scenario.counterexample()).expect("valid steps");
         let mut run = Run::of(scenario);
         if let Err(error) = run.replay(&steps) {

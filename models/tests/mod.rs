@@ -4,7 +4,6 @@ mod exploration;
 mod induction;
 mod reductions;
 mod together;
-mod traces;
 
 use crate::liveness::converge;
 use crate::liveness::convergence;

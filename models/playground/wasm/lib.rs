@@ -3,7 +3,7 @@
 //! The page calls [`buffer`] to allocate memory, writes a request into it and calls [`respond`]. The
 //! response then replaces the request in the buffer.
 
-use checker::playground::Playground;
+use models::playground::Playground;
 use std::cell::RefCell;
 
 // Functions that the page provides.

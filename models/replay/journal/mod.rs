@@ -21,13 +21,13 @@ mod timeline;
 mod trace;
 mod window;
 
-use crate::zab::diagram;
 use console::outln;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::wrapped;
 use display::svg::Mark;
 pub use error::Error;
 use explore::output::OutputFiles;
+use models::zab::diagram;
 use observer::Observer;
 use page::Page;
 use read::JournalRecord;

@@ -1,11 +1,11 @@
 //! The text that `check bugs` prints about historical bugs.
 
 use super::cases::cost;
-use crate::bugs::{Bug, Category};
-use crate::mutants;
 use display::style::wrapped;
 use display::table::{StreamingTable, align_right, grouped, number_column, table_of, text_column};
 use explore::exploration::MutantCase;
+use models::bugs::{Bug, Category};
+use models::mutants;
 use search::engine::Outcome;
 use std::rc::Rc;
 

@@ -1,8 +1,8 @@
 //! The error type of the `check` program.
 
-use crate::replay::journal;
-use crate::zab::bounds::BoundsError;
 use display::unknown::unknown;
+use models::zab::bounds::BoundsError;
+use replay::journal;
 use std::io;
 use std::path::PathBuf;
 
@@ -29,7 +29,6 @@ pub enum Error {
     Explore(#[from] explore::Error),
     #[error(transparent)]
     Journal(#[from] journal::Error),
-    #[cfg(not(target_family = "wasm"))]
     #[error(transparent)]
     Distributed(#[from] distributed::Error),
 }

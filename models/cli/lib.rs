@@ -6,37 +6,38 @@ mod bench;
 mod bounds;
 mod bugs;
 mod checkpoint;
+mod compare;
+mod error;
 mod exact;
+mod files;
 mod help;
 mod induct;
 mod limits;
 mod live;
 mod mutants;
-pub mod reopen;
+mod reopen;
+mod report;
 mod run;
-pub mod select;
+mod select;
 mod suite;
 #[cfg(test)]
 mod tests;
 mod workers;
 
-use crate::compare;
 use crate::error::{Error, Result};
-
-use crate::replay::files;
-use crate::replay::journal;
+use replay::journal;
 
 use crate::report::json;
 use crate::report::list;
-use crate::service::bounds::Options;
-use crate::simulate;
-use crate::unbounded;
-use crate::zab::bounds::Bounds;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use console::outln;
 use explore::output::{OutputFiles, OutputOptions};
 use limits::{BasicLimits, SearchLimits};
+use models::service::bounds::Options;
+use models::simulate;
+use models::unbounded;
+use models::zab::bounds::Bounds;
 
 use search::engine::Limits;
 use search::intern;
@@ -46,6 +47,38 @@ use std::path::PathBuf;
 use suite::Suite;
 use workers::WorkerOptions;
 
+/// Runs `check` with the arguments of this process and returns its exit code.
+pub fn main() -> std::process::ExitCode {
+    use console::errln;
+    use std::io::IsTerminal as _;
+    use std::process::ExitCode;
+
+    let cli = Cli::try_parse().unwrap_or_else(|error| {
+        if let Some(hint) = hint(&error) {
+            errln!("{hint}\n");
+        }
+        // A write error while printing the help or the version gets the usual exit code.
+        console::exit_on_write_error(error.print());
+        std::process::exit(error.exit_code())
+    });
+    match cli.run() {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            // Wrap the message only for people. Scripts get a single line.
+            if std::io::stderr().is_terminal() {
+                errln!(
+                    "{}",
+                    display::style::wrapped("check: ", 4, &error.to_string())
+                );
+            } else {
+                errln!("check: {error}");
+            }
+            ExitCode::from(2)
+        }
+    }
+}
+
 /// Model checker for keepright's replication protocol and service
 ///
 /// Searches every reachable state of small ensembles that run the server's protocol code, with
@@ -53,7 +86,7 @@ use workers::WorkerOptions;
 /// a quick suite over all models.
 #[derive(Parser)]
 #[command(name = "check", version, after_help = help::CHECK, max_term_width = 100, args_conflicts_with_subcommands = true)]
-pub struct Cli {
+struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
@@ -71,7 +104,7 @@ pub struct Scope {
 
 /// The bound options of all models. Each group is `None` if none of its options was given.
 #[derive(Args, Default)]
-pub struct AllBounds {
+struct AllBounds {
     #[command(flatten, next_help_heading = "Bounds")]
     pub shared: Option<Bounds>,
     #[command(flatten)]
@@ -266,10 +299,10 @@ pub fn hint(error: &clap::Error) -> Option<String> {
     if select::models().any(|model| model == name) {
         return Some(format!("{name} is a model: check run {name}"));
     }
-    if crate::bugs::find(name).is_some() {
+    if models::bugs::find(name).is_some() {
         return Some(format!("{name} is a historical bug: check bugs {name}"));
     }
-    let is_mutant = crate::mutants::everywhere().any(|(mutant, _)| mutant == name);
+    let is_mutant = models::mutants::everywhere().any(|(mutant, _)| mutant == name);
     is_mutant.then(|| format!("{name} is a mutant: check mutants {name}"))
 }
 

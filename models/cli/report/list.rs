@@ -1,9 +1,9 @@
 //! `check list`: the models, invariants, scenarios, mutants and historical bugs.
 
-use crate::bugs::{self, Bug};
-use crate::zab::{catalogue, events};
-use crate::{mutants, service, unbounded};
 use display::style::wrapped;
+use models::bugs::{self, Bug};
+use models::zab::{catalogue, events};
+use models::{mutants, service, unbounded};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

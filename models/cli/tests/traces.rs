@@ -1,20 +1,13 @@
 //! Tests that the counterexample of every mutant and bug is explained, readable, and can be saved
 //! and replayed.
 
-use crate::bugs;
-use crate::cli::AllBounds;
-use crate::cli::reopen::model_of;
-use crate::cli::select::plan;
-use crate::mutants::{self, controls::Controls};
-use crate::replay::files;
+use crate::AllBounds;
+use crate::files;
+use crate::reopen::model_of;
 use crate::report::bugs::BugResult;
 use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
-use crate::service;
-use crate::zab::bounds::Bounds;
-use crate::zab::catalogue;
-use crate::zab::model::Environment;
-use crate::zab::state::World;
+use crate::select::plan;
 use display::conclusion::{Conclusion, Verdict};
 use display::style::{Palette, columns};
 use explore::checked::Checked;
@@ -24,6 +17,13 @@ use explore::run::Run;
 use explore::summary::{self, Witnesses};
 use explore::trace::{Trace, TraceReport};
 use explore::trace_file;
+use models::bugs;
+use models::mutants::{self, controls::Controls};
+use models::service;
+use models::zab::bounds::Bounds;
+use models::zab::catalogue;
+use models::zab::model::Environment;
+use models::zab::state::World;
 use search::engine::{self, Limits, Progress};
 use serde_json::{Value, json};
 use stateright::Model as _;
@@ -103,7 +103,7 @@ fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
     );
     assert!(
         new.is_empty() && gone.is_empty(),
-        "models/tests/lengths.txt lacks {new:#?} and has {gone:#?}"
+        "models/cli/tests/lengths.txt lacks {new:#?} and has {gone:#?}"
     );
 }
 

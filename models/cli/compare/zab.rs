@@ -5,12 +5,12 @@
 //!
 //! Spec: `spec/consensus.md`.
 
-use crate::zab::action::CrashOutcome;
-use crate::zab::bounds::Bounds;
-use crate::zab::catalogue;
-use crate::zab::model::{Action, Environment, Setting};
-use crate::zab::state::World;
 use explore::exploration::Exploration;
+use models::zab::action::CrashOutcome;
+use models::zab::bounds::Bounds;
+use models::zab::catalogue;
+use models::zab::model::{Action, Environment, Setting};
+use models::zab::state::World;
 use protocols::cost::Cost;
 use protocols::protocol::PropertyKind;
 use search::engine::fingerprint;

@@ -4,14 +4,14 @@
 
 use super::bugs::BugResult;
 use super::list::Filter;
-use crate::bugs::{Bug, Category};
-use crate::mutants::{self, controls::Controls};
 use display::conclusion::Conclusion;
 use display::table;
 use explore::exploration::MutantCase;
 use explore::run::Run;
 use explore::summary;
 use explore::trace::TraceReport;
+use models::bugs::{Bug, Category};
+use models::mutants::{self, controls::Controls};
 use search::engine::{End, Outcome};
 use serde_json::{Value, json};
 
