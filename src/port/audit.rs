@@ -6,10 +6,9 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use jute::{CreateMode, MultiResult, Reply, Request, Response};
+use jute::{CreateMode, KeeperWrite, MultiResult, Reply, Request, Response};
 use service::{ClientInput, ZooKeeper};
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::Write;
 use std::net::IpAddr;
 use types::Zxid;
 use zab::History;
@@ -31,7 +30,9 @@ struct PendingWrite {
     xid: i32,
     /// The client's identities at the time of the request.
     users: String,
-    changes: Vec<Change>,
+    /// The change of each operation, or `None` for an operation that changes nothing. A request
+    /// other than a multi has one operation.
+    changes: Vec<Option<Change>>,
     is_multi: bool,
 }
 
@@ -81,8 +82,11 @@ impl AuditTrail {
         match input {
             ClientInput::Auth { auth_ids, .. } => self.add(auth_ids),
             ClientInput::Request { xid, request } => {
-                let changes = changes(request);
-                if !changes.is_empty() {
+                let changes = match request {
+                    Request::Multi(operations) => operations.iter().map(change).collect(),
+                    request => change(request).into_iter().map(Some).collect::<Vec<_>>(),
+                };
+                if changes.iter().any(Option::is_some) {
                     let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
                     self.pending.push_back(PendingWrite {
                         xid: *xid,
@@ -98,92 +102,77 @@ impl AuditTrail {
 
     /// Logs the result of the request that `reply` completes, if it was a write.
     pub fn on_reply(&mut self, session: SessionId, reply: &Reply) {
-        let (outcome, lines) = self.complete(session, reply);
-        lines.iter().for_each(|line| write(outcome, line));
+        if let Some((outcome, lines)) = self.complete(session, reply) {
+            lines.iter().for_each(|line| write(outcome, line));
+        }
     }
 
-    /// Returns the outcome and the log lines for a reply.
-    fn complete(&mut self, session: SessionId, reply: &Reply) -> (Outcome, Vec<String>) {
+    /// Returns the outcome and the log lines for a reply, or `None` if the request was not a write.
+    fn complete(&mut self, session: SessionId, reply: &Reply) -> Option<(Outcome, Vec<String>)> {
         self.session = session;
-        let is_pending = self
-            .pending
-            .front()
-            .is_some_and(|request| request.xid == reply.xid);
-        let (outcome, created) = match &reply.result {
-            Err(_) => (Outcome::Failure, Vec::new()),
-            Ok(Response::Multi(results)) => results_of(results),
-            Ok(Response::Path(path) | Response::PathAndStat(path, _)) => {
-                (Outcome::Success, vec![Some(path.clone())])
-            }
-            Ok(_) => (Outcome::Success, Vec::new()),
-        };
-        match is_pending.then(|| self.pending.pop_front()).flatten() {
-            Some(request) => (outcome, self.lines(request, outcome, created)),
-            None => (outcome, Vec::new()), // The request was not a write.
+        if self.pending.front()?.xid != reply.xid {
+            return None;
         }
+        let mut request = self.pending.pop_front()?;
+        let is_error = |result: &MultiResult| matches!(result, MultiResult::Error(_));
+        let (outcome, created) = match &reply.result {
+            Err(_) => (Outcome::Failure, vec![]),
+            Ok(Response::Multi(results)) if results.iter().any(is_error) => {
+                (Outcome::Failure, vec![])
+            }
+            Ok(Response::Multi(results)) => {
+                (Outcome::Success, results.iter().map(created_path).collect())
+            }
+            Ok(Response::Path(path) | Response::PathAndStat(path, _)) => {
+                (Outcome::Success, vec![Some(path)])
+            }
+            Ok(_) => (Outcome::Success, vec![]),
+        };
+        // The created path of a sequential znode differs from the requested path.
+        for (change, created) in request.changes.iter_mut().zip(created) {
+            if let (Some(change), Some(created)) = (change, created) {
+                change.path = Some(created.clone());
+            }
+        }
+        if request.is_multi && outcome == Outcome::Failure {
+            request.changes = vec![Some(Change::new("multiOperation", None))];
+        }
+        Some((outcome, self.lines(&request, outcome)))
     }
 
     /// Logs the outstanding writes of a closed connection as `invoked`. They may still take effect.
     pub fn close(&mut self) {
         for request in std::mem::take(&mut self.pending) {
-            let lines = self.lines(request, Outcome::Invoked, Vec::new());
+            let lines = self.lines(&request, Outcome::Invoked);
             lines.iter().for_each(|line| write(Outcome::Invoked, line));
         }
     }
 
-    /// Formats the lines of a request. `created` holds the created paths from the reply.
-    fn lines(
-        &self,
-        request: PendingWrite,
-        outcome: Outcome,
-        created: Vec<Option<String>>,
-    ) -> Vec<String> {
-        let mut changes = request.changes;
-        if request.is_multi && outcome == Outcome::Failure {
-            changes = vec![change("multiOperation", None)];
-        }
-        for (change, created) in changes.iter_mut().zip(created) {
-            change.path = created.or(change.path.take());
-        }
-        let line = |change: &Change| self.line(&request.users, change, outcome);
-        changes.iter().map(line).collect()
-    }
-
-    fn line(&self, users: &str, change: &Change, outcome: Outcome) -> String {
-        let mut line = format!(
-            "session=0x{:x}\tuser={}\tip={}\toperation={}",
-            self.session.0,
-            sanitize(users),
-            self.address,
-            change.operation
-        );
-        let path = change.path.as_ref().map(|path| ("znode", path));
-        let detail = change.detail.as_ref().map(|(key, value)| (*key, value));
-        for (key, value) in path.into_iter().chain(detail) {
-            // Writing to a string cannot fail.
-            let _ = write!(line, "\t{key}={}", sanitize(value));
-        }
-        line + "\tresult=" + outcome_name(outcome)
+    /// Formats one line for each change of a request.
+    fn lines(&self, request: &PendingWrite, outcome: Outcome) -> Vec<String> {
+        let (session, address, users) = (self.session.0, &self.address, sanitize(&request.users));
+        let lines = request.changes.iter().flatten().map(|change| {
+            let mut line = format!("session=0x{session:x}\tuser={users}\tip={address}");
+            line += &format!("\toperation={}", change.operation);
+            if let Some(path) = &change.path {
+                line += &format!("\tznode={}", sanitize(path));
+            }
+            if let Some((key, value)) = &change.detail {
+                line += &format!("\t{key}={}", sanitize(value));
+            }
+            line + "\tresult=" + outcome_name(outcome)
+        });
+        lines.collect()
     }
 }
 
-/// Returns the outcome of a multi, and the created path for each operation that has a line.
-fn results_of(results: &[MultiResult]) -> (Outcome, Vec<Option<String>>) {
-    let has_failed = results
-        .iter()
-        .any(|result| matches!(result, MultiResult::Error(_)));
-    if has_failed {
-        return (Outcome::Failure, Vec::new());
-    }
-    // A check changes nothing, so it has no line.
-    let changed = results
-        .iter()
-        .filter(|result| !matches!(result, MultiResult::Check));
-    let path = |result: &MultiResult| match result {
-        MultiResult::Create(path) | MultiResult::Create2(path, _) => Some(path.clone()),
+fn created_path(result: &MultiResult) -> Option<&String> {
+    match result {
+        MultiResult::Create(path)
+        | MultiResult::Create2(path, _)
+        | MultiResult::CreateIfNotExists(path) => Some(path),
         _ => None,
-    };
-    (Outcome::Success, changed.map(path).collect())
+    }
 }
 
 fn outcome_name(outcome: Outcome) -> &'static str {
@@ -206,33 +195,47 @@ fn sanitize(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
 
-fn change(operation: &'static str, path: Option<&String>) -> Change {
-    Change {
-        operation,
-        path: path.cloned(),
-        detail: None,
+impl Change {
+    fn new(operation: &'static str, path: Option<&String>) -> Self {
+        Self {
+            operation,
+            path: path.cloned(),
+            detail: None,
+        }
+    }
+
+    fn with(self, key: &'static str, value: String) -> Self {
+        let detail = Some((key, value));
+        Self { detail, ..self }
     }
 }
 
-/// Returns the changes to log for a request. The list is empty for a read, for `closeSession`, and
-/// for the extension requests of ClickHouse Keeper.
-fn changes(request: &Request) -> Vec<Change> {
-    match request {
-        Request::Create { path, mode, .. } => vec![Change {
-            detail: Some(("znode_type", name(*mode).to_owned())),
-            ..change("create", Some(path))
-        }],
-        Request::Delete { path, .. } => vec![change("delete", Some(path))],
-        Request::SetData { path, .. } => vec![change("setData", Some(path))],
-        Request::SetAcl { path, acl, .. } => vec![Change {
-            detail: Some(("acl", acl.iter().map(entry).collect())),
-            ..change("setAcl", Some(path))
-        }],
-        Request::Reconfig(_) => vec![change("reconfig", None)],
-        Request::MoveLeader { .. } => vec![change("moveLeader", None)],
-        Request::Multi(requests) => requests.iter().flat_map(changes).collect(),
-        _ => Vec::new(),
-    }
+/// Returns the change to log for one operation. Reads, checks and `closeSession` have none.
+///
+/// ZooKeeper does not have the writes of ClickHouse Keeper, so they are logged under their own
+/// names.
+fn change(request: &Request) -> Option<Change> {
+    let of = |operation, path| Change::new(operation, Some(path));
+    let create = |operation, path, mode| of(operation, path).with("znode_type", name(mode).into());
+    Some(match request {
+        Request::Create { path, mode, .. } => create("create", path, *mode),
+        Request::Delete { path, .. } => of("delete", path),
+        Request::SetData { path, .. } => of("setData", path),
+        Request::SetAcl { path, acl, .. } => {
+            of("setAcl", path).with("acl", acl.iter().map(entry).collect())
+        }
+        Request::Reconfig(_) => Change::new("reconfig", None),
+        Request::MoveLeader { .. } => Change::new("moveLeader", None),
+        Request::KeeperWrite(write) => match write {
+            KeeperWrite::CreateIfNotExists { path, mode, .. } => {
+                create("createIfNotExists", path, *mode)
+            }
+            KeeperWrite::RemoveRecursive { path, .. } => of("removeRecursive", path),
+            KeeperWrite::TryRemove { path, .. } => of("tryRemove", path),
+            KeeperWrite::CheckNotExists { .. } | KeeperWrite::CheckStat { .. } => return None,
+        },
+        _ => return None,
+    })
 }
 
 fn name(mode: CreateMode) -> &'static str {
@@ -317,8 +320,9 @@ mod tests {
         let mut trail = AuditTrail::new([127, 0, 0, 1].into(), &[AuthId::digest(b"ann:secret")]);
         trail.on_input(&ClientInput::Request { xid: 1, request });
         let (xid, zxid) = (1, Zxid(7));
-        let (_, lines) = trail.complete(SessionId(0x10), &Reply { xid, zxid, result });
-        lines.iter().map(|line| line.replace('\t', " ")).collect()
+        let completed = trail.complete(SessionId(0x10), &Reply { xid, zxid, result });
+        let lines = completed.into_iter().flat_map(|(_, lines)| lines);
+        lines.map(|line| line.replace('\t', " ")).collect()
     }
 
     /// The expected lines come from ZooKeeper 3.9.5 with `audit.enable=true`. Only the order of
@@ -382,6 +386,55 @@ mod tests {
         );
         let read = Request::GetAcl { path: "/m".into() };
         assert_eq!(lines(read, Ok(Response::Empty)), [""; 0]);
+    }
+
+    #[test]
+    fn keeper_writes_are_logged_and_do_not_shift_the_paths_of_a_multi() {
+        let who = "session=0x10 user=127.0.0.1,ann ip=127.0.0.1";
+        let (path, version) = (|| "/k".to_owned(), -1);
+        let remove = Request::KeeperWrite(KeeperWrite::RemoveRecursive {
+            path: path(),
+            limit: 9,
+        });
+        assert_eq!(
+            lines(remove, Ok(Response::Empty)),
+            [format!(
+                "{who} operation=removeRecursive znode=/k result=success"
+            )]
+        );
+        let writes = [
+            KeeperWrite::CheckNotExists {
+                path: path(),
+                version,
+            },
+            KeeperWrite::TryRemove {
+                path: path(),
+                version,
+            },
+            KeeperWrite::CreateIfNotExists {
+                path: path(),
+                data: Default::default(),
+                acl: Vec::new(),
+                mode: CreateMode::PersistentSequential,
+            },
+        ];
+        let results = vec![
+            MultiResult::Done(writes[0].opcode()),
+            MultiResult::Done(writes[1].opcode()),
+            MultiResult::CreateIfNotExists("/k1".into()),
+            MultiResult::Create("/m2".into()),
+        ];
+        let mut requests = writes.map(Request::KeeperWrite).to_vec();
+        requests.push(create("/m", CreateMode::PersistentSequential));
+        let created = "znode_type=persistent_sequential result=success";
+        assert_eq!(
+            lines(Request::Multi(requests), Ok(Response::Multi(results))),
+            [
+                format!("{who} operation=tryRemove znode=/k result=success"),
+                format!("{who} operation=createIfNotExists znode=/k1 {created}"),
+                format!("{who} operation=create znode=/m2 {created}"),
+            ]
+        );
     }
 
     #[test]
