@@ -2,7 +2,8 @@
 //!
 //! A background thread sends pings and reconnects to another server when the connection breaks, so
 //! the session stays alive while the program waits for user input. The thread never sends a request
-//! twice. If a reply is lost, the caller gets [`RequestError::ConnectionLoss`].
+//! twice. If a reply is lost, the caller gets [`RequestError::ConnectionLoss`]. The thread never
+//! sends a request that has failed with [`RequestError::NotConnected`].
 
 use crate::connector::{Connector, Stream};
 use crate::wire::{CONNECT_TIMEOUT, Credentials, send, take_frame, with_timeout};
@@ -14,6 +15,7 @@ use jute::{
 use members::Endpoint;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -41,11 +43,12 @@ pub enum RequestError {
     /// The server replied with an error code.
     #[error("the server rejected the request: {0:?}")]
     Rejected(ErrorCode),
-    /// The connection broke before the reply arrived. The request may or may not have taken effect.
+    /// The request was sent, but the connection broke or the timeout passed before the reply
+    /// arrived. The request may or may not take effect.
     #[error("the connection was lost")]
     ConnectionLoss,
-    /// No reply arrived within the timeout. The request may still take effect. The field describes
-    /// the last failed connection attempt.
+    /// The request could not be sent within the timeout, and it will never be sent. The field
+    /// describes the last failed connection attempt.
     #[error("not connected: {0}")]
     NotConnected(String),
 }
@@ -72,6 +75,9 @@ type CallResult = Result<Response, RequestError>;
 struct Call {
     request: Request,
     result: mpsc::Sender<CallResult>,
+    /// Decides whether the request is sent. The background thread sets this flag before it sends
+    /// the request, and the caller sets it when it stops waiting. The first of them wins.
+    is_claimed: Arc<AtomicBool>,
 }
 
 /// An open session. [`Session::close`] ends it at once. A dropped session expires after its
@@ -144,26 +150,34 @@ impl Session {
         results.pop().unwrap_or(Err(RequestError::ConnectionLoss))
     }
 
-    /// Pipelines the requests and returns their results in the same order.
+    /// Pipelines the requests and returns their results in the same order. If one request times
+    /// out, the call does not wait for the later ones.
     pub fn call_all(&self, requests: impl IntoIterator<Item = Request>) -> Vec<CallResult> {
         let send = |request| {
             let (result, receiver) = mpsc::channel();
+            let claim = Arc::<AtomicBool>::default();
+            let is_claimed = Arc::clone(&claim);
             // If the thread has ended, the wait below reports the failure.
-            let _ = self.calls.send(Call { request, result });
-            receiver
+            let _ = self.calls.send(Call {
+                request,
+                result,
+                is_claimed,
+            });
+            (receiver, claim)
         };
         let pending: Vec<_> = requests.into_iter().map(send).collect();
-        let not_connected = |_| {
-            Err(RequestError::NotConnected(
-                lock(&self.shared).last_error.clone(),
-            ))
-        };
-        let results = pending
-            .iter()
-            .map(|call| call.recv_timeout(self.request_timeout));
-        results
-            .map(|result| result.unwrap_or_else(not_connected))
-            .collect()
+        let mut timeout = self.request_timeout;
+        let results = pending.iter().map(|(receiver, is_claimed)| {
+            receiver.recv_timeout(timeout).unwrap_or_else(|_| {
+                timeout = Duration::ZERO;
+                if is_claimed.swap(true, Ordering::Relaxed) {
+                    return Err(RequestError::ConnectionLoss);
+                }
+                let last_error = lock(&self.shared).last_error.clone();
+                Err(RequestError::NotConnected(last_error))
+            })
+        });
+        results.collect()
     }
 
     /// Returns the id of the server that opened the session: the top byte of the session id.
@@ -283,6 +297,9 @@ impl Driver {
                 }
                 call = calls.recv() => {
                     let Some(call) = call else { return Ok(()) };
+                                        if call.is_claimed.swap(true, Ordering::Relaxed) {
+                                            continue; // The caller has reported that the request was not sent.
+                                        }
                     self.xid = self.xid.wrapping_add(1) & i32::MAX;
                     let frame = encode_request(self.xid, &call.request);
                     *closing |= call.request == Request::CloseSession;
@@ -310,7 +327,9 @@ impl Driver {
             }
             PING_XID | AUTH_XID | SET_WATCHES_XID => {}
             _ => {
-                let Call { request, result } = pending.pop_front().ok_or(ErrorKind::InvalidData)?;
+                let Call {
+                    request, result, ..
+                } = pending.pop_front().ok_or(ErrorKind::InvalidData)?;
                 // Some replies carry -1 instead of a zxid.
                 if i64::try_from(zxid.0).is_ok() {
                     self.last_zxid_seen = self.last_zxid_seen.max(zxid);

@@ -2,6 +2,7 @@
 
 use super::ensemble::Ensemble;
 use super::*;
+use ::client::{ConnectString, Connector, RequestError, Session};
 use nix::pty::openpty;
 use serde_json::Value;
 use std::fs::File;
@@ -212,6 +213,34 @@ fn shell_errors_use_the_text_of_zookeeper_and_stop_a_script() {
     assert_eq!((&last["path"], &last["data"]), (&"/a".into(), &"1".into()));
     let private = rejected(&["get", "/app/a"]);
     assert_eq!(private, expected("Insufficient permission : /app/a", 1));
+}
+
+/// The interactive shell keeps its session after an error, so a queued write could be sent later.
+#[test]
+fn a_write_that_was_reported_as_not_connected_is_never_sent() {
+    let mut server = Server::start("");
+    drop(server.client());
+    server.signal(Signal::SIGSTOP);
+    let hosts: ConnectString = format!("127.0.0.1:{}", server.port).parse().unwrap();
+    let (connector, timeout) = (Connector::default(), Duration::from_secs(1));
+    let session = Session::open(&hosts.servers, connector, timeout, Box::new(drop)).unwrap();
+    let results = session.call_all([create("/a", b""), create("/b", b"")]);
+    for result in results {
+        assert!(
+            matches!(result, Err(RequestError::NotConnected(_))),
+            "{result:?}"
+        );
+    }
+    server.signal(Signal::SIGCONT);
+    // A server handles the requests of a session in order, so the writes would precede this one.
+    server.wait_until(|_| session.call(get("/")).is_ok());
+    assert_eq!(shell(&server, &["ls", "/"]), "[zookeeper]");
+
+    // A request that was sent may take effect, so it gets a different error.
+    server.signal(Signal::SIGSTOP);
+    let result = session.call(create("/c", b""));
+    server.signal(Signal::SIGCONT);
+    assert_eq!(result, Err(RequestError::ConnectionLoss));
 }
 
 /// Stops a server, replaces its data with `keepright restore`, and starts it again.
