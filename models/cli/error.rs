@@ -2,7 +2,6 @@
 
 use display::unknown::unknown;
 use models::zab::bounds::BoundsError;
-use replay::journal;
 use std::io;
 use std::path::PathBuf;
 
@@ -28,7 +27,7 @@ pub enum Error {
     #[error(transparent)]
     Explore(#[from] explore::Error),
     #[error(transparent)]
-    Journal(#[from] journal::Error),
+    Journal(#[from] replay::Error),
     #[error(transparent)]
     Distributed(#[from] distributed::Error),
 }

@@ -25,7 +25,6 @@ mod tests;
 mod workers;
 
 use crate::error::{Error, Result};
-use replay::journal;
 
 use crate::report::json;
 use crate::report::list;
@@ -235,7 +234,7 @@ enum Command {
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
         #[command(flatten, next_help_heading = "Output")]
-        window: Option<journal::Window>,
+        window: Option<replay::Window>,
     },
     /// Build an HTML timeline of an incident from the journals of real servers
     #[command(after_help = help::EXPLAIN)]
@@ -345,7 +344,7 @@ impl Cli {
                 }
                 Ok(results.finish())
             }
-            Some(Command::Explain { journals, page }) => Ok(journal::explain(&journals, &page)?),
+            Some(Command::Explain { journals, page }) => Ok(replay::explain(&journals, &page)?),
             Some(Command::Compare { json, limits }) => Ok(compare::run(limits.get(), json)),
             Some(Command::Spawn { protocol }) => protocols::spawn::run(&protocol)
                 .map(|()| true)
@@ -452,7 +451,7 @@ fn replay(
     paths: &[PathBuf],
     port: Option<u16>,
     files: &OutputFiles,
-    window: Option<journal::Window>,
+    window: Option<replay::Window>,
 ) -> Result<bool> {
     match paths.iter().filter(|path| path.is_dir()).count() {
         0 if window.is_some() => Err(Error::usage("--from and --to apply only to journals")),
@@ -468,6 +467,6 @@ fn replay(
         _ if port.is_some() => Err(Error::usage(
             "--explore applies only to trace files, not to journals",
         )),
-        _ => Ok(journal::run(paths, &window.unwrap_or_default(), files)?),
+        _ => Ok(replay::run(paths, &window.unwrap_or_default(), files)?),
     }
 }

@@ -113,6 +113,12 @@ pub fn grouped(number: usize) -> String {
         .join(",")
 }
 
+/// Formats a count with a singular or plural noun, such as `1 epoch` or `1,024 writes`.
+pub fn counted(number: usize, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{plural}", grouped(number))
+}
+
 /// Returns the number of states per second.
 pub fn per_second(states: usize, elapsed: Duration) -> usize {
     (states as f64 / elapsed.as_secs_f64().max(1e-3)) as usize

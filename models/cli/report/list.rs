@@ -145,6 +145,7 @@ fn invariants() -> Vec<Entry> {
     struct Spec {
         invariant: Vec<Invariant>,
     }
+
     #[derive(Deserialize)]
     struct Invariant {
         id: String,

@@ -5,15 +5,16 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::error::Error;
+use super::observer::Observer;
+use super::read::JournalRecord;
 use super::server::MessageId;
 use display::messages::{Messages, short};
 use display::svg::{Arrow, Diagram, LaneState, Mark, Row};
+use models::zab::diagram::role_label;
 use serde::Serialize;
-use service::PeerMsg;
-use std::fs;
+use service::replica::Timer;
+use service::{Input, PeerMsg};
 use std::ops::RangeInclusive;
-use std::path::Path;
 use types::ServerId;
 
 /// The version of the JSON format.
@@ -37,36 +38,79 @@ pub struct Trace {
 }
 
 /// One step.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub struct Step {
     /// The number of the step in the full run, starting at 1.
-    pub number: u64,
+    number: u64,
     /// The time on the server's clock, in nanoseconds since the Unix epoch.
-    pub at: u64,
-    pub server: u8,
+    at: u64,
+    server: u8,
     /// A description of the step.
-    pub description: String,
+    description: String,
     /// The message that the step received, if any.
-    pub received: Option<Received>,
+    received: Option<Received>,
     /// The state after the step, with one line per server.
-    pub lines: Vec<String>,
+    lines: Vec<String>,
     /// The invariants that the step violated.
-    pub broken: Vec<&'static str>,
-    /// The marker for the step in a diagram.
+    broken: Vec<&'static str>,
+    /// The marker for the step in a diagram, unless it is an ordinary step.
     #[serde(skip)]
-    pub mark: Mark,
+    mark: Option<Mark>,
     /// The state of each server's lane after the step.
     #[serde(skip)]
-    pub states: Vec<LaneState>,
+    states: Vec<LaneState>,
 }
 
 /// A received message.
 #[derive(Serialize)]
-pub struct Received {
-    pub from: u8,
+struct Received {
+    from: u8,
     /// The step in which the message was first sent, or `None` if no journal shows that.
-    pub sent: Option<u64>,
-    pub message: String,
+    sent: Option<u64>,
+    message: String,
+}
+
+impl Step {
+    /// Builds the part of a step that is known before it runs. `sent` is the step that sent the input,
+    /// if it is a message.
+    pub fn begin(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>) -> Self {
+        let mut step = Self {
+            number,
+            at: record.at,
+            server: server.0,
+            description: record.input.describe(server),
+            ..Self::default()
+        };
+        match &record.input {
+            Input::Peer(from, message) => {
+                step.received = Some(Received {
+                    from: from.0,
+                    sent,
+                    message: message.to_string(),
+                });
+            }
+            Input::Timeout(Timer::Zab(zab::Timer::Establish | zab::Timer::Peer(_))) => {
+                step.mark = Some(Mark::Timeout);
+            }
+            _ => {}
+        }
+        step
+    }
+
+    /// Adds the state after the step. `is_last` is true if the server's journal file ends here.
+    pub fn finish(mut self, observer: &Observer, is_last: bool) -> Self {
+        if is_last {
+            self.description.push_str("; its journal ends here");
+            self.mark = Some(Mark::Fault);
+        }
+        self.broken = observer.violated_by(self.number).collect();
+        for (id, server) in &observer.servers {
+            let role = server.state.as_ref().map(zab::State::role);
+            self.lines.push(server.describe(*id));
+            self.states.push(role_label(role));
+        }
+        self
+    }
 }
 
 impl Trace {
@@ -94,9 +138,8 @@ impl Trace {
 
     /// Records a message that the last appended step sent.
     pub fn sent(&mut self, message_id: MessageId, message: &PeerMsg) {
-        let lane = |id: ServerId| self.servers.iter().position(|known| *known == id.0);
         let row = self.steps.len() - 1;
-        if let (Some(from), Some(to)) = (lane(message_id.from), lane(message_id.to))
+        if let (Some(from), Some(to)) = (self.lane(message_id.from.0), self.lane(message_id.to.0))
             && row < MAX_ROWS
         {
             let label = || message.to_string();
@@ -110,16 +153,9 @@ impl Trace {
         self.messages.arrive(&message_id, self.steps.len());
     }
 
-    /// Writes the trace as JSON.
-    pub fn save(&self, file: &Path) -> Result<(), Error> {
-        let text = serde_json::to_string_pretty(self).expect("a trace is serializable");
-        write(file, &text)
-    }
-
-    /// Writes the trace as a sequence diagram. If the diagram is truncated, returns its last step.
-    pub fn draw(&self, file: &Path) -> Result<Option<u64>, Error> {
-        write(file, &self.svg())?;
-        Ok((MAX_ROWS < self.steps.len()).then(|| self.steps[MAX_ROWS - 1].number))
+    /// Renders the trace as JSON.
+    pub fn json(&self) -> String {
+        serde_json::to_string_pretty(self).expect("a trace is serializable")
     }
 
     /// Renders the sequence diagram as SVG.
@@ -128,54 +164,51 @@ impl Trace {
         self.diagram(shown).draw()
     }
 
+    /// Returns the last step in the diagram, if later steps do not fit.
+    pub fn truncated_after(&self) -> Option<u64> {
+        (MAX_ROWS < self.steps.len()).then(|| self.steps[MAX_ROWS - 1].number)
+    }
+
     /// Returns the numbers of the first and last step, or `None` if the trace is empty.
     pub fn bounds(&self) -> Option<(u64, u64)> {
-        let ends = self.steps.first().zip(self.steps.last());
-        ends.map(|(first, last)| (first.number, last.number))
+        bounds(&self.steps)
+    }
+
+    fn lane(&self, server: u8) -> Option<usize> {
+        self.servers.iter().position(|known| *known == server)
     }
 
     fn diagram(&self, steps: &[Step]) -> Diagram {
-        let lane = |id: u8| self.servers.iter().position(|known| *known == id);
-        let row = |step: &Step| Row {
-            number: step.number,
-            clock: Some(clock(step.at)),
-            text: step.description.clone(),
-            states: step.states.clone(),
-            marks: lane(step.server)
-                .map(|lane| (lane, step.mark))
-                .into_iter()
-                .collect(),
-            arrow: step.received.as_ref().and_then(|received| {
-                Some(Arrow {
-                    from: lane(received.from)?,
-                    since: sent_in(steps, received),
-                    to: lane(step.server)?,
-                    label: short(&received.message),
-                })
-            }),
+        let row = |step: &Step| {
+            let (lane, mark) = (self.lane(step.server), step.mark.unwrap_or(Mark::Step));
+            Row {
+                number: step.number,
+                clock: Some(clock(step.at)),
+                text: step.description.clone(),
+                states: step.states.clone(),
+                marks: Vec::from_iter(lane.zip(Some(mark))),
+                arrow: step.received.as_ref().and_then(|received| {
+                    Some(Arrow {
+                        from: self.lane(received.from)?,
+                        since: sent_in(steps, received),
+                        to: lane?,
+                        label: short(&received.message),
+                    })
+                }),
+            }
         };
-        let broken = steps
-            .iter()
-            .flat_map(|step| step.broken.iter().map(|id| (id, step.number)));
-        let broken: Vec<_> = broken
-            .map(|(id, number)| format!("{id} in step {number}"))
-            .collect();
-        let bounds = steps.first().zip(steps.last());
+        let mut broken = Vec::new();
+        for step in steps {
+            let violated = step.broken.iter();
+            broken.extend(violated.map(|id| format!("{id} in step {}", step.number)));
+        }
+        let lanes = self.servers.iter().map(|id| format!("server {id}"));
         Diagram {
-            title: match bounds {
-                Some((first, last)) => {
-                    format!(
-                        "journals, steps {} to {}, times in UTC",
-                        first.number, last.number
-                    )
-                }
+            title: match bounds(steps) {
+                Some((first, last)) => format!("journals, steps {first} to {last}, times in UTC"),
                 None => "journals, no steps to show".to_owned(),
             },
-            lanes: self
-                .servers
-                .iter()
-                .map(|id| format!("server {id}"))
-                .collect(),
+            lanes: lanes.collect(),
             rows: steps.iter().map(row).collect(),
             // Votes are repeated, so a lost one is not worth showing.
             undelivered: self
@@ -184,6 +217,10 @@ impl Trace {
             violation: (!broken.is_empty()).then(|| broken.join("; ")),
         }
     }
+}
+
+fn bounds(steps: &[Step]) -> Option<(u64, u64)> {
+    Some((steps.first()?.number, steps.last()?.number))
 }
 
 /// Returns the row in which a message was sent, or the last row before that step. Returns `None` if
@@ -199,17 +236,8 @@ pub fn clock(nanoseconds: u64) -> String {
     let milliseconds = nanoseconds / 1_000_000;
     let seconds = milliseconds / 1000 % 86_400;
     let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!(
-        "{hour:02}:{minute:02}:{second:02}.{:03}",
-        milliseconds % 1000
-    )
-}
-
-pub fn write(file: &Path, text: &str) -> Result<(), Error> {
-    fs::write(file, text).map_err(|source| Error::Write {
-        path: file.to_owned(),
-        source,
-    })
+    let millisecond = milliseconds % 1000;
+    format!("{hour:02}:{minute:02}:{second:02}.{millisecond:03}")
 }
 
 #[cfg(test)]
@@ -222,14 +250,9 @@ mod tests {
         let mut trace = Trace::new([first, second, third].into_iter(), 1..=2);
         trace.push(Step {
             number: 1,
-            at: 0,
             server: 1,
             description: "server 1 commits".to_owned(),
-            received: None,
-            lines: Vec::new(),
-            broken: Vec::new(),
-            mark: Mark::Step,
-            states: Vec::new(),
+            ..Step::default()
         });
         let epoch = types::Epoch(1);
         let zxid = types::Zxid::new(epoch, 1);

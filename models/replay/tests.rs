@@ -1,6 +1,6 @@
 //! Tests that abridging a long history does not hide violations.
 
-use super::observer::{Observer, StepEffects};
+use super::observer::Observer;
 use super::window::WINDOW_TXNS;
 use service::ZooKeeper;
 use stateright::actor::{Actor, Out};
@@ -57,18 +57,8 @@ fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storag
         [1, 2].map(ServerId).into_iter().collect(),
     )));
     let state = zab.on_start(server.into(), &Some(disk.clone()), &mut Out::new());
-    for state in [None, Some(&state)] {
-        let sent = &[];
-        observer.on_step(
-            number,
-            &StepEffects {
-                server,
-                state,
-                disk,
-                sent,
-            },
-        );
-    }
+    observer.on_down(number, server, disk);
+    observer.on_step(number, server, Some(&state), disk, &[]);
 }
 
 /// Lets the first server deliver every transaction, and then restarts the second with the history
@@ -79,7 +69,7 @@ fn violations(second: impl Iterator<Item = Entry<Arc<Txn>>>) -> Vec<&'static str
     )));
     let disks: BTreeMap<_, _> = [FIRST, SECOND].map(|id| (id, Storage::default())).into();
     let mut observer = Observer::new(zab, disks);
-    observer.propose_given(
+    observer.window.propose_given(
         (1..=LENGTH)
             .map(|counter| entry(counter, 0))
             .collect::<Vec<_>>()
@@ -152,7 +142,7 @@ fn server_that_outlives_its_journal_causes_no_false_violation() {
         if is_lost {
             observer.lose(SECOND);
         }
-        observer.propose_given([entry(1, 0)].iter());
+        observer.window.propose_given([entry(1, 0)].iter());
         observe(
             &mut observer,
             1,

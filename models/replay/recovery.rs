@@ -12,22 +12,10 @@ use zab::{Entry, History, Storage};
 /// Describes how the recovered storage `found` is invalid, if it is. `had` lists the last durable
 /// storage and then each pending save, oldest first.
 pub fn lost(had: &[&Storage<ZooKeeper>], found: &Storage<ZooKeeper>) -> Option<String> {
-    let (durable, newest) = (had.first()?, had.last()?);
-    let epochs = [
-        (
-            "accepted",
-            durable.accepted_epoch,
-            found.accepted_epoch,
-            newest.accepted_epoch,
-        ),
-        (
-            "current",
-            durable.current_epoch,
-            found.current_epoch,
-            newest.current_epoch,
-        ),
-    ];
-    for (name, least, epoch, most) in epochs {
+    let (durable, newest) = (*had.first()?, *had.last()?);
+    let accepted = [durable, found, newest].map(|storage| storage.accepted_epoch);
+    let current = [durable, found, newest].map(|storage| storage.current_epoch);
+    for (name, [least, epoch, most]) in [("accepted", accepted), ("current", current)] {
         if epoch < least {
             return Some(format!(
                 "{name} epoch {least} was durable, but {epoch} was recovered"
@@ -41,7 +29,7 @@ pub fn lost(had: &[&Storage<ZooKeeper>], found: &Storage<ZooKeeper>) -> Option<S
     }
     let steps = had.windows(2).map(|pair| (pair[0], pair[1]));
     let possible = steps
-        .chain([(*durable, *durable)])
+        .chain([(durable, durable)])
         .any(|(a, b)| is_intermediate(&a.history, &b.history, &found.history));
     let (end, last) = (found.history.last_zxid(), durable.history.last_zxid());
     (!possible).then(|| {

@@ -8,13 +8,11 @@
 use super::window::{Abridged, Window};
 use service::ZooKeeper;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use verification::invariants::{self, Ensemble, Invariant, Server};
 use verification::prelude::*;
-use zab::{DurableMark, Entry, Message, Payload, Role, State, Storage, Zab};
-use znode::Txn;
+use zab::{DurableMark, Message, Payload, State, Storage, Zab};
 
 /// The invariants are evaluated in every relevant state while each abridged history has fewer than
 /// twice this many transactions. Beyond that they are evaluated less often, because their cost is
@@ -31,24 +29,19 @@ pub struct ObservedServer {
     seen: Option<State<Abridged>>,
 }
 
-/// The result of one step of a server.
-pub struct StepEffects<'a> {
-    pub server: ServerId,
-    /// `None` if the server is down now.
-    pub state: Option<&'a State<ZooKeeper>>,
-    pub disk: &'a Storage<ZooKeeper>,
-    pub sent: &'a [(ServerId, &'a Message<ZooKeeper>)],
-}
-
-impl<'a> StepEffects<'a> {
-    /// Returns the result of a server going down.
-    pub fn down(server: ServerId, disk: &'a Storage<ZooKeeper>) -> Self {
-        Self {
-            server,
-            state: None,
-            disk,
-            sent: &[],
+impl ObservedServer {
+    /// Describes the server's role, epochs and history in one line.
+    pub fn describe(&self, id: ServerId) -> String {
+        let durable = summary(&self.disk);
+        let Some(state) = &self.state else {
+            return format!("s{id} down; {durable}");
+        };
+        let (role, current) = (state.role(), summary(state.storage()));
+        let mut line = format!("s{id} {role}; {current}; committed {}", state.committed());
+        if current != durable {
+            line += &format!("; on disk {durable}");
         }
+        line
     }
 }
 
@@ -56,11 +49,11 @@ impl<'a> StepEffects<'a> {
 pub struct Finding {
     pub invariant: Invariant<Abridged>,
     /// The step that violated the invariant.
-    pub broken: Option<u64>,
+    pub violated_in: Option<u64>,
     /// The first step that reached its witness.
-    pub witnessed: Option<u64>,
-    /// The reason why the invariant is not evaluated, if it is skipped.
-    pub unasked: Option<&'static str>,
+    pub witnessed_in: Option<u64>,
+    /// Whether the invariant is not evaluated, because the disk of some voter is unknown.
+    pub is_skipped: bool,
 }
 
 /// Tracks the state of all servers and evaluates the invariants.
@@ -72,13 +65,13 @@ pub struct Observer {
     pub servers: BTreeMap<ServerId, ObservedServer>,
     /// The servers that kept running after their journals ended, so that their disks are unknown.
     lost: ServerSet,
-    pub verdicts: Vec<Finding>,
+    pub findings: Vec<Finding>,
     /// The number of states that could affect an invariant.
     pub states: u64,
     /// The number of those states in which the invariants were evaluated.
     pub evaluated: u64,
     /// The number of those states since the last evaluation.
-    unasked: u64,
+    unevaluated: u64,
     /// The number of times that a server became leader.
     pub elections: u64,
 }
@@ -99,44 +92,35 @@ impl Observer {
         {
             config.membership = agreed;
         }
-        let all_vote = config
-            .membership
-            .voters
-            .iter()
-            .all(|voter| disks.contains_key(&voter));
-        let watch = |(id, disk): (ServerId, Storage<ZooKeeper>)| {
-            let watched = ObservedServer {
+        let mut voters = config.membership.voters.iter();
+        let has_all_voters = voters.all(|voter| disks.contains_key(&voter));
+        let observe = |(id, disk): (ServerId, Storage<ZooKeeper>)| {
+            let observed = ObservedServer {
                 seen_disk: disk.with_history(window.view(&disk.history)),
                 disk,
                 state: None,
                 seen: None,
             };
-            (id, watched)
+            (id, observed)
         };
-        let servers = disks.into_iter().map(watch).collect();
-        let verdict = |invariant: Invariant<Abridged>| Finding {
-            unasked: (!all_vote && needs_all_voters(&invariant)).then_some(NEEDS_ALL_VOTERS),
+        let finding = |invariant: Invariant<Abridged>| Finding {
+            is_skipped: !has_all_voters && needs_all_voters(&invariant),
             invariant,
-            broken: None,
-            witnessed: None,
+            violated_in: None,
+            witnessed_in: None,
         };
         Self {
-            seen_zab: Zab::new(config),
+            seen_zab: Zab::new(config.clone()),
             zab,
+            servers: disks.into_iter().map(observe).collect(),
             window,
-            servers,
             lost: ServerSet::default(),
-            verdicts: invariants::all().into_iter().map(verdict).collect(),
+            findings: invariants::all().into_iter().map(finding).collect(),
             states: 0,
             evaluated: 0,
-            unasked: 0,
+            unevaluated: 0,
             elections: 0,
         }
-    }
-
-    /// Records transactions from a server without a journal as proposed.
-    pub fn propose_given<'a>(&mut self, entries: impl Iterator<Item = &'a Entry<Arc<Txn>>>) {
-        self.window.propose_given(entries);
     }
 
     /// Excludes a server that kept running after its journal ended. From now on, it is treated like
@@ -147,19 +131,23 @@ impl Observer {
         }
     }
 
-    /// Records step `number`, and evaluates the invariants if that is due. Returns whether the step
-    /// changed anything that the invariants can see.
-    pub fn on_step(&mut self, number: u64, step: &StepEffects<'_>) -> bool {
-        let StepEffects {
-            server,
-            state,
-            disk,
-            sent,
-        } = *step;
-        let before = self
-            .servers
-            .remove(&server)
-            .expect("a server that is watched");
+    /// Records that `server` is down after step `number`. Returns the same as [`Self::on_step`].
+    pub fn on_down(&mut self, number: u64, server: ServerId, disk: &Storage<ZooKeeper>) -> bool {
+        self.on_step(number, server, None, disk, &[])
+    }
+
+    /// Records the result of step `number` of `server`, and evaluates the invariants if that is
+    /// due. `state` is `None` if the server is down now. Returns whether the step changed anything
+    /// that the invariants can see.
+    pub fn on_step(
+        &mut self,
+        number: u64,
+        server: ServerId,
+        state: Option<&State<ZooKeeper>>,
+        disk: &Storage<ZooKeeper>,
+        sent: &[(ServerId, &Message<ZooKeeper>)],
+    ) -> bool {
+        let before = self.servers.remove(&server).expect("an observed server");
         for (_, message) in sent {
             self.window.record.sent_before_durable |= !invariants::is_durable(disk, message);
         }
@@ -168,23 +156,21 @@ impl Observer {
                 invariants::leaves_behind(&self.zab, before, after, sent);
             self.elections += u64::from(!before.is_leading() && after.is_leading());
         }
-        let is_new = outline(before.state.as_ref()) != outline(state)
-            || role(before.state.as_ref()) != role(state)
-            || end(&before.disk) != end(disk);
-        if !is_new {
+        let has_same_disk = extent(&before.disk) == extent(disk);
+        if has_same_disk && before.state.as_ref().map(outline) == state.map(outline) {
             let state = state.cloned();
             self.servers
                 .insert(server, ObservedServer { state, ..before });
             return false;
         }
-        let seen_disk = if end(&before.disk) == end(disk) {
+        let seen_disk = if has_same_disk {
             disk.with_history(before.seen_disk.history)
         } else {
             disk.with_history(self.window.view(&disk.history))
         };
         let seen = state.map(|state| {
             let known = before.state.as_ref().zip(before.seen.as_ref());
-            match known.filter(|(known, _)| end(known.storage()) == end(state.storage())) {
+            match known.filter(|(known, _)| extent(known.storage()) == extent(state.storage())) {
                 Some((_, seen)) => state.with_history(seen.storage().history.clone()),
                 None => state.with_history(self.window.view(&state.storage().history)),
             }
@@ -198,18 +184,18 @@ impl Observer {
             let history = &state.storage().history;
             self.window.compare(history, delivered, state.committed());
         }
-        let watched = ObservedServer {
+        let observed = ObservedServer {
             disk: disk.clone(),
             state: state.cloned(),
             seen_disk,
             seen,
         };
-        self.servers.insert(server, watched);
+        self.servers.insert(server, observed);
         let delivered = self.window.committed();
         if self.window.advance() {
             self.view_all();
         }
-        self.look_for_voters(delivered);
+        self.check_new_voters(delivered);
         self.states += 1;
         self.evaluate_if_due(number);
         true
@@ -217,69 +203,63 @@ impl Observer {
 
     /// Skips the invariants that need every voter's disk, if a membership delivered after the first
     /// `known` transactions has a voter without a journal.
-    fn look_for_voters(&mut self, known: usize) {
-        let unknown = |voters: &ServerSet| voters.iter().any(|v| !self.servers.contains_key(&v));
-        let lacks_some = self
-            .window
-            .proposed_after(known)
-            .any(|membership| unknown(&membership.voters));
-        if lacks_some {
+    fn check_new_voters(&mut self, known: usize) {
+        let memberships = self.window.proposed_after(known);
+        let voters: ServerSet = memberships.flat_map(|new| new.voters.iter()).collect();
+        if !voters.iter().all(|id| self.servers.contains_key(&id)) {
             self.skip_quorum_invariants();
         }
     }
 
     /// Skips the invariants that need every voter's disk.
     fn skip_quorum_invariants(&mut self) {
-        for verdict in &mut self.verdicts {
-            if needs_all_voters(&verdict.invariant) && verdict.broken.is_none() {
-                verdict.unasked = Some(NEEDS_ALL_VOTERS);
-            }
+        for finding in &mut self.findings {
+            finding.is_skipped |= needs_all_voters(&finding.invariant);
         }
     }
 
     /// Rebuilds the shortened copy of each server's history, on which the invariants are evaluated.
     /// This is needed whenever `self.window` omits a different set of old transactions.
     fn view_all(&mut self) {
-        for watched in self.servers.values_mut() {
-            let ObservedServer { disk, state, .. } = &*watched;
+        for server in self.servers.values_mut() {
             let view = |storage: &Storage<ZooKeeper>| self.window.view(&storage.history);
-            let seen = state.as_ref();
-            let seen = seen.map(|state| state.with_history(view(state.storage())));
-            (watched.seen_disk, watched.seen) = (disk.with_history(view(disk)), seen);
+            let state = server.state.as_ref();
+            server.seen = state.map(|state| state.with_history(view(state.storage())));
+            server.seen_disk = server.disk.with_history(view(&server.disk));
         }
     }
 
     fn evaluate_if_due(&mut self, number: u64) {
-        let entries = |watched: &ObservedServer| match &watched.seen {
+        let entries = |server: &ObservedServer| match &server.seen {
             Some(seen) => seen.storage().history.entries().len(),
-            None => watched.seen_disk.history.entries().len(),
+            None => server.seen_disk.history.entries().len(),
         };
         let longest = self.servers.values().map(entries).max().unwrap_or(0);
-        self.unasked += 1;
-        if self.unasked >= ((longest / FULL_CHECK_TXNS) as u64).pow(2) {
+        self.unevaluated += 1;
+        if self.unevaluated >= ((longest / FULL_CHECK_TXNS) as u64).pow(2) {
             self.evaluate(number);
         }
     }
 
     /// Evaluates the invariants in the final state, unless that has been done.
     pub fn finish(&mut self, number: u64) {
-        if self.unasked > 0 {
+        if self.unevaluated > 0 {
             self.evaluate(number);
         }
     }
 
     /// Evaluates the invariants in the current state.
     fn evaluate(&mut self, number: u64) {
-        self.unasked = 0;
+        self.unevaluated = 0;
         self.evaluated += 1;
         let servers: Vec<Server<'_, Abridged>> = self
             .servers
             .iter()
             .filter(|(id, _)| !self.lost.contains(**id))
-            .map(|(id, watched)| Server {
+            .map(|(id, server)| Server {
                 id: *id,
-                disk: &watched.seen_disk,
-                state: watched.seen.as_ref(),
+                disk: &server.seen_disk,
+                state: server.seen.as_ref(),
             })
             .collect();
         let ensemble = Ensemble {
@@ -287,28 +267,24 @@ impl Observer {
             servers: &servers,
             record: &self.window.record,
         };
-        for verdict in &mut self.verdicts {
-            let Invariant { holds, witness, .. } = verdict.invariant;
-            if verdict.unasked.is_none() && verdict.broken.is_none() && !holds(&ensemble) {
-                verdict.broken = Some(number);
+        for finding in &mut self.findings {
+            let Invariant { holds, witness, .. } = finding.invariant;
+            if !finding.is_skipped && finding.violated_in.is_none() && !holds(&ensemble) {
+                finding.violated_in = Some(number);
             }
-            if verdict.witnessed.is_none() && witness(&ensemble) {
-                verdict.witnessed = Some(number);
+            if finding.witnessed_in.is_none() && witness(&ensemble) {
+                finding.witnessed_in = Some(number);
             }
         }
     }
 
     /// Returns the invariants that step `number` violated.
     pub fn violated_by(&self, number: u64) -> impl Iterator<Item = &'static str> {
-        let broken = self
-            .verdicts
-            .iter()
-            .filter(move |v| v.broken == Some(number));
-        broken.map(|verdict| verdict.invariant.id)
+        let findings = self.findings.iter();
+        let violated = findings.filter(move |finding| finding.violated_in == Some(number));
+        violated.map(|finding| finding.invariant.id)
     }
 }
-
-const NEEDS_ALL_VOTERS: &str = "needs all voters";
 
 /// Returns whether an invariant depends on the disks of a quorum.
 fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
@@ -316,29 +292,24 @@ fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
 }
 
 /// Returns the bounds of a stored history. The history changes only if they do.
-fn end(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
-    let history = &storage.history;
-    (
-        DurableMark::from(storage),
-        history.start(),
-        history.snapshot().zxid,
-    )
+fn extent(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
+    let (start, snapshot) = (storage.history.start(), storage.history.snapshot());
+    (DurableMark::from(storage), start, snapshot.zxid)
 }
 
-type Outline = ((DurableMark, Zxid, Zxid), DurableMark, Zxid, usize);
-
-/// Returns everything that the invariants can see of a state, except its role.
-fn outline(state: Option<&State<ZooKeeper>>) -> Option<Outline> {
-    state.map(|state| {
-        (
-            end(state.storage()),
-            state.durable(),
-            state.committed(),
-            state.pending_saves(),
-        )
-    })
+/// Returns everything that the invariants can see of a state.
+fn outline(state: &State<ZooKeeper>) -> impl PartialEq {
+    let progress = (state.durable(), state.committed(), state.pending_saves());
+    (extent(state.storage()), progress, state.role())
 }
 
-fn role(state: Option<&State<ZooKeeper>>) -> Option<&Role<ZooKeeper>> {
-    state.map(State::role)
+/// Summarizes the epochs (current/accepted) and the history.
+fn summary(storage: &Storage<ZooKeeper>) -> String {
+    let (current, accepted) = (storage.current_epoch, storage.accepted_epoch);
+    let last = storage.history.last_zxid();
+    let snapshot = match storage.history.snapshot().zxid {
+        Zxid::ZERO => String::new(),
+        zxid => format!(" with a snapshot at {zxid}"),
+    };
+    format!("epochs {current}/{accepted}, history to {last}{snapshot}")
 }

@@ -6,7 +6,7 @@
 //! Spec: `spec/6-server.md`.
 
 use super::trace::clock;
-use display::table::grouped;
+use display::table::counted;
 use service::leader::NO_CXID;
 use service::replica::State;
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl Status {
 }
 
 /// An interval in which a server had one status. Times are in nanoseconds since the Unix epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub struct Interval {
     pub server: ServerId,
     pub status: Status,
@@ -61,7 +61,7 @@ pub struct Interval {
 }
 
 /// The effect of an event on availability.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub enum Impact {
     /// Something failed.
     Failure,
@@ -71,7 +71,6 @@ pub enum Impact {
 }
 
 /// An entry in the timeline.
-#[derive(Clone, Debug)]
 pub struct Event {
     pub at: u64,
     /// The number of the step, as in `check replay`.
@@ -82,7 +81,7 @@ pub struct Event {
 }
 
 /// The subject of an event. [`Timeline::finish`] uses it to remove or extend events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(PartialEq)]
 enum Subject {
     Status(ServerId, Status),
     /// The link between two servers went down.
@@ -104,6 +103,19 @@ pub struct StepInfo<'a> {
     pub next: Option<u64>,
 }
 
+impl StepInfo<'_> {
+    /// Returns an event that happens in this step.
+    fn event(&self, impact: Impact, text: String, subject: Subject) -> Event {
+        Event {
+            at: self.at,
+            step: self.step,
+            impact,
+            text,
+            subject,
+        }
+    }
+}
+
 /// The timeline of a run.
 #[derive(Default)]
 pub struct Timeline {
@@ -111,8 +123,8 @@ pub struct Timeline {
     pub intervals: Vec<Interval>,
     /// The periods without a leader.
     pub gaps: Vec<(u64, u64)>,
-    writes: u64,
-    sessions: u64,
+    writes: usize,
+    sessions: usize,
     now: BTreeMap<ServerId, Interval>,
     /// The working links that each server reports.
     links: BTreeMap<ServerId, ServerSet>,
@@ -121,14 +133,13 @@ pub struct Timeline {
     /// The last transaction that has been counted.
     counted: Zxid,
     /// The current group of expirations: its event, and the numbers of sessions and ephemerals.
-    expired: Option<(Event, u64, usize)>,
+    expired: Option<(Event, usize, usize)>,
 }
 
 impl Timeline {
     /// Returns whether the ensemble has a serving leader.
     pub fn has_leader(&self) -> bool {
-        let mut parts = self.now.values().map(|interval| interval.status);
-        parts.any(|status| status == Status::Leading)
+        self.now.values().any(|now| now.status == Status::Leading)
     }
 
     /// Returns the first and last time that the journals cover.
@@ -178,27 +189,24 @@ impl Timeline {
         if matches!(status, Status::Down | Status::Paused) {
             // Link changes of a server that stops or resumes are implied, so they are not reported.
             self.links.remove(&server);
-            self.pairs
-                .retain(|(one, other), _| ![*one, *other].contains(&server));
+            self.pairs.retain(|(a, b), _| *a != server && *b != server);
         }
     }
 
     fn report_status(&mut self, info: &StepInfo<'_>, former: Option<Status>, status: Status) {
         let server = info.server;
         let zab = info.state.map(State::zab);
-        let (impact, text) = match (former, status) {
-            (_, Status::Down) => (
-                Impact::Failure,
-                format!("server {server} is down: its process or its machine stopped"),
-            ),
+        let (impact, what) = match (former, status) {
+            (_, Status::Joining) => return,
+            (_, Status::Down) => {
+                let what = "is down: its process or its machine stopped";
+                (Impact::Failure, what.to_owned())
+            }
             (_, Status::Paused) => {
-                let time = info
-                    .next
-                    .map_or_else(String::new, |next| format_duration(info.at, next));
-                let text = format!(
-                    "server {server} is paused for {time}: its process or its machine was suspended"
-                );
-                (Impact::Failure, text)
+                let time = format_duration(info.at, info.next.unwrap_or(info.at));
+                let what =
+                    format!("is paused for {time}: its process or its machine was suspended");
+                (Impact::Failure, what)
             }
             (None | Some(Status::Down), Status::Looking) => {
                 let last = zab.map_or(Zxid::ZERO, |zab| zab.storage().history.last_zxid());
@@ -210,73 +218,51 @@ impl Timeline {
                     Zxid::ZERO => "an empty disk".to_owned(),
                     Zxid(last) => format!("a log that ends at 0x{last:x}"),
                 };
-                (Impact::Info, format!("server {server} starts with {disk}"))
+                (Impact::Info, format!("starts with {disk}"))
             }
             (_, Status::Looking) => {
                 let why = info.why.map_or_else(String::new, |why| format!(": {why}"));
-                (
-                    Impact::Failure,
-                    format!("server {server} starts an election{why}"),
-                )
+                (Impact::Failure, format!("starts an election{why}"))
             }
-            (_, Status::Joining) => return,
-            (Some(Status::Paused), Status::Leading | Status::Following) => {
-                (Impact::Info, format!("server {server} resumes"))
-            }
+            (Some(Status::Paused), _) => (Impact::Info, "resumes".to_owned()),
             (_, Status::Leading) => {
                 let epoch = zab.and_then(|zab| zab.epoch()).unwrap_or_default();
-                (
-                    Impact::Recovery,
-                    format!("server {server} becomes the leader of epoch {epoch}"),
-                )
+                let what = format!("becomes the leader of epoch {epoch}");
+                (Impact::Recovery, what)
             }
             (_, Status::Following) => {
                 let leader = zab.and_then(|zab| zab.following());
-                let leader =
-                    leader.map_or_else(String::new, |leader| format!(" server {leader} and"));
-                (
-                    Impact::Recovery,
-                    format!("server {server} follows{leader} serves clients"),
-                )
+                let leader = leader.map_or_else(String::new, |id| format!(" server {id} and"));
+                (Impact::Recovery, format!("follows{leader} serves clients"))
             }
         };
-        self.report(info, impact, text, Subject::Status(server, status));
+        let text = format!("server {server} {what}");
+        let subject = Subject::Status(server, status);
+        self.events.push(info.event(impact, text, subject));
     }
 
     /// Reports links that went down or came back. A link works if both ends report it. Links of
     /// servers that are down or paused are ignored.
     fn report_links(&mut self, info: &StepInfo<'_>) {
-        let has_link = |one, other| {
-            self.links
-                .get(&one)
-                .is_some_and(|links| links.contains(other))
-        };
-        let others = self
-            .now
-            .values()
-            .filter(|interval| interval.server != info.server);
-        let others =
-            others.filter(|interval| !matches!(interval.status, Status::Down | Status::Paused));
-        let pairs = others.map(|interval| {
-            let (one, other) = (
-                info.server.min(interval.server),
-                info.server.max(interval.server),
-            );
-            ((one, other), has_link(one, other) && has_link(other, one))
-        });
-        for ((one, other), is_up) in pairs.collect::<Vec<_>>() {
-            let pair = self.pairs.get(&(one, other)).copied();
-            if pair.unwrap_or(false) == is_up {
+        let has_link = |from, to| self.links.get(&from).is_some_and(|up| up.contains(to));
+        for (&peer, now) in &self.now {
+            if peer == info.server || matches!(now.status, Status::Down | Status::Paused) {
+                continue;
+            }
+            let (one, other) = (peer.min(info.server), peer.max(info.server));
+            let is_up = has_link(one, other) && has_link(other, one);
+            let was_up = self.pairs.get(&(one, other)).copied();
+            if was_up.unwrap_or(false) == is_up {
                 continue;
             }
             self.pairs.insert((one, other), is_up);
-            if !is_up {
-                let text = format!("the link between servers {one} and {other} is down");
-                self.report(info, Impact::Failure, text, Subject::LinkDown(one, other));
-            } else if pair.is_some() {
-                let text = format!("the link between servers {one} and {other} is restored");
-                self.report(info, Impact::Info, text, Subject::Other);
-            }
+            let (impact, what, subject) = match was_up {
+                None => continue,
+                Some(true) => (Impact::Failure, "down", Subject::LinkDown(one, other)),
+                Some(false) => (Impact::Info, "restored", Subject::Other),
+            };
+            let text = format!("the link between servers {one} and {other} is {what}");
+            self.events.push(info.event(impact, text, subject));
         }
     }
 
@@ -286,11 +272,8 @@ impl Timeline {
         if zab.committed() <= self.counted || !state.serving() {
             return;
         }
-        let history = &zab.storage().history;
-        let entries = history
-            .after(self.counted)
-            .take_while(|entry| entry.zxid <= zab.committed());
-        for entry in entries {
+        let new = zab.storage().history.after(self.counted);
+        for entry in new.take_while(|entry| entry.zxid <= zab.committed()) {
             match &entry.txn.body {
                 TxnBody::CreateSession { .. } => self.sessions += 1,
                 TxnBody::CloseSession { ephemerals } if entry.txn.cxid == NO_CXID => {
@@ -302,17 +285,14 @@ impl Timeline {
                 | TxnBody::SetAcl { .. }
                 | TxnBody::Multi(_) => {
                     // Transactions without a cxid come from the leader, not from a client.
-                    self.writes += u64::from(entry.txn.cxid != NO_CXID);
+                    self.writes += usize::from(entry.txn.cxid != NO_CXID);
                 }
                 TxnBody::Reconfigure { .. } => {
                     let text = "the membership of the ensemble changes".to_owned();
-                    self.report(info, Impact::Info, text, Subject::Other);
+                    self.events
+                        .push(info.event(Impact::Info, text, Subject::Other));
                 }
-                TxnBody::Activate
-                | TxnBody::Check { .. }
-                | TxnBody::CloseSession { .. }
-                | TxnBody::Error(_)
-                | TxnBody::FailedMulti(_) => {}
+                _ => {}
             }
         }
         self.counted = zab.committed();
@@ -327,13 +307,7 @@ impl Timeline {
             return;
         }
         self.flush_expired();
-        let event = Event {
-            at: info.at,
-            step: info.step,
-            impact: Impact::Failure,
-            text: String::new(),
-            subject: Subject::Other,
-        };
+        let event = info.event(Impact::Failure, String::new(), Subject::Other);
         self.expired = Some((event, 1, ephemerals));
     }
 
@@ -341,56 +315,38 @@ impl Timeline {
     fn flush_expired(&mut self) {
         if let Some((event, sessions, znodes)) = self.expired.take() {
             let sessions = counted(sessions, "session");
-            let znodes = counted(znodes as u64, "ephemeral znode");
+            let znodes = counted(znodes, "ephemeral znode");
             let text = format!("{sessions} expired, which deleted {znodes}");
             self.events.push(Event { text, ..event });
         }
-    }
-
-    fn report(&mut self, info: &StepInfo<'_>, impact: Impact, text: String, subject: Subject) {
-        self.events.push(Event {
-            at: info.at,
-            step: info.step,
-            impact,
-            text,
-            subject,
-        });
     }
 
     /// Completes the timeline after the last step.
     pub fn finish(&mut self) {
         self.flush_expired();
         let last: Vec<_> = std::mem::take(&mut self.now).into_values().collect();
-        let gone = self
-            .intervals
-            .iter()
-            .filter(|interval| interval.status == Status::Down);
-        let mut gone: Vec<_> = gone
-            .map(|interval| (interval.server, interval.from))
-            .collect();
-        let ends = last.iter().map(|interval| interval.to);
-        let (_, before) = self.span();
-        let end = ends.fold(before, u64::max);
-        for mut interval in last {
-            let is_down = interval.status == Status::Down;
-            if is_down {
-                gone.push((interval.server, interval.from));
-                interval.to = end;
-            }
-            if is_down && end - interval.from < SIMULTANEOUS_NS {
-                // This journal ends together with the others, so the server did not fail.
-                self.events.retain(|event| {
-                    event.subject != Subject::Status(interval.server, Status::Down)
-                        || event.at != interval.from
-                })
+        let all = self.intervals.iter().chain(&last);
+        let end = all.clone().map(|interval| interval.to).max().unwrap_or(0);
+        let downtimes: Vec<_> = all.filter(|i| i.status == Status::Down).copied().collect();
+        for interval in last {
+            if interval.status != Status::Down {
+                self.intervals.push(interval);
+            } else if end - interval.from >= SIMULTANEOUS_NS {
+                self.intervals.push(Interval {
+                    to: end,
+                    ..interval
+                });
             } else {
-                self.intervals.push(interval)
+                // This journal ends together with the others, so the server did not fail.
+                let down = Subject::Status(interval.server, Status::Down);
+                self.events
+                    .retain(|event| event.subject != down || event.at != interval.from);
             }
         }
         // Omit link failures that are explained by a server going down at about the same time.
         let is_gone = |server, time: u64| {
-            let mut times = gone.iter().filter(|(gone, _)| *gone == server);
-            times.any(|(_, at)| at.abs_diff(time) < SIMULTANEOUS_NS)
+            let mut of_server = downtimes.iter().filter(|down| down.server == server);
+            of_server.any(|down| down.from.abs_diff(time) < SIMULTANEOUS_NS)
         };
         self.events.retain(|event| match event.subject {
             Subject::LinkDown(one, other) => !is_gone(one, event.at) && !is_gone(other, event.at),
@@ -412,10 +368,8 @@ impl Timeline {
     /// Summarizes the run in two sentences.
     pub fn summary(&self) -> String {
         let (begin, end) = self.span();
-        let (writes, sessions) = (
-            counted(self.writes, "write"),
-            counted(self.sessions, "session"),
-        );
+        let writes = counted(self.writes, "write");
+        let sessions = counted(self.sessions, "session");
         let (first_day, last_day) = (date(begin), date(end));
         let until = if first_day == last_day {
             clock(end)
@@ -454,9 +408,7 @@ impl Timeline {
 /// Returns the periods without a leader, starting from the first leader. A final period shorter
 /// than a second is omitted, because the journals do not end at exactly the same time.
 fn gaps(intervals: &[Interval], end: u64) -> Vec<(u64, u64)> {
-    let leads = intervals
-        .iter()
-        .filter(|interval| interval.status == Status::Leading);
+    let leads = intervals.iter().filter(|i| i.status == Status::Leading);
     let mut led: Vec<_> = leads.map(|interval| (interval.from, interval.to)).collect();
     led.sort_unstable();
     let mut gaps = Vec::new();
@@ -471,17 +423,6 @@ fn gaps(intervals: &[Interval], end: u64) -> Vec<(u64, u64)> {
         gaps.push((until, end));
     }
     gaps
-}
-
-/// Formats a count with a singular or plural noun.
-fn counted(number: u64, what: &str) -> String {
-    match number {
-        1 => format!("1 {what}"),
-        _ => format!(
-            "{} {what}s",
-            grouped(usize::try_from(number).unwrap_or(usize::MAX))
-        ),
-    }
 }
 
 /// Formats the duration between two times, with a precision that suits its length.

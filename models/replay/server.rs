@@ -6,9 +6,8 @@ use super::error::Error;
 use super::read::{Journal, JournalRecord};
 use super::recovery;
 use journal::digest;
-use service::Input;
 use service::replica::State;
-use service::{Msg, PeerMsg, Replica, ZooKeeper};
+use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Out};
 use std::path::Path;
 use types::ServerId;
@@ -36,7 +35,7 @@ pub struct Server {
 }
 
 /// Identifies a message between servers by its sender, recipient and digest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId {
     pub from: ServerId,
     pub to: ServerId,
@@ -56,11 +55,7 @@ impl Server {
     pub fn open(dir: &Path) -> Result<Self, Error> {
         let mut journal = Journal::open(dir)?;
         let next = journal.next()?;
-        let Some(JournalRecord {
-            input: Input::Start(storage),
-            ..
-        }) = &next
-        else {
+        let Some(Input::Start(storage)) = next.as_ref().map(|record| &record.input) else {
             return Err(Error::NoRecords(dir.to_owned()));
         };
         Ok(Self {
@@ -78,12 +73,12 @@ impl Server {
     }
 
     pub fn id(&self) -> ServerId {
-        self.journal.server()
+        self.journal.header.server()
     }
 
-    /// Runs the next input and compares the actor's outputs with the recorded digest. Returns
-    /// whether this is the last step of the process, and the outputs.
-    pub fn step(&mut self, record: JournalRecord) -> Result<(bool, Out<Replica>), Error> {
+    /// Runs the next input and compares the actor's outputs with the recorded digest. Returns the
+    /// outputs.
+    pub fn step(&mut self, record: JournalRecord) -> Result<Out<Replica>, Error> {
         match &record.input {
             Input::Start(storage) => self.on_start(storage),
             Input::Saved(count) => {
@@ -92,11 +87,7 @@ impl Server {
                     self.disk = storage;
                 }
             }
-            Input::Peer(..)
-            | Input::Client(..)
-            | Input::Timeout(_)
-            | Input::Clock(_)
-            | Input::Links(_) => {}
+            _ => {}
         }
         let mut out = Out::new();
         record.input.run(&self.replica, &mut self.state, &mut out);
@@ -118,17 +109,9 @@ impl Server {
         self.next = self.journal.next()?;
         self.message_id = match self.next.as_ref().map(|next| &next.input) {
             Some(Input::Peer(from, message)) => Some(MessageId::new(*from, self.id(), message)),
-            Some(
-                Input::Start(_)
-                | Input::Saved(_)
-                | Input::Client(..)
-                | Input::Timeout(_)
-                | Input::Clock(_)
-                | Input::Links(_),
-            )
-            | None => None,
+            _ => None,
         };
-        Ok((record.is_last, out))
+        Ok(out)
     }
 
     fn on_start(&mut self, found: &Storage<ZooKeeper>) {
@@ -155,9 +138,7 @@ fn describe_outputs(out: &Out<Replica>) -> String {
         Command::Send(_, Msg::ToClient(output)) => format!("sends {output:?} to a client"),
         Command::Send(_, Msg::Warning(label)) => format!("warns: {label}"),
         Command::Send(_, Msg::Outcome(outcome)) => outcome.to_string(),
-        Command::Send(_, Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_)) => {
-            "sends an input".to_owned()
-        }
+        Command::Send(..) => "sends an input".to_owned(),
         Command::SetTimer(timer, range) => format!("sets {timer:?} to {:?}", range.start),
         Command::CancelTimer(timer) => format!("cancels {timer:?}"),
         Command::Save(storage) => format!("saves up to {}", storage.history.last_zxid()),

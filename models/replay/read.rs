@@ -6,21 +6,15 @@
 //! Spec: `spec/6-server.md`.
 
 use super::error::Error;
-use journal::{
-    self, ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record,
-};
+use journal::{ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record};
 use service::{Input, ZooKeeper};
 use std::collections::VecDeque;
-use std::ffi::OsStr;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use types::ServerId;
+use std::{fmt, fs, io};
 use zab::History;
 
 /// The location of a record.
-#[derive(Clone, Debug)]
 pub struct Location {
     file: Rc<Path>,
     /// The number of the record in its file, starting at 1.
@@ -81,46 +75,37 @@ pub fn find(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn find_within(dir: &Path, levels: u32) -> Vec<PathBuf> {
-    let entries: Vec<_> = fs::read_dir(dir).into_iter().flatten().flatten().collect();
-    if entries
-        .iter()
-        .any(|entry| number(&entry.file_name()).is_some())
-    {
+    let mut entries = list(dir).unwrap_or_default();
+    if entries.iter().any(|path| number(path).is_some()) {
         return vec![dir.to_owned()];
     }
-    let folders = entries.iter().map(fs::DirEntry::path);
-    let mut folders: Vec<_> = folders.filter(|path| levels > 0 && path.is_dir()).collect();
-    folders.sort();
-    let found = folders.iter().flat_map(|dir| find_within(dir, levels - 1));
+    entries.retain(|path| levels > 0 && path.is_dir());
+    let found = entries.iter().flat_map(|dir| find_within(dir, levels - 1));
     found.collect()
 }
 
+/// Returns the entries of a directory. Journal files are in the order in which they were written.
+fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
+    let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+    entries.sort_by_cached_key(|path| (number(path), path.clone()));
+    Ok(entries)
+}
+
 /// Parses the sequence number from the name of a journal file.
-fn number(name: &OsStr) -> Option<u64> {
-    name.to_str()?.strip_prefix("journal.")?.parse().ok()
+fn number(path: &Path) -> Option<u64> {
+    let name = path.file_name()?.to_str()?;
+    name.strip_prefix("journal.")?.parse().ok()
 }
 
 impl Journal {
     /// Opens the journal that a server has written to `dir`.
     pub fn open(dir: &Path) -> Result<Self, Error> {
-        let cannot = |source| Error::Read {
-            path: dir.to_owned(),
-            source,
-        };
-        let mut files = Vec::new();
-        for entry in fs::read_dir(dir).map_err(cannot)? {
-            let entry = entry.map_err(cannot)?;
-            if let Some(number) = number(&entry.file_name()) {
-                files.push((number, entry.path()));
-            }
-        }
-        files.sort();
-        let mut waiting: VecDeque<_> = files.into_iter().map(|(_, path)| path).collect();
+        let entries = list(dir).map_err(|error| Error::Read(dir.to_owned(), error))?;
+        let mut waiting = VecDeque::from(entries);
+        waiting.retain(|path| number(path).is_some());
         let mut notes = Vec::new();
-        loop {
-            let Some(path) = waiting.pop_front() else {
-                return Err(Error::NoJournal(dir.to_owned()));
-            };
+        while let Some(path) = waiting.pop_front() {
             if let Some((file, header)) = File::open(path, &mut notes)? {
                 return Ok(Self {
                     header,
@@ -130,11 +115,7 @@ impl Journal {
                 });
             }
         }
-    }
-
-    /// Returns the id of the server that wrote the journal.
-    pub fn server(&self) -> ServerId {
-        self.header.server()
+        Err(Error::NoJournal(dir.to_owned()))
     }
 
     /// Returns the next record, or `None` at the end. The header can change when the record is a
@@ -150,12 +131,10 @@ impl Journal {
             let Some((file, header)) = File::open(path, &mut self.notes)? else {
                 continue;
             };
-            if header.server() != self.server() {
-                return Err(Error::MixedServers {
-                    path: file.path.to_path_buf(),
-                    found: header.server(),
-                    expected: self.server(),
-                });
+            let (found, expected) = (header.server(), self.header.server());
+            if found != expected {
+                let path = file.path.to_path_buf();
+                return Err(Error::MixedServers(path, found, expected));
             }
             (self.file, self.header) = (file, header);
         }
@@ -171,17 +150,14 @@ impl File {
     /// Opens a file. Returns `None` if its writer was interrupted before completing the header.
     fn open(path: PathBuf, notes: &mut Vec<String>) -> Result<Option<(Self, Header)>, Error> {
         let name = path.display();
-        let bytes = fs::read(&path).map_err(|source| Error::Read {
-            path: path.clone(),
-            source,
-        })?;
-        let mut start = MAGIC.to_vec();
-        start.extend(VERSION.to_be_bytes());
-        let length = bytes.len().min(start.len());
-        if bytes[..length.min(MAGIC.len())] != start[..length.min(MAGIC.len())] {
+        let bytes = fs::read(&path).map_err(|error| Error::Read(path.clone(), error))?;
+        let start = [&MAGIC[..], &VERSION.to_be_bytes()].concat();
+        // The file may end anywhere, so only the bytes that exist are compared.
+        let agrees_with = |expected: &[u8]| bytes.iter().zip(expected).all(|(a, b)| a == b);
+        if !agrees_with(&MAGIC[..]) {
             return Err(Error::NotAJournal(path));
         }
-        if bytes[..length] != start[..length] {
+        if !agrees_with(&start) {
             return Err(Error::UnsupportedVersion(path));
         }
         let location = format!("{name}: the header at offset {}", start.len());
@@ -229,13 +205,9 @@ impl File {
             }
             Frame::Corrupt(problem) => return Err(Error::corrupt(location, problem)),
         };
-        let journal::Record {
-            at,
-            digests,
-            bytes,
-            input,
-        } = read_record(content).map_err(|error| Error::corrupt(&location, error))?;
-        let before = self.digests.after_input(at, bytes);
+        let record = read_record(content).map_err(|error| Error::corrupt(&location, error))?;
+        let (at, digests, input) = (record.at, record.digests, record.input);
+        let before = self.digests.after_input(at, record.bytes);
         if before.inputs != digests.inputs {
             return Err(Error::InputMismatch {
                 location: location.to_string(),
@@ -244,18 +216,14 @@ impl File {
             });
         }
         if matches!(input, Input::Start(_)) != (self.record == 1) {
-            return Err(Error::corrupt(
-                location,
-                "exactly the first record of a file must be a start",
-            ));
+            let problem = "exactly the first record of a file must be a start";
+            return Err(Error::corrupt(location, problem));
         }
         if let Input::Start(storage) = &input
             && !is_valid(&storage.history)
         {
-            return Err(Error::corrupt(
-                location,
-                "the initial history is out of order",
-            ));
+            let problem = "the initial history is out of order";
+            return Err(Error::corrupt(location, problem));
         }
         self.digests = digests;
         self.offset = self.bytes.len() - rest.len();

@@ -44,6 +44,16 @@ pub struct Digest {
     change: Option<Change>,
 }
 
+impl Digest {
+    /// Returns the membership that this transaction proposes, if it proposes one.
+    fn proposed_membership(&self) -> Option<&Membership> {
+        match &self.change {
+            Some(Change::Propose(membership)) => Some(membership),
+            Some(Change::Activate) | None => None,
+        }
+    }
+}
+
 impl Payload for Abridged {
     type Txn = Digest;
     type Snapshot = types::persistent::Vector<Entry<Digest>>;
@@ -53,12 +63,8 @@ impl Payload for Abridged {
     }
 
     fn membership(shown: &Self::Snapshot) -> Option<Membership> {
-        let changes = shown.iter().filter_map(|entry| entry.txn.change.as_ref());
-        let proposed = changes.filter_map(|change| match change {
-            Change::Propose(membership) => Some(membership),
-            Change::Activate => None,
-        });
-        proposed.last().cloned()
+        let mut newest_first = shown.iter().rev();
+        newest_first.find_map(|entry| entry.txn.proposed_membership().cloned())
     }
 }
 
@@ -79,7 +85,7 @@ pub struct Window {
 }
 
 /// Converts a transaction to its abridged form.
-pub fn seen(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
+fn abridge(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
     let bytes = postcard::to_stdvec(&entry.txn).expect("a transaction can be encoded");
     Entry {
         zxid: entry.zxid,
@@ -99,7 +105,7 @@ impl Window {
 
     /// Records transactions as proposed although no journal shows their proposal.
     pub fn propose_given<'a>(&mut self, entries: impl Iterator<Item = &'a Entry<Arc<Txn>>>) {
-        for entry in entries.filter(|entry| entry.zxid > self.base).map(seen) {
+        for entry in entries.filter(|entry| entry.zxid > self.base).map(abridge) {
             insert(&mut self.record.proposed, entry);
         }
     }
@@ -112,10 +118,7 @@ impl Window {
     /// Returns the memberships delivered after the first `known` transactions.
     pub fn proposed_after(&self, known: usize) -> impl Iterator<Item = &Membership> {
         let new = self.delivered[known..].iter();
-        new.filter_map(|entry| match &entry.txn.change {
-            Some(Change::Propose(membership)) => Some(membership),
-            Some(Change::Activate) | None => None,
-        })
+        new.filter_map(|entry| entry.txn.proposed_membership())
     }
 
     /// Returns the abridged form of a history.
@@ -126,13 +129,10 @@ impl Window {
             .filter_map(|zxid| self.entry_of(history, *zxid))
             .collect();
         // The transactions that a snapshot covers are taken from the record of deliveries.
-        let covered = self
-            .delivered_between(from, history.start())
-            .iter()
-            .cloned();
-        let own = history.after(from).map(seen);
+        let covered = self.delivered_between(from, history.start()).to_vec();
+        let own = history.after(from).map(abridge);
         let snapshot = Snapshot { zxid: from, state };
-        History::from_parts(from, covered.chain(own).collect(), snapshot)
+        History::from_parts(from, covered.into_iter().chain(own).collect(), snapshot)
             .expect("a history is in order, and begins where its snapshot ends")
     }
 
@@ -144,7 +144,7 @@ impl Window {
         };
         while from > self.given
             && from > history.start()
-            && self.known(from) != self.entry_of(history, from).as_ref()
+            && self.recorded(from) != self.entry_of(history, from)
         {
             from = history.floor(Zxid(from.0 - 1)).unwrap_or(history.start());
         }
@@ -157,30 +157,27 @@ impl Window {
         }
     }
 
-    /// Returns the abridged transaction at `zxid`. One that predates the journals has only its
-    /// zxid.
+    /// Returns the abridged transaction of `history` at `zxid`.
     fn entry_of(&self, history: &History<ZooKeeper>, zxid: Zxid) -> Option<Entry<Digest>> {
         if zxid > history.last_zxid() || !history.covers(zxid) {
             return None;
         }
-        if zxid <= self.given {
-            return Some(Entry {
-                zxid,
-                txn: Digest::default(),
-            });
-        }
-        if zxid > history.start() {
-            history.after(Zxid(zxid.0 - 1)).next().map(seen)
+        if zxid > self.given.max(history.start()) {
+            history.after(Zxid(zxid.0 - 1)).next().map(abridge)
         } else {
-            self.known(zxid).cloned()
+            self.recorded(zxid)
         }
     }
 
-    fn known(&self, zxid: Zxid) -> Option<&Entry<Digest>> {
-        let index = self
-            .delivered
-            .binary_search_by_key(&zxid, |entry| entry.zxid);
-        index.ok().map(|index| &self.delivered[index])
+    /// Returns the transaction that was first delivered at `zxid`. One that predates the
+    /// journals has only its zxid.
+    fn recorded(&self, zxid: Zxid) -> Option<Entry<Digest>> {
+        if zxid <= self.given {
+            let txn = Digest::default();
+            return Some(Entry { zxid, txn });
+        }
+        let index = self.delivered.binary_search_by_key(&zxid, |e| e.zxid);
+        Some(self.delivered[index.ok()?].clone())
     }
 
     /// Returns the delivered transactions after `from`, up to and including `to`.
@@ -192,15 +189,11 @@ impl Window {
     }
 
     /// Keeps the transaction at `zxid` from now on, regardless of its age.
-    pub fn keep(&mut self, zxid: Zxid) {
+    fn keep(&mut self, zxid: Zxid) {
         if zxid == Zxid::ZERO || !self.pivots.insert(zxid) || zxid > self.base {
             return;
         }
-        let given = (zxid <= self.given).then_some(Entry {
-            zxid,
-            txn: Digest::default(),
-        });
-        if let Some(entry) = given.or_else(|| self.known(zxid).cloned()) {
+        if let Some(entry) = self.recorded(zxid) {
             insert(&mut self.record.proposed, entry.clone());
             insert(&mut self.record.delivered, entry);
             self.moved = true;
@@ -212,11 +205,8 @@ impl Window {
     pub fn compare(&mut self, history: &History<ZooKeeper>, after: Zxid, up_to: Zxid) {
         let from = after.max(history.start()).max(self.given);
         let to = up_to.min(self.base);
-        let own: Vec<_> = history
-            .after(from)
-            .take_while(|entry| entry.zxid <= to)
-            .map(seen)
-            .collect();
+        let own = history.after(from).take_while(|entry| entry.zxid <= to);
+        let own: Vec<_> = own.map(abridge).collect();
         let others = self.delivered_between(from, to);
         if own != others {
             let differ = |a: &[Entry<Digest>], b: &[Entry<Digest>]| -> Vec<Zxid> {
@@ -232,11 +222,8 @@ impl Window {
     /// histories must be abridged again.
     pub fn advance(&mut self) -> bool {
         let last = self.delivered.last().map_or(self.given, |entry| entry.zxid);
-        let new = self
-            .record
-            .delivered
-            .partition_point(|entry| entry.zxid <= last);
-        let new = &self.record.delivered[new..];
+        let all = &self.record.delivered;
+        let new = &all[all.partition_point(|entry| entry.zxid <= last)..];
         self.delivered.extend_from_slice(new);
         let changes = new.iter().filter(|entry| entry.txn.change.is_some());
         let changes = changes.map(|entry| entry.zxid);

@@ -6,7 +6,6 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::page::LeaderlessPeriod;
 use super::timeline::{StepInfo, Timeline};
 use super::trace::Trace;
 use types::ServerId;
@@ -15,6 +14,16 @@ use types::ServerId;
 /// others.
 const MAX_DIAGRAMS: usize = 12;
 
+/// A period without a leader. Times are in nanoseconds since the Unix epoch.
+pub struct LeaderlessPeriod {
+    pub from: u64,
+    pub to: u64,
+    pub steps: (u64, u64),
+    /// The sequence diagram of the period, as SVG.
+    pub diagram: String,
+}
+
+/// The timeline of a run, and its first periods without a leader.
 #[derive(Default)]
 pub struct Recorder {
     pub timeline: Timeline,
