@@ -38,17 +38,15 @@ impl Connector {
     /// Returns an error if a file is unreadable or invalid.
     pub fn with_tls(ca: &Path, cert: Option<&Path>) -> Result<Self, TlsError> {
         let provider = Arc::new(ring::default_provider());
-        let file = |option, path| PemFile { option, path };
-        let (_, roots) = file("--tls-ca", ca).authorities()?;
+        let (_, roots) = PemFile::new("--tls-ca", ca).authorities()?;
         let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let config = match cert {
             None => config.with_no_client_auth(),
             Some(path) => {
-                let key = file("--tls-cert", path).certified_key(&provider);
-                let key = SingleCertAndKey::from(key?);
-                config.with_client_cert_resolver(Arc::new(key))
+                let key = PemFile::new("--tls-cert", path).certified_key(&provider)?;
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
             }
         };
         Ok(Self(Some(TlsConnector::from(Arc::new(config)))))

@@ -7,7 +7,8 @@ use super::error::TlsError;
 use super::pem::PemFile;
 use config::{ClientAuth, Tls, TlsProtocols};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::server::{NoClientAuth, WebPkiClientVerifier};
+use rustls::server::NoClientAuth;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ProtocolVersion, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
@@ -24,30 +25,19 @@ pub struct Acceptor {
 pub fn acceptor(tls: &Tls) -> Result<Acceptor, TlsError> {
     let (provider, versions) = offered(&tls.offered)?;
     let provider = Arc::new(provider);
-    let verifier = match (&tls.trust_store, tls.client_auth) {
-        (_, ClientAuth::None) | (None, ClientAuth::Want | ClientAuth::Need) => {
-            Arc::new(NoClientAuth)
-        }
-        (Some(file), asked) => {
+    let verifier: Arc<dyn ClientCertVerifier> = match (&tls.trust_store, tls.client_auth) {
+        (_, ClientAuth::None) | (None, _) => Arc::new(NoClientAuth),
+        (Some(path), asked) => {
             let option = format!("{}.trustStore.location", tls.key_prefix);
-            let path = file;
-            let trust_store = PemFile {
-                option: &option,
-                path,
-            };
-            client_verifier(&provider, trust_store, asked)?
+            let trust_store = PemFile::new(&option, path);
+            Arc::new(ClientVerifier::load(trust_store, &provider, asked)?)
         }
     };
     let option = format!("{}.keyStore.location", tls.key_prefix);
-    let key_store = PemFile {
-        option: &option,
-        path: &tls.key_store,
-    };
-    let key = key_store.certified_key(&provider)?;
+    let key = PemFile::new(&option, &tls.key_store).certified_key(&provider)?;
     let valid_until = valid_until(&key.cert);
     let config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions)
-        .map_err(TlsError::Setup)?
+        .with_protocol_versions(&versions)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     Ok(Acceptor {
@@ -84,28 +74,6 @@ fn offered(
 /// Returns Java's name for a suite. It differs from rustls's name only in the TLS 1.3 prefix.
 fn java_name(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)
-}
-
-fn client_verifier(
-    provider: &Arc<CryptoProvider>,
-    trust_store: PemFile<'_>,
-    asked: ClientAuth,
-) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
-    let (authorities, roots) = trust_store.authorities()?;
-    let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(provider));
-    let builder = match asked {
-        ClientAuth::Need => builder,
-        ClientAuth::None | ClientAuth::Want => builder.allow_unauthenticated(),
-    };
-    let strict = builder
-        .build()
-        .map_err(|error| trust_store.verifier_error(error))?;
-    let algorithms = provider.signature_verification_algorithms;
-    Ok(Arc::new(ClientVerifier::new(
-        strict,
-        authorities,
-        algorithms,
-    )))
 }
 
 #[cfg(test)]

@@ -11,9 +11,15 @@
 //!
 //! Spec: `spec/6-server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
+use super::error::{PemProblem, TlsError};
+use super::pem::PemFile;
+use config::ClientAuth;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{
+    CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
+};
+use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
@@ -33,55 +39,62 @@ pub(super) struct ClientVerifier {
 }
 
 impl ClientVerifier {
-    pub(super) fn new(
-        strict: Arc<dyn ClientCertVerifier>,
-        authorities: Vec<CertificateDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
-    ) -> Self {
-        Self {
-            strict,
+    /// Creates a verifier that trusts the authorities in a file. Unless `asked` is
+    /// [`ClientAuth::Need`], it also accepts a client without a certificate.
+    pub(super) fn load(
+        trust_store: PemFile<'_>,
+        provider: &Arc<CryptoProvider>,
+        asked: ClientAuth,
+    ) -> Result<Self, TlsError> {
+        let (authorities, roots) = trust_store.authorities()?;
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let strict = match asked {
+            ClientAuth::Need => builder.build(),
+            ClientAuth::None | ClientAuth::Want => builder.allow_unauthenticated().build(),
+        };
+        Ok(Self {
+            strict: strict.map_err(|error| trust_store.error(PemProblem::Verifier(error)))?,
             authorities,
-            algorithms,
-        }
+            algorithms: provider.signature_verification_algorithms,
+        })
     }
 
     /// Verifies the validity period and the signature of an X.509 version 1 certificate.
     fn verify_version_1(&self, presented: &X509Certificate, now: UnixTime) -> Result<(), Error> {
         check_time(presented, now)?;
+        let used = algorithm(presented);
+        let mut algorithms = self.algorithms.all.to_vec();
+        algorithms.retain(|known| Some(known.signature_alg_id().as_ref()) == used.as_deref());
+        let message = presented.tbs_certificate.as_ref();
+        let signature = &presented.signature_value.data;
         let mut problem = CertificateError::UnknownIssuer;
-        for authority in &self.authorities {
-            let Some(authority) = parse(authority) else {
-                continue;
-            };
-            if authority.subject().as_raw() != presented.issuer().as_raw() {
-                continue;
+        for authority in self.authorities.iter().filter_map(parse) {
+            if authority.subject().as_raw() == presented.issuer().as_raw() {
+                if verify_signature(&authority, &algorithms, message, signature).is_ok() {
+                    return Ok(());
+                }
+                problem = CertificateError::BadSignature;
             }
-            if self.has_signed(&authority, presented) {
-                return Ok(());
-            }
-            problem = CertificateError::BadSignature;
         }
         Err(problem.into())
     }
+}
 
-    fn has_signed(&self, authority: &X509Certificate, presented: &X509Certificate) -> bool {
-        let key = SubjectPublicKeyInfoDer::from(authority.public_key().raw);
-        let (Ok(key), Some(algorithm)) = (RawPublicKeyEntity::try_from(&key), algorithm(presented))
-        else {
-            return false;
-        };
-        let algorithms = self.algorithms.all.iter();
-        algorithms
-            .filter(|known| known.signature_alg_id().as_ref() == algorithm)
-            .any(|known| {
-                key.verify_signature(
-                    *known,
-                    presented.tbs_certificate.as_ref(),
-                    &presented.signature_value.data,
-                )
-                .is_ok()
-            })
+/// Verifies that the key of `signer` has signed `message` with one of the algorithms.
+fn verify_signature(
+    signer: &X509Certificate,
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+    message: &[u8],
+    signature: &[u8],
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = SubjectPublicKeyInfoDer::from(signer.public_key().raw);
+    let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+    for algorithm in algorithms {
+        if key.verify_signature(*algorithm, message, signature).is_ok() {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
     }
+    Err(CertificateError::BadSignature.into())
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -127,21 +140,10 @@ impl ClientCertVerifier for ClientVerifier {
                 .strict
                 .verify_tls12_signature(message, presented, signed);
         };
-        let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
-        let key = RawPublicKeyEntity::try_from(&key)
-            .map_err(|_| Error::from(CertificateError::BadEncoding))?;
         let mut known = self.algorithms.mapping.iter();
         let known = known.find(|(scheme, _)| *scheme == signed.scheme);
-        let mut algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms).iter();
-        let valid = |algorithm: &&dyn rustls::pki_types::SignatureVerificationAlgorithm| {
-            key.verify_signature(*algorithm, message, signed.signature())
-                .is_ok()
-        };
-        if algorithms.any(valid) {
-            Ok(HandshakeSignatureValid::assertion())
-        } else {
-            Err(CertificateError::BadSignature.into())
-        }
+        let algorithms = known.map_or(&[][..], |(_, algorithms)| algorithms);
+        verify_signature(&parsed, algorithms, message, signed.signature())
     }
 
     fn verify_tls13_signature(
@@ -153,7 +155,7 @@ impl ClientCertVerifier for ClientVerifier {
         match version_1(presented) {
             Some(parsed) => {
                 let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
-                verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+                crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
             }
             None => self
                 .strict
@@ -205,9 +207,7 @@ pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
 /// if no certificate can be parsed.
 pub fn valid_until(certificates: &[CertificateDer<'_>]) -> Option<i64> {
     let parsed = certificates.iter().filter_map(parse);
-    parsed
-        .map(|parsed| parsed.validity().not_after.timestamp())
-        .min()
+    parsed.map(|one| one.validity().not_after.timestamp()).min()
 }
 
 /// Returns the subject of a certificate in Java's format (RFC 2253), or `None` if it cannot be
@@ -286,7 +286,7 @@ fn escape(text: &str) -> String {
 mod tests {
     use super::super::acceptor::acceptor;
     use super::*;
-    use config::{ClientAuth, Tls};
+    use config::Tls;
     use proptest::prelude::*;
     use rustls::crypto::ring;
     use rustls::pki_types::PrivateKeyDer;
@@ -392,11 +392,9 @@ mod tests {
 
     #[test]
     fn modified_expired_or_future_version_1_certificate_is_rejected() {
-        let provider = ring::default_provider();
-        let strict = rustls::server::WebPkiClientVerifier::no_client_auth();
-        let authorities = vec![certificate("ca.pem")];
-        let algorithms = provider.signature_verification_algorithms;
-        let verifier = ClientVerifier::new(strict, authorities, algorithms);
+        let (provider, ca) = (Arc::new(ring::default_provider()), file("ca.pem"));
+        let trust_store = PemFile::new("ssl.trustStore.location", &ca);
+        let verifier = ClientVerifier::load(trust_store, &provider, ClientAuth::Need).unwrap();
         let presented = certificate("client-v1.pem");
         let verify = |presented: &CertificateDer, seconds| {
             let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));

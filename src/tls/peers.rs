@@ -5,10 +5,11 @@
 //! Spec: `spec/6-server.md`.
 
 use super::certificate::ClientVerifier;
+use super::error::TlsError;
+use super::pem::PemFile;
+use config::ClientAuth;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -36,62 +37,16 @@ impl PeerVerifier {
         Self(Trust::Keys(keys, algorithms))
     }
 
-    /// Creates a verifier that accepts certificates from these authorities. `strict` is the
-    /// standard rustls verifier for the same authorities.
+    /// Creates a verifier that accepts certificates from the authorities in a trust store.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or invalid.
     pub fn of_certificates(
-        strict: Arc<dyn ClientCertVerifier>,
-        authorities: Vec<CertificateDer<'static>>,
-        provider: &CryptoProvider,
-    ) -> Self {
-        let algorithms = provider.signature_verification_algorithms;
-        let verifier = ClientVerifier::new(strict, authorities, algorithms);
-        Self(Trust::Certificates(verifier))
-    }
-
-    fn verify(
-        &self,
-        presented: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        match &self.0 {
-            Trust::Keys(keys, _) => {
-                let is_known = keys.iter().any(|key| key.as_ref() == presented.as_ref());
-                let rejection = CertificateError::UnknownIssuer.into();
-                is_known.then_some(()).ok_or(rejection)
-            }
-            Trust::Certificates(verifier) => verifier
-                .verify_client_cert(presented, intermediates, now)
-                .map(|_| ()),
-        }
-    }
-
-    fn verify_signature(
-        &self,
-        message: &[u8],
-        presented: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        match &self.0 {
-            Trust::Keys(_, algorithms) => {
-                let key = SubjectPublicKeyInfoDer::from(presented.as_ref());
-                verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
-            }
-            Trust::Certificates(verifier) => {
-                verifier.verify_tls13_signature(message, presented, signed)
-            }
-        }
-    }
-
-    fn schemes(&self) -> Vec<SignatureScheme> {
-        match &self.0 {
-            Trust::Keys(..) => vec![SignatureScheme::ED25519],
-            Trust::Certificates(verifier) => verifier.supported_verify_schemes(),
-        }
-    }
-
-    fn uses_raw_keys(&self) -> bool {
-        matches!(self.0, Trust::Keys(..))
+        file: PemFile,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<Self, TlsError> {
+        let verifier = ClientVerifier::load(file, provider, ClientAuth::Need)?;
+        Ok(Self(Trust::Certificates(verifier)))
     }
 }
 
@@ -116,15 +71,26 @@ macro_rules! signatures {
             presented: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.verify_signature(message, presented, signed)
+            match &self.0 {
+                Trust::Keys(_, algorithms) => {
+                    let key = SubjectPublicKeyInfoDer::from(presented.as_ref());
+                    crypto::verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
+                }
+                Trust::Certificates(verifier) => {
+                    verifier.verify_tls13_signature(message, presented, signed)
+                }
+            }
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.schemes()
+            match &self.0 {
+                Trust::Keys(..) => vec![SignatureScheme::ED25519],
+                Trust::Certificates(verifier) => verifier.supported_verify_schemes(),
+            }
         }
 
         fn requires_raw_public_keys(&self) -> bool {
-            self.uses_raw_keys()
+            matches!(self.0, Trust::Keys(..))
         }
     };
 }
@@ -138,7 +104,7 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(presented, intermediates, now)?;
+        self.verify_client_cert(presented, intermediates, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -156,8 +122,15 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(presented, intermediates, now)?;
-        Ok(ClientCertVerified::assertion())
+        match &self.0 {
+            Trust::Keys(keys, _) if keys.iter().any(|key| **key == **presented) => {
+                Ok(ClientCertVerified::assertion())
+            }
+            Trust::Keys(..) => Err(CertificateError::UnknownIssuer.into()),
+            Trust::Certificates(verifier) => {
+                verifier.verify_client_cert(presented, intermediates, now)
+            }
+        }
     }
 
     signatures!();

@@ -10,7 +10,6 @@ use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::VerifierBuilderError;
 use rustls::sign::CertifiedKey;
 use std::fs;
 use std::path::Path;
@@ -19,27 +18,37 @@ use std::path::Path;
 #[derive(Clone, Copy, Debug)]
 pub struct PemFile<'a> {
     /// The configuration key or flag that specifies the file. Used in errors.
-    pub option: &'a str,
+    option: &'a str,
     /// The path of the file.
-    pub path: &'a Path,
+    path: &'a Path,
 }
 
-impl PemFile<'_> {
+impl<'a> PemFile<'a> {
+    /// Refers to the file at `path`, which the key or flag `option` specifies.
+    pub fn new(option: &'a str, path: &'a Path) -> Self {
+        Self { option, path }
+    }
+
+    /// Loads the certificates of a trust store.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, is not PEM, or has no certificate.
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let loaded = self.read("-nokeys").and_then(|bytes| certificates(&bytes));
+        loaded.map_err(|problem| self.error(problem))
+    }
+
     /// Loads a trust store. Returns its CA certificates, both as a list and as a root store.
     ///
     /// # Errors
     /// Fails if the file is unreadable, is not PEM, or has no certificate or an invalid one.
     pub fn authorities(&self) -> Result<(Vec<CertificateDer<'static>>, RootCertStore), TlsError> {
-        let load = || {
-            let authorities = certificates(&self.read("-nokeys")?)?;
-            let mut roots = RootCertStore::empty();
-            for authority in &authorities {
-                let added = roots.add(authority.clone());
-                added.map_err(PemProblem::InvalidCertificate)?;
-            }
-            Ok((authorities, roots))
-        };
-        load().map_err(|problem| self.error(problem))
+        let (authorities, mut roots) = (self.certificates()?, RootCertStore::empty());
+        for authority in &authorities {
+            let added = roots.add(authority.clone());
+            added.map_err(|error| self.error(PemProblem::InvalidCertificate(error)))?;
+        }
+        Ok((authorities, roots))
     }
 
     /// Loads a private key and its certificate chain.
@@ -52,12 +61,7 @@ impl PemFile<'_> {
         load().map_err(|problem| self.error(problem))
     }
 
-    /// Returns the error for a trust store from which rustls cannot build a verifier.
-    pub fn verifier_error(&self, error: VerifierBuilderError) -> TlsError {
-        self.error(PemProblem::Verifier(error))
-    }
-
-    fn error(&self, problem: PemProblem) -> TlsError {
+    pub(super) fn error(&self, problem: PemProblem) -> TlsError {
         TlsError::File {
             option: self.option.to_owned(),
             path: self.path.to_owned(),
@@ -76,7 +80,7 @@ impl PemFile<'_> {
             }
             // A PKCS #12 file starts with a DER sequence, and a PEM file never does.
             [0x30, 0x80..=0x84, ..] => Err(PemProblem::Pkcs12(convert_flag)),
-            _ if contains(&bytes, b"ENCRYPTED") => Err(PemProblem::Encrypted),
+            _ if bytes.windows(9).any(|word| word == b"ENCRYPTED") => Err(PemProblem::Encrypted),
             // Some editors add a byte order mark.
             [0xEF, 0xBB, 0xBF, text @ ..] => Ok(text.to_vec()),
             _ => Ok(bytes),
@@ -109,8 +113,4 @@ fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemProblem
         return Err(PemProblem::NoCertificate);
     }
     Ok(certificates)
-}
-
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|window| window == part)
 }

@@ -10,12 +10,14 @@ use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{BatchSpanProcessor, SpanProcessor};
 use rustls::crypto::ring;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tls::pem::PemFile;
 use types::ServerId;
 use ureq::Agent;
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 /// The timeout of one export request. This is OpenTelemetry's default.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,8 +29,8 @@ const CERTIFICATE_VARIABLE: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
 pub(super) enum ExportError {
     #[error(transparent)]
     Exporter(#[from] opentelemetry_otlp::ExporterBuildError),
-    #[error("{CERTIFICATE_VARIABLE}: {file}: {reason}")]
-    Certificates { file: String, reason: String },
+    #[error(transparent)]
+    Certificates(#[from] tls::TlsError),
 }
 
 /// Starts a span processor that exports as the `OTEL_*` environment variables specify.
@@ -74,7 +76,11 @@ struct Client {
 impl Client {
     fn new() -> Result<Self, ExportError> {
         let roots = match std::env::var(CERTIFICATE_VARIABLE) {
-            Ok(file) => RootCerts::new_with_certs(&certificates(&file)?),
+            Ok(path) => {
+                let file = PemFile::new(CERTIFICATE_VARIABLE, Path::new(&path)).certificates()?;
+                let certificates = file.iter().map(|der| Certificate::from_der(der).to_owned());
+                RootCerts::from(certificates)
+            }
             Err(_) => RootCerts::WebPki,
         };
         let tls = TlsConfig::builder()
@@ -121,24 +127,4 @@ impl HttpClient for Client {
         }
         Ok(response?)
     }
-}
-
-/// Reads the certificates in a PEM file.
-fn certificates(file: &str) -> Result<Vec<Certificate<'static>>, ExportError> {
-    let problem = |reason: String| ExportError::Certificates {
-        file: file.to_owned(),
-        reason,
-    };
-    let text = std::fs::read(file).map_err(|error| problem(error.to_string()))?;
-    let items: Result<Vec<PemItem>, _> = parse_pem(&text).collect();
-    let items = items.map_err(|error| problem(error.to_string()))?;
-    let certificates = items.into_iter().filter_map(|item| match item {
-        PemItem::Certificate(certificate) => Some(certificate),
-        _ => None,
-    });
-    let certificates: Vec<_> = certificates.collect();
-    if certificates.is_empty() {
-        return Err(problem("the file contains no certificate".to_owned()));
-    }
-    Ok(certificates)
 }

@@ -6,10 +6,11 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::{Ids, Span, Traces};
+use super::{Ids, Traces};
 use metrics::{Advance, between};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanId;
+use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, SpanData, SpanProcessor};
 use service::ZooKeeper;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -59,32 +60,21 @@ impl WriteTracer {
         }
         let name = if leads { "propose" } else { "accept" };
         for write in &self.in_flight {
+            let span = |id, parent| self.traces.span(&write.ids, id, parent, write.since..now);
             if from.durable < write.zxid && write.zxid <= to.durable {
-                self.export(
-                    write,
-                    "flush",
-                    self.traces.new_id(),
-                    write.id,
-                    now,
-                    Vec::new(),
-                );
+                self.export("flush", span(new_span_id(), write.id));
             }
             if from.committed < write.zxid && write.zxid <= to.committed {
-                let extra_attributes = vec![
+                let mut span = span(write.id, write.parent);
+                span.attributes.extend([
                     KeyValue::new("keepright.zxid", format!("0x{:x}", write.zxid.0)),
                     KeyValue::new("keepright.change", write.change.clone()),
-                ];
-                self.export(write, name, write.id, write.parent, now, extra_attributes);
+                ]);
+                self.export(name, span);
             }
         }
         let end = to.durable.min(to.committed);
-        while self
-            .in_flight
-            .front()
-            .is_some_and(|write| write.zxid <= end)
-        {
-            self.in_flight.pop_front();
-        }
+        self.in_flight.retain(|write| write.zxid > end);
     }
 
     /// Starts tracking a new transaction, if it is sampled.
@@ -95,11 +85,10 @@ impl WriteTracer {
         }
         // A transaction without a client request, such as a session expiry, has its root span on
         // the leader.
-        let is_root = leads && txn.cxid < 0;
-        let (id, parent) = if is_root {
+        let (id, parent) = if leads && txn.cxid < 0 {
             (ids.root, SpanId::INVALID)
         } else {
-            (self.traces.new_id(), ids.root)
+            (new_span_id(), ids.root)
         };
         Some(Write {
             zxid,
@@ -111,26 +100,13 @@ impl WriteTracer {
         })
     }
 
-    fn export(
-        &self,
-        write: &Write,
-        name: &'static str,
-        id: SpanId,
-        parent: SpanId,
-        now: SystemTime,
-        extra_attributes: Vec<KeyValue>,
-    ) {
-        self.traces.export(
-            &write.ids,
-            Span {
-                name,
-                id,
-                parent,
-                is_request: false,
-                begin: write.since,
-                end: now,
-                extra_attributes,
-            },
-        );
+    fn export(&self, name: &str, mut span: SpanData) {
+        // The name includes the server id, so that a trace viewer shows the slow server directly.
+        span.name = format!("{name} on {}", self.traces.server).into();
+        self.traces.processor.on_end(span);
     }
+}
+
+fn new_span_id() -> SpanId {
+    RandomIdGenerator::default().new_span_id()
 }

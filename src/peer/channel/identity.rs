@@ -13,7 +13,7 @@ use config::{Certificates, Credentials};
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::{CryptoProvider, SecureRandom, ring};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
@@ -142,35 +142,16 @@ impl Identity {
 
     fn of_certificates(files: &Certificates, random: Random) -> Result<Self, TlsError> {
         let provider = provider(random);
-        let key_store = PemFile {
-            option: "ssl.quorum.keyStore.location",
-            path: &files.key_store,
-        };
-        let trust_store = PemFile {
-            option: "ssl.quorum.trustStore.location",
-            path: &files.trust_store,
-        };
+        let key_store = PemFile::new("ssl.quorum.keyStore.location", &files.key_store);
+        let trust_store = PemFile::new("ssl.quorum.trustStore.location", &files.trust_store);
         let own = key_store.certified_key(&provider)?;
         let valid_until = valid_until(&own.cert);
         let own = Arc::new(SingleCertAndKey::from(own));
-        let (authorities, roots) = trust_store.authorities()?;
-        let strict =
-            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
-        let strict = strict
-            .build()
-            .map_err(|error| trust_store.verifier_error(error))?;
-        let verifier = PeerVerifier::of_certificates(strict, authorities, &provider);
+        let verifier = Arc::new(PeerVerifier::of_certificates(trust_store, &provider)?);
         let resolvers = (Arc::clone(&own) as _, own as _);
-        let identity = Self::new(
-            &provider,
-            Arc::new(verifier),
-            resolvers,
-            files.verify_hostnames,
-        )?;
-        Ok(Self {
-            valid_until,
-            ..identity
-        })
+        let mut identity = Self::new(&provider, verifier, resolvers, files.verify_hostnames)?;
+        identity.valid_until = valid_until;
+        Ok(identity)
     }
 
     fn new(
