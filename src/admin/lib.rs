@@ -11,7 +11,7 @@ mod rates;
 mod status_page;
 mod template;
 
-use config::{AdminServer, HttpAddress, MetricsServer, Monitoring};
+use config::{HttpAddress, Monitoring};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
@@ -19,6 +19,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use pages::Pages;
 use port::{ClientPort, listen};
 use status_page::StatusPage;
 use std::convert::Infallible;
@@ -43,168 +44,124 @@ const HANDSHAKE: u8 = 0x16;
 
 type Response = hyper::Response<Full<Bytes>>;
 
-/// The set of pages that a port serves.
-enum Site {
-    Admin(AdminServer, Rc<StatusPage>),
-    Metrics(MetricsServer),
-}
-
-/// The TLS settings of a port.
-struct Secure {
-    acceptor: Arc<ReloadingAcceptor>,
-    allow_plaintext: bool,
-}
-
-/// Loads the AdminServer's TLS settings, if TLS is configured.
-fn secure(admin: &AdminServer) -> Result<Option<Secure>, tls::TlsError> {
-    let Some(tls) = &admin.tls else {
-        return Ok(None);
-    };
-    let acceptor = ReloadingAcceptor::new(tls)?;
-    acceptor.watch_files();
-    let allow_plaintext = admin.allow_plaintext;
-    Ok(Some(Secure {
-        acceptor,
-        allow_plaintext,
-    }))
+/// One HTTP server.
+struct Site {
+    port: Arc<ClientPort>,
+    pages: Pages,
+    /// The TLS acceptor, if TLS is configured.
+    tls: Option<Arc<ReloadingAcceptor>>,
 }
 
 /// Starts the configured HTTP servers. A server that cannot start is logged and skipped. Must be
 /// called within a `LocalSet`.
 pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring) {
-    let Monitoring { admin, metrics, .. } = monitoring;
-    let admin = admin.and_then(|admin| match secure(&admin) {
-        Ok(secure) => {
-            let page = Rc::new(StatusPage::default());
-            page.start(&port);
-            let (endpoint, protocol) = (admin.address.clone(), admin.protocol());
-            let site = Site::Admin(admin, page);
-            Some((endpoint, "AdminServer", protocol, site, secure))
-        }
-        Err(error) => {
-            tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server");
-            None
-        }
-    });
-    let metrics = metrics.map(|metrics| {
-        let endpoint = metrics.address.clone();
-        (endpoint, "Prometheus", "HTTP", Site::Metrics(metrics), None)
-    });
-    for (endpoint, name, protocol, site, secure) in admin.into_iter().chain(metrics) {
-        match listen(endpoint.port, endpoint.host.as_deref()).await {
-            Ok(listener) => {
-                let at = listener.local_addr();
-                let at = at.map_or(endpoint.port, |address| address.port());
-                tracing::info!(server = %name, ?protocol, port = at, "started HTTP server");
-                tokio::task::spawn_local(accept(
-                    Arc::clone(&port),
-                    listener,
-                    Rc::new((site, secure)),
-                ));
+    if let Some(admin) = monitoring.admin {
+        match admin.tls.as_ref().map(ReloadingAcceptor::new).transpose() {
+            Ok(tls) => {
+                tls.iter().for_each(ReloadingAcceptor::watch_files);
+                let (address, protocol) = (admin.address.clone(), admin.protocol());
+                let pages = Pages::Admin(admin, StatusPage::start(&port));
+                let port = Arc::clone(&port);
+                let site = Site { port, pages, tls };
+                site.start("AdminServer", protocol, &address).await;
             }
-            Err(error) => log_bind_error(name, &endpoint, &error),
-        }
-    }
-}
-
-fn log_bind_error(name: &str, endpoint: &HttpAddress, error: &std::io::Error) {
-    let HttpAddress { port, key, .. } = endpoint;
-    if endpoint.is_explicit {
-        tracing::warn!(server = %name, port, %error, %key, "cannot start HTTP server; configure another port");
-    } else {
-        // The operator did not ask for this port, and another server on this machine probably has
-        // it.
-        tracing::info!(server = %name, port, %error, %key, "cannot start HTTP server: the default port is in use");
-    }
-}
-
-async fn accept(port: Arc<ClientPort>, listener: TcpListener, site: Rc<(Site, Option<Secure>)>) {
-    let permits = Rc::new(Semaphore::new(MAX_CONNECTIONS));
-    loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::debug!(%error, "cannot accept an HTTP connection");
-                sleep(Duration::from_millis(100)).await;
-                continue;
+                tracing::error!(server = %"AdminServer", %error, "cannot start HTTP server")
             }
-        };
-        let (port, site, permits) = (Arc::clone(&port), Rc::clone(&site), Rc::clone(&permits));
-        tokio::task::spawn_local(async move {
-            let Ok(_permit) = permits.try_acquire() else {
-                return;
-            };
-            // A timeout affects only this client, so it is not logged.
-            let _ = timeout(
-                CONNECTION_TIMEOUT,
-                serve_connection(&port, stream, &site.0, site.1.as_ref()),
-            )
-            .await;
-        });
+        }
+    }
+    if let Some(metrics) = monitoring.metrics {
+        let (address, pages, tls) = (metrics.address.clone(), Pages::Metrics(metrics), None);
+        let site = Site { port, pages, tls };
+        site.start("Prometheus", "HTTP", &address).await;
     }
 }
 
-/// Serves one connection, with TLS if it is configured.
-async fn serve_connection(
-    port: &ClientPort,
-    stream: TcpStream,
-    site: &Site,
-    secure: Option<&Secure>,
-) {
-    let mut first = [0];
-    let served = match secure {
-        None => serve(port, stream, site).await,
-        Some(secure) => match stream.peek(&mut first).await {
-            Ok(1) if first == [HANDSHAKE] => match secure.acceptor.tls().accept(stream).await {
-                Ok(stream) => serve(port, stream, site).await,
+impl Site {
+    /// Binds `address` and accepts connections in the background. `server` and `protocol` describe the
+    /// site in the log.
+    async fn start(self, server: &str, protocol: &str, address: &HttpAddress) {
+        let HttpAddress { port, key, .. } = address;
+        match listen(*port, address.host.as_deref()).await {
+            Ok(listener) => {
+                let port = listener.local_addr().map_or(*port, |bound| bound.port());
+                tracing::info!(%server, ?protocol, port, "started HTTP server");
+                tokio::task::spawn_local(Rc::new(self).accept(listener));
+            }
+            Err(error) if address.is_explicit => {
+                tracing::warn!(%server, port, %error, %key, "cannot start HTTP server; configure another port");
+            }
+            // The operator did not ask for this port, and another server on this machine probably has it.
+            Err(error) => {
+                tracing::info!(%server, port, %error, %key, "cannot start HTTP server: the default port is in use");
+            }
+        }
+    }
+
+    async fn accept(self: Rc<Self>, listener: TcpListener) {
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        loop {
+            let stream = match listener.accept().await {
+                Ok((stream, _)) => stream,
                 Err(error) => {
-                    return tracing::debug!(%error, "HTTPS handshake failed");
+                    tracing::debug!(%error, "cannot accept an HTTP connection");
+                    sleep(Duration::from_millis(100)).await;
+                    continue;
                 }
+            };
+            let (site, permits) = (Rc::clone(&self), Arc::clone(&permits));
+            tokio::task::spawn_local(async move {
+                if let Ok(_permit) = permits.try_acquire() {
+                    // A timeout affects only this client, so it is not logged.
+                    let _ = timeout(CONNECTION_TIMEOUT, site.serve_connection(stream)).await;
+                }
+            });
+        }
+    }
+
+    /// Serves one connection, with TLS if it is configured.
+    async fn serve_connection(&self, stream: TcpStream) {
+        let Some(acceptor) = &self.tls else {
+            return self.serve(stream).await;
+        };
+        let mut first = [0];
+        match stream.peek(&mut first).await {
+            Ok(1) if first == [HANDSHAKE] => match acceptor.tls().accept(stream).await {
+                Ok(stream) => self.serve(stream).await,
+                Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
             },
-            Ok(1) if secure.allow_plaintext => {
-                port.on_plaintext_admin();
-                serve(port, stream, site).await
+            Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
+                self.port.on_plaintext_admin();
+                self.serve(stream).await;
             }
-            _ => return,
-        },
-    };
-    if let Err(error) = served {
-        tracing::debug!(%error, "HTTP connection failed");
+            _ => {}
+        }
     }
-}
 
-/// Serves a single HTTP request on an established stream.
-async fn serve(
-    port: &ClientPort,
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    site: &Site,
-) -> hyper::Result<()> {
-    let service = service_fn(async |request: Request<Incoming>| {
-        Ok::<_, Infallible>(respond(port, site, request.method(), request.uri().path()).await)
-    });
-    http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service)
-        .await
-}
-
-async fn respond(port: &ClientPort, site: &Site, method: &Method, path: &str) -> Response {
-    if !matches!(*method, Method::GET | Method::HEAD) {
-        let mut response = text(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "this server is read-only: use GET\n",
-        );
-        let allowed = HeaderValue::from_static("GET, HEAD");
-        response.headers_mut().insert(ALLOW, allowed);
-        return response;
+    /// Serves a single HTTP request on an established stream.
+    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
+        let service = service_fn(async |request| Ok::<_, Infallible>(self.respond(request).await));
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .keep_alive(false)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "HTTP connection failed");
+        }
     }
-    let page = match site {
-        Site::Admin(admin, status) => pages::admin(port, admin, status, path).await,
-        Site::Metrics(metrics) => pages::metrics(port, metrics, path).await,
-    };
-    page.unwrap_or_else(|| text(StatusCode::NOT_FOUND, "page not found\n"))
+
+    async fn respond(&self, request: Request<Incoming>) -> Response {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let problem = "this server is read-only: use GET\n";
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
+            let allowed = HeaderValue::from_static("GET, HEAD");
+            response.headers_mut().insert(ALLOW, allowed);
+            return response;
+        }
+        let page = self.pages.get(&self.port, request.uri().path()).await;
+        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
+    }
 }
 
 fn text(status: StatusCode, text: impl Into<Bytes>) -> Response {

@@ -7,76 +7,62 @@ use super::{Response, page, text};
 use config::{AdminServer, MetricsServer};
 use hyper::StatusCode;
 use port::ClientPort;
-use std::fmt::Write;
+use std::rc::Rc;
 
 /// The content type of Prometheus's text format.
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Returns the AdminServer's page at `path`, if there is one.
-pub(super) async fn admin(
-    port: &ClientPort,
-    admin: &AdminServer,
-    status: &StatusPage,
-    path: &str,
-) -> Option<Response> {
-    let stopping = || text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
-    match path {
-        "/" => {
-            let html = status.html(port).await;
-            return Some(html.map_or_else(stopping, status_page::response));
-        }
-        "/status.json" => {
-            let json = status.json(port).await;
-            let body = json.map(|json| page(StatusCode::OK, "application/json", json));
-            return Some(body.unwrap_or_else(stopping));
-        }
-        // The liveness probe passes if the event loop responds at all.
-        "/live" => {
-            return Some(match port.is_ready().await {
-                Some(_) => text(StatusCode::OK, "alive\n"),
-                None => stopping(),
-            });
-        }
-        "/ready" => {
-            return Some(match port.is_ready().await {
-                Some(true) => text(StatusCode::OK, "ready\n"),
-                Some(false) | None => text(
+/// The set of pages that a port serves.
+pub(super) enum Pages {
+    Admin(AdminServer, Rc<StatusPage>),
+    Metrics(MetricsServer),
+}
+
+impl Pages {
+    /// Returns the response for `path`, or `None` if the server is shutting down.
+    pub(super) async fn get(&self, port: &ClientPort, path: &str) -> Option<Response> {
+        Some(match (self, path) {
+            (Self::Metrics(site), "/metrics") => page(
+                StatusCode::OK,
+                EXPOSITION,
+                port.metrics(site.process).await?,
+            ),
+            (Self::Metrics(_), _) => not_found(),
+            (Self::Admin(_, status), "/") => status_page::html(&status.values(port).await?),
+            (Self::Admin(_, status), "/status.json") => {
+                json(format!("{:#}", status.values(port).await?))
+            }
+            // The liveness probe passes if the event loop responds at all.
+            (Self::Admin(..), "/live") => port
+                .readiness()
+                .await
+                .map(|_| text(StatusCode::OK, "alive\n"))?,
+            (Self::Admin(..), "/ready") => match port.readiness().await {
+                Some((true, _)) => text(StatusCode::OK, "ready\n"),
+                _ => text(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "this server does not serve clients\n",
                 ),
-            });
-        }
-        _ => {}
+            },
+            (Self::Admin(admin, _), _) => match path.strip_prefix(&admin.commands) {
+                Some("" | "/") => list_of_commands(&admin.commands),
+                Some(name) if name.starts_with('/') => json(port.command(&name[1..]).await),
+                _ => not_found(),
+            },
+        })
     }
-    let name = path.strip_prefix(&admin.commands)?;
-    if name.is_empty() || name == "/" {
-        let list = list_of_commands(&admin.commands);
-        return Some(page(StatusCode::OK, "text/html; charset=utf-8", list));
-    }
-    let body = port.command(name.strip_prefix('/')?).await;
-    Some(page(StatusCode::OK, "application/json", body))
 }
 
-fn list_of_commands(prefix: &str) -> String {
-    let mut list = String::new();
-    for name in ClientPort::commands() {
-        // Writing to a string cannot fail.
-        let _ = writeln!(list, "<a href=\"{prefix}/{name}\">{name}</a><br/>");
-    }
-    list
+fn list_of_commands(prefix: &str) -> Response {
+    let link = |name| format!("<a href=\"{prefix}/{name}\">{name}</a><br/>\n");
+    let list: String = ClientPort::commands().map(link).collect();
+    page(StatusCode::OK, "text/html; charset=utf-8", list)
 }
 
-/// Returns the Prometheus metrics if `path` is `/metrics`.
-pub(super) async fn metrics(
-    port: &ClientPort,
-    site: &MetricsServer,
-    path: &str,
-) -> Option<Response> {
-    if path != "/metrics" {
-        return None;
-    }
-    Some(match port.metrics(site.process).await {
-        Some(metrics) => page(StatusCode::OK, EXPOSITION, metrics),
-        None => text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"),
-    })
+fn json(body: String) -> Response {
+    page(StatusCode::OK, "application/json", body)
+}
+
+fn not_found() -> Response {
+    text(StatusCode::NOT_FOUND, "page not found\n")
 }

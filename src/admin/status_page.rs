@@ -38,32 +38,24 @@ pub(super) struct StatusPage {
 }
 
 impl StatusPage {
-    /// Starts a task that samples the request counts. Must be called within a `LocalSet`.
-    pub(super) fn start(self: &Rc<Self>, port: &Arc<ClientPort>) {
-        let (page, port) = (Rc::downgrade(self), Arc::clone(port));
+    /// Creates the page, and starts a task that samples the request counts. Must be called within a
+    /// `LocalSet`.
+    pub(super) fn start(port: &Arc<ClientPort>) -> Rc<Self> {
+        let page = Rc::<Self>::default();
+        let (weak, port) = (Rc::downgrade(&page), Arc::clone(port));
         tokio::task::spawn_local(async move {
-            while let Some(page) = page.upgrade() {
+            while let Some(page) = weak.upgrade() {
                 let requests = port.request_counts();
                 page.rates.borrow_mut().on_sample(Instant::now(), requests);
                 drop(page);
                 sleep(SAMPLE_INTERVAL).await;
             }
         });
+        page
     }
 
-    /// Renders the page. Returns `None` during shutdown.
-    pub(super) async fn html(&self, port: &ClientPort) -> Option<String> {
-        Some(template::fill(PAGE, &self.values(port).await?))
-    }
-
-    /// Returns the page's data as JSON, or `None` during shutdown.
-    pub(super) async fn json(&self, port: &ClientPort) -> Option<String> {
-        let values = self.values(port).await?;
-        // Serializing strings, numbers and maps with string keys cannot fail.
-        Some(serde_json::to_string_pretty(&values).unwrap_or_default())
-    }
-
-    async fn values(&self, port: &ClientPort) -> Option<Value> {
+    /// Returns the page's data, or `None` during shutdown.
+    pub(super) async fn values(&self, port: &ClientPort) -> Option<Value> {
         let members = port.overview().await?.others;
         let mut servers = self.others(members).await;
         // Read the local state after the others, so that writes in between do not appear as lag.
@@ -78,9 +70,8 @@ impl StatusPage {
         for server in &mut servers {
             overview.complete(server);
         }
-        let server_id = overview.own.id;
         let mut values = json!(EnsembleStatus::new(servers));
-        values["server_id"] = json!(server_id);
+        values["server_id"] = json!(overview.own.id);
         values["metrics"] = overview.metrics;
         let (metrics, rates) = (&mut values["metrics"], self.rates.borrow());
         let both = rates.reads.iter().chain(&rates.writes);
@@ -108,9 +99,9 @@ impl StatusPage {
     }
 }
 
-/// Builds the HTML response. Its content security policy allows only the page's own script, inline
-/// styles and images, and requests to this server.
-pub(super) fn response(html: String) -> Response {
+/// Renders the page. Its content security policy allows only the page's own script, inline styles
+/// and images, and requests to this server.
+pub(super) fn html(values: &Value) -> Response {
     let script = PAGE.split_once("<script>");
     let script = script.and_then(|(_, rest)| rest.split_once("</script>"));
     let hash = digest(&SHA256, script.map_or("", |(script, _)| script).as_bytes());
@@ -119,11 +110,11 @@ pub(super) fn response(html: String) -> Response {
         "default-src 'none'; connect-src 'self'; style-src 'unsafe-inline'; img-src data:; script-src 'sha256-{hash}'; base-uri 'none'; \
          form-action 'none'; frame-ancestors 'none'"
     );
+    let html = template::fill(PAGE, values);
     let mut response = page(StatusCode::OK, "text/html; charset=utf-8", html);
+    let headers = response.headers_mut();
     if let Ok(policy) = HeaderValue::from_str(&policy) {
-        response
-            .headers_mut()
-            .insert(CONTENT_SECURITY_POLICY, policy);
+        headers.insert(CONTENT_SECURITY_POLICY, policy);
     }
     response
 }

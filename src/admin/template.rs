@@ -8,7 +8,6 @@
 //! Spec: `spec/6-server.md`.
 
 use serde_json::Value;
-use std::fmt::Write;
 
 /// The placeholder for an unknown value.
 const UNKNOWN: &str = "–";
@@ -34,46 +33,28 @@ fn put_values(template: &str, values: &Value) -> String {
     let mut page = String::with_capacity(2 * template.len());
     let mut rest = template;
     while let Some((before, after)) = rest.split_once(" data-") {
-        page += before;
-        page += " data-";
+        page += &format!("{before} data-");
         rest = after;
-        let Some((path, more)) = after
-            .split_once("=\"")
-            .and_then(|(_, value)| value.split_once('"'))
-        else {
+        let attribute = after.split_once("=\"");
+        let Some((path, more)) = attribute.and_then(|(_, value)| value.split_once('"')) else {
             break;
         };
-        let value = at(values, path);
-        // Writing to a string cannot fail.
+        // A path such as `servers.0.role` corresponds to the JSON pointer `/servers/0/role`.
+        let pointer = format!("/{}", path.replace('.', "/"));
+        let value = values.pointer(&pointer).unwrap_or(&Value::Null);
         if after.starts_with("of=\"")
             && let Some((attributes, more)) = more.split_once('>')
         {
-            let is = escape(&plain(value));
-            let _ = write!(
-                page,
-                "of=\"{path}\" data-is=\"{is}\"{attributes}>{}",
-                escape(&text(value))
-            );
+            let (is, text) = (escape(&plain(value)), escape(&text(value)));
+            page += &format!("of=\"{path}\" data-is=\"{is}\"{attributes}>{text}");
             rest = more;
         } else if after.starts_with("line=\"") {
-            let top = at(values, "metrics.max_rate").as_u64().unwrap_or(1);
-            let _ = write!(page, "line=\"{path}\" points=\"{}\"", line(value, top));
+            let top = values["metrics"]["max_rate"].as_u64().unwrap_or(1);
+            page += &format!("line=\"{path}\" points=\"{}\"", line(value, top));
             rest = more;
         }
     }
     page + rest
-}
-
-/// Returns the value at a path such as `servers.0.role`.
-fn at<'a>(values: &'a Value, path: &str) -> &'a Value {
-    path.split('.').fold(values, |value, part| match value {
-        Value::Array(list) => part
-            .parse()
-            .ok()
-            .and_then(|index: usize| list.get(index))
-            .unwrap_or(&Value::Null),
-        _ => value.get(part).unwrap_or(&Value::Null),
-    })
 }
 
 fn plain(value: &Value) -> String {
@@ -98,10 +79,7 @@ fn text(value: &Value) -> String {
                 }
                 text.push(digit);
             }
-            match fraction {
-                ".0" => text,
-                _ => text + fraction,
-            }
+            text + if fraction == ".0" { "" } else { fraction }
         }
         other => plain(other),
     }
@@ -119,18 +97,11 @@ fn line(values: &Value, top: u64) -> String {
 }
 
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '&' => escaped += "&amp;",
-            '<' => escaped += "&lt;",
-            '>' => escaped += "&gt;",
-            '"' => escaped += "&quot;",
-            '\'' => escaped += "&#39;",
-            _ => escaped.push(letter),
-        }
-    }
-    escaped
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
+        .replace('\'', "&#39;")
 }
 
 #[cfg(test)]

@@ -24,11 +24,9 @@ pub struct Aggregate {
 impl Aggregate {
     /// Records a sample.
     pub fn add(&mut self, value: u64) {
-        self.min = if self.count == 0 {
-            value
-        } else {
-            self.min.min(value)
-        };
+        if self.count == 0 || value < self.min {
+            self.min = value;
+        }
         self.max = self.max.max(value);
         self.sum = self.sum.saturating_add(value);
         self.count += 1;
@@ -36,10 +34,7 @@ impl Aggregate {
 
     /// Returns the mean, or 0 if there are no samples.
     pub fn average(&self) -> f64 {
-        if self.count == 0 {
-            return 0.0;
-        }
-        self.sum as f64 / self.count as f64
+        self.sum as f64 / self.count.max(1) as f64
     }
 }
 

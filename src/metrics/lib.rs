@@ -10,12 +10,11 @@ mod protocol;
 mod sizes;
 
 pub use distribution::{Aggregate, Distribution};
-pub use process::{max_files, open_files, process};
+pub use process::{max_files, open_files};
 pub use protocol::{Advance, ProtocolMetrics, ProtocolTracker, between};
 pub use sizes::Sizes;
 
-use serde_json::{Map, json};
-use std::fmt::Write;
+use serde_json::{Map, Value as Json};
 
 /// The percentiles that `mntr` reports, by name and in thousandths.
 const PERCENTILES: [&str; 4] = ["p50", "p95", "p99", "p999"];
@@ -24,17 +23,11 @@ const THOUSANDTHS: [usize; 4] = [500, 950, 990, 999];
 const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 const QUANTILE_THOUSANDTHS: [usize; 3] = [500, 900, 990];
 
-/// A named measurement.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Metric {
-    /// The name, without the prefix `zk_`.
-    pub name: &'static str,
-    /// The current value.
-    pub value: Value,
-}
+/// A list of named measurements. The names do not have the prefix `zk_`.
+#[derive(Default)]
+pub struct Metrics(Vec<(&'static str, Value)>);
 
 /// The value of a metric.
-#[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A string. It is omitted from the Prometheus output.
     Text(String),
@@ -52,116 +45,112 @@ pub enum Value {
     Percentiles(Distribution),
 }
 
-impl Metric {
-    /// Creates a metric.
-    pub fn new(name: &'static str, value: Value) -> Self {
-        Self { name, value }
+impl Metrics {
+    /// Appends a metric.
+    pub fn add(&mut self, name: &'static str, value: Value) {
+        self.0.push((name, value));
     }
-}
 
-/// Formats metrics for the four-letter command `mntr`.
-pub fn mntr(metrics: &[Metric]) -> String {
-    let mut text = String::new();
-    for (name, value) in flat(metrics) {
-        let value = match value {
-            Flat::Text(text) => text,
-            Flat::Whole(number) => number.to_string(),
-            Flat::Decimal(number) => decimal(number),
-        };
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "zk_{name}\t{value}");
+    /// Appends a [`Value::Counter`].
+    pub fn counter(&mut self, name: &'static str, count: u64) {
+        self.add(name, Value::Counter(count));
     }
-    text
-}
 
-/// Formats metrics as the JSON object of the AdminServer's `monitor` command.
-pub fn object(metrics: &[Metric]) -> Map<String, serde_json::Value> {
-    let values = flat(metrics).map(|(name, value)| {
-        let value = match value {
-            Flat::Text(text) => json!(text),
-            Flat::Whole(number) => json!(number),
-            Flat::Decimal(number) => json!(rounded(number)),
-        };
-        (name, value)
-    });
-    values.collect()
-}
+    /// Appends a [`Value::Gauge`].
+    pub fn gauge(&mut self, name: &'static str, number: impl TryInto<i64>) {
+        self.add(name, Value::Gauge(number.try_into().unwrap_or(i64::MAX)));
+    }
 
-/// A scalar value, which takes one line of `mntr`.
-enum Flat {
-    Text(String),
-    Whole(i64),
-    Decimal(f64),
-}
+    /// Appends a [`Value::Gauge`] if its value is known.
+    pub fn optional_gauge(&mut self, name: &'static str, number: Option<i64>) {
+        self.0.extend(number.map(|n| (name, Value::Gauge(n))));
+    }
 
-/// Expands each distribution into several named scalars.
-fn flat(metrics: &[Metric]) -> impl Iterator<Item = (String, Flat)> {
-    let whole = |number: u64| Flat::Whole(number as i64);
-    metrics.iter().flat_map(move |Metric { name, value }| {
-        let single = |value| vec![((*name).to_owned(), value)];
-        let (distribution, has_percentiles) = match value {
-            Value::Text(text) => return single(Flat::Text(text.clone())),
-            Value::Counter(count) => return single(whole(*count)),
-            Value::Gauge(number) => return single(Flat::Whole(*number)),
-            Value::Decimal(number) | Value::Total(number) => return single(Flat::Decimal(*number)),
-            Value::Summary(distribution) => (distribution, false),
-            Value::Percentiles(distribution) => (distribution, true),
-        };
-        let all = &distribution.all;
-        let mut values = vec![
-            (format!("avg_{name}"), Flat::Decimal(all.average())),
-            (format!("min_{name}"), whole(all.min)),
-            (format!("max_{name}"), whole(all.max)),
-            (format!("cnt_{name}"), whole(all.count)),
-            (format!("sum_{name}"), whole(all.sum)),
-        ];
-        if has_percentiles {
-            let found = distribution.quantiles(THOUSANDTHS).unwrap_or_default();
-            let found = PERCENTILES.iter().zip(found);
-            values.extend(found.map(|(part, value)| (format!("{part}_{name}"), whole(value))));
+    /// Appends a [`Value::Summary`].
+    pub fn summary(&mut self, name: &'static str, samples: &Distribution) {
+        self.add(name, Value::Summary(samples.clone()));
+    }
+
+    /// Appends a [`Value::Percentiles`].
+    pub fn percentiles(&mut self, name: &'static str, samples: &Distribution) {
+        self.add(name, Value::Percentiles(samples.clone()));
+    }
+
+    /// Formats the metrics for the four-letter command `mntr`.
+    pub fn mntr(&self) -> String {
+        let lines = self.scalars().map(|(name, value)| match value {
+            Json::String(text) => format!("zk_{name}\t{text}\n"),
+            number => format!("zk_{name}\t{number}\n"),
+        });
+        lines.collect()
+    }
+
+    /// Formats the metrics as the JSON object of the AdminServer's `monitor` command.
+    pub fn json(&self) -> Json {
+        Map::from_iter(self.scalars()).into()
+    }
+
+    /// Expands each distribution into several named scalars.
+    fn scalars(&self) -> impl Iterator<Item = (String, Json)> {
+        self.0.iter().flat_map(|(name, value)| {
+            let single = |value: Json| vec![((*name).to_owned(), value)];
+            match value {
+                Value::Text(text) => single(text.as_str().into()),
+                Value::Counter(count) => single((*count).into()),
+                Value::Gauge(number) => single((*number).into()),
+                Value::Decimal(number) | Value::Total(number) => single(rounded(*number).into()),
+                Value::Summary(samples) => mntr_summary(name, samples, &[]),
+                Value::Percentiles(samples) => mntr_summary(name, samples, &PERCENTILES),
+            }
+        })
+    }
+
+    /// Formats the metrics in Prometheus's text format.
+    pub fn prometheus(&self) -> String {
+        let mut text = String::new();
+        for (name, value) in &self.0 {
+            let line = |number: f64| format!("{name} {number:?}\n");
+            let (kind, lines) = match value {
+                Value::Text(_) => continue,
+                Value::Counter(count) => ("counter", line(*count as f64)),
+                Value::Total(number) => ("counter", line(*number)),
+                Value::Gauge(number) => ("gauge", line(*number as f64)),
+                Value::Decimal(number) => ("gauge", line(*number)),
+                Value::Summary(samples) => ("summary", quantiles(name, samples, &QUANTILES[..1])),
+                Value::Percentiles(samples) => ("summary", quantiles(name, samples, &QUANTILES)),
+            };
+            text += &format!("# HELP {name} {name}\n# TYPE {name} {kind}\n{lines}");
         }
-        values
-    })
+        text
+    }
 }
 
-/// Formats metrics in Prometheus's text format.
-pub fn prometheus(metrics: &[Metric]) -> String {
-    let mut text = String::new();
-    for Metric { name, value } in metrics {
-        let kind = match value {
-            Value::Text(_) => continue,
-            Value::Counter(_) | Value::Total(_) => "counter",
-            Value::Gauge(_) | Value::Decimal(_) => "gauge",
-            Value::Summary(_) | Value::Percentiles(_) => "summary",
-        };
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} {kind}");
-        let (distribution, quantiles) = match value {
-            Value::Text(_) => continue,
-            Value::Counter(count) => {
-                let _ = writeln!(text, "{name} {:?}", *count as f64);
-                continue;
-            }
-            Value::Gauge(number) => {
-                let _ = writeln!(text, "{name} {:?}", *number as f64);
-                continue;
-            }
-            Value::Decimal(number) | Value::Total(number) => {
-                let _ = writeln!(text, "{name} {number:?}");
-                continue;
-            }
-            Value::Summary(distribution) => (distribution, 1),
-            Value::Percentiles(distribution) => (distribution, QUANTILES.len()),
-        };
-        let found = distribution.quantiles(QUANTILE_THOUSANDTHS);
-        let found = found.map_or([f64::NAN; 3], |found| found.map(|value| value as f64));
-        for (quantile, value) in QUANTILES.iter().zip(found).take(quantiles) {
-            let _ = writeln!(text, "{name}{{quantile=\"{quantile}\",}} {value:?}");
-        }
-        let (count, total) = (distribution.all.count as f64, distribution.all.sum as f64);
-        let _ = writeln!(text, "{name}_count {count:?}\n{name}_sum {total:?}");
+/// Returns the scalars of a distribution. `percentiles` is a prefix of [`PERCENTILES`].
+fn mntr_summary(name: &str, samples: &Distribution, percentiles: &[&str]) -> Vec<(String, Json)> {
+    let all = samples.all;
+    let mut parts = vec![("min", all.min), ("max", all.max)];
+    parts.extend([("cnt", all.count), ("sum", all.sum)]);
+    if !percentiles.is_empty() {
+        let values = samples.quantiles(THOUSANDTHS).unwrap_or_default();
+        parts.extend(percentiles.iter().copied().zip(values));
     }
-    text
+    let mut scalars = vec![(format!("avg_{name}"), rounded(all.average()).into())];
+    for (part, value) in parts {
+        scalars.push((format!("{part}_{name}"), value.into()));
+    }
+    scalars
+}
+
+/// Formats a distribution for Prometheus. `labels` is a prefix of [`QUANTILES`].
+fn quantiles(name: &str, samples: &Distribution, labels: &[&str]) -> String {
+    let values = samples.quantiles(QUANTILE_THOUSANDTHS);
+    let values = values.map_or([f64::NAN; 3], |values| values.map(|value| value as f64));
+    let mut text = String::new();
+    for (label, value) in labels.iter().zip(values) {
+        text += &format!("{name}{{quantile=\"{label}\",}} {value:?}\n");
+    }
+    let (count, total) = (samples.all.count as f64, samples.all.sum as f64);
+    text + &format!("{name}_count {count:?}\n{name}_sum {total:?}\n")
 }
 
 /// Formats an average as ZooKeeper does, with one to four decimal places.
@@ -179,23 +168,23 @@ pub fn rounded(number: f64) -> f64 {
 mod tests {
     use super::*;
 
-    fn metrics() -> [Metric; 5] {
+    fn metrics() -> Metrics {
         let mut times = Distribution::default();
         for millis in [1, 2, 5] {
             times.add(millis);
         }
-        [
-            Metric::new("server_state", Value::Text("leader".to_owned())),
-            Metric::new("commit_count", Value::Counter(7)),
-            Metric::new("last_proposal_size", Value::Gauge(-1)),
-            Metric::new("fsynctime", Value::Summary(times.clone())),
-            Metric::new("readlatency", Value::Percentiles(times)),
-        ]
+        let mut metrics = Metrics::default();
+        metrics.add("server_state", Value::Text("leader".to_owned()));
+        metrics.counter("commit_count", 7);
+        metrics.gauge("last_proposal_size", -1);
+        metrics.summary("fsynctime", &times);
+        metrics.percentiles("readlatency", &times);
+        metrics
     }
 
     #[test]
     fn mntr_has_a_line_for_each_value() {
-        let text = mntr(&metrics());
+        let text = metrics().mntr();
         let begin = "zk_server_state\tleader\nzk_commit_count\t7\nzk_last_proposal_size\t-1\nzk_avg_fsynctime\t2.6667\n\
                      zk_min_fsynctime\t1\nzk_max_fsynctime\t5\nzk_cnt_fsynctime\t3\nzk_sum_fsynctime\t8\nzk_avg_readlatency";
         assert!(text.starts_with(begin), "{text}");
@@ -205,17 +194,16 @@ mod tests {
 
     #[test]
     fn prometheus_output_has_zookeeper_names_and_quantiles() {
-        let text = prometheus(&metrics());
+        let text = metrics().prometheus();
         let begin =
             "# HELP commit_count commit_count\n# TYPE commit_count counter\ncommit_count 7.0\n";
         assert!(text.starts_with(begin), "{text}");
         let summary = "# TYPE fsynctime summary\nfsynctime{quantile=\"0.5\",} 2.0\nfsynctime_count 3.0\nfsynctime_sum 8.0\n";
         assert!(text.contains(summary), "{text}");
         assert!(text.contains("readlatency{quantile=\"0.99\",} 5.0\n"));
-        let none = prometheus(&[Metric::new(
-            "fsynctime",
-            Value::Summary(Distribution::default()),
-        )]);
+        let mut none = Metrics::default();
+        none.summary("fsynctime", &Distribution::default());
+        let none = none.prometheus();
         assert!(none.contains("{quantile=\"0.5\",} NaN\n"), "{none}");
     }
 }

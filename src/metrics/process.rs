@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::{Metric, Value};
+use super::{Metrics, Value};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::fs;
 
@@ -26,29 +26,23 @@ pub fn max_files() -> Option<i64> {
     Some(i64::try_from(soft).unwrap_or(i64::MAX))
 }
 
-/// Returns the CPU time, memory use and file descriptor counts of this process.
-pub fn process() -> Vec<Metric> {
-    let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
-    let seconds = usage.map(|usage| {
-        let times = [usage.user_time(), usage.system_time()];
-        let times = times.map(|time| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6);
-        Value::Total(times.iter().sum())
-    });
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let memory = |key: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(key))?;
-        let kibibytes: i64 = line.split_whitespace().next()?.parse().ok()?;
-        Some(Value::Gauge(kibibytes << 10))
-    };
-    let values = [
-        ("process_cpu_seconds_total", seconds),
-        ("process_resident_memory_bytes", memory("VmRSS:")),
-        ("process_virtual_memory_bytes", memory("VmSize:")),
-        ("process_open_fds", open_files().map(Value::Gauge)),
-        ("process_max_fds", max_files().map(Value::Gauge)),
-    ];
-    let known = values.into_iter();
-    known
-        .filter_map(|(name, value)| Some(Metric::new(name, value?)))
-        .collect()
+impl Metrics {
+    /// Appends the CPU time, memory use and file descriptor counts of this process.
+    pub fn add_process(&mut self) {
+        if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
+            let time = usage.user_time() + usage.system_time();
+            let seconds = time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
+            self.add("process_cpu_seconds_total", Value::Total(seconds));
+        }
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let memory = |key: &str| {
+            let line = status.lines().find_map(|line| line.strip_prefix(key))?;
+            let kibibytes: i64 = line.split_whitespace().next()?.parse().ok()?;
+            Some(kibibytes << 10)
+        };
+        self.optional_gauge("process_resident_memory_bytes", memory("VmRSS:"));
+        self.optional_gauge("process_virtual_memory_bytes", memory("VmSize:"));
+        self.optional_gauge("process_open_fds", open_files());
+        self.optional_gauge("process_max_fds", max_files());
+    }
 }

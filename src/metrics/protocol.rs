@@ -107,24 +107,15 @@ pub struct Advance {
 }
 
 impl Positions {
-    fn of(state: &State) -> Self {
+    /// Returns the positions of a server, raised to at least `begin`. Earlier transactions are not
+    /// measured, because the tracker did not see them arrive.
+    fn of(state: &State, begin: Zxid) -> Self {
         let zab = state.zab();
         Self {
-            last: zab.storage().history.last_zxid(),
-            durable: zab.durable().last_zxid,
-            committed: zab.committed(),
-            applied: state.service().applied(),
-        }
-    }
-
-    /// Raises all positions to at least `begin`. Earlier transactions are not measured, because the
-    /// tracker did not see them arrive.
-    fn from(self, begin: Zxid) -> Self {
-        Self {
-            last: self.last.max(begin),
-            durable: self.durable.max(begin),
-            committed: self.committed.max(begin),
-            applied: self.applied.max(begin),
+            last: zab.storage().history.last_zxid().max(begin),
+            durable: zab.durable().last_zxid.max(begin),
+            committed: zab.committed().max(begin),
+            applied: state.service().applied().max(begin),
         }
     }
 
@@ -199,15 +190,15 @@ impl ProtocolTracker {
             self.learners
                 .retain(|peer, _| leads && !learners.contains(*peer));
         }
+        let history = &state.zab().storage().history;
         if self.positions.is_none() {
-            self.begin = state.zab().storage().history.last_zxid();
+            self.begin = history.last_zxid();
         }
         let positions = self
             .phase
             .serves()
-            .then(|| Positions::of(state).from(self.begin));
+            .then(|| Positions::of(state, self.begin));
         let former = std::mem::replace(&mut self.positions, positions);
-        let history = &state.zab().storage().history;
         match (former, positions) {
             (Some(former), Some(positions)) if former != positions => {
                 let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
@@ -265,9 +256,7 @@ impl ProtocolTracker {
             match phase {
                 Phase::Leading => metrics.leader_unavailable.add(missed),
                 Phase::Observing => metrics.observer_syncs.add(synced),
-                Phase::Following | Phase::Looking | Phase::Joining => {
-                    metrics.follower_syncs.add(synced)
-                }
+                _ => metrics.follower_syncs.add(synced),
             }
         }
         metrics.serving_since = phase.serves().then_some(now);
@@ -342,13 +331,7 @@ impl ProtocolTracker {
             PeerMsg::Zab(Message::NewLeader(zab::NewLeader { epoch, .. })) => {
                 (*epoch, SyncMode::Diff)
             }
-            PeerMsg::Zab(_)
-            | PeerMsg::Forward(_)
-            | PeerMsg::Accepted { .. }
-            | PeerMsg::StreamRejected { .. }
-            | PeerMsg::DigestMismatch { .. }
-            | PeerMsg::Touch { .. }
-            | PeerMsg::DeclineLeadership { .. } => return,
+            _ => return,
         };
         let known = self.learners.get(&to);
         if known.is_some_and(|(known, _)| *known == epoch) {
@@ -366,11 +349,8 @@ impl ProtocolTracker {
 
     /// Inspects the outcome of a protocol step to count the times that the leader stepped down for
     /// a later epoch.
-    pub fn on_step_outcome(&mut self, reaction: StepOutcome) {
-        if matches!(
-            reaction,
-            StepOutcome::StartedElection(ElectionReason::HigherEpoch(_))
-        ) {
+    pub fn on_step_outcome(&mut self, outcome: StepOutcome) {
+        if let StepOutcome::StartedElection(ElectionReason::HigherEpoch(_)) = outcome {
             self.metrics.disloyal_voters += 1;
         }
     }

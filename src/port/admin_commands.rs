@@ -8,14 +8,13 @@
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 
-use super::collector::{collect_metrics, uptime};
-use super::four_letter::{NOT_SERVING, environment};
-use super::stats::ConnectionStats;
+use super::collector::collect_metrics;
+use super::handle::Handle;
 use super::status::Status;
-use super::{ClientPort, VERSION};
-use members::PeerAddress;
+use super::{ClientPort, NOT_SERVING, VERSION, environment};
+use members::{Endpoint, PeerAddress};
 use metrics::Sizes;
-use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use service::quorum::ServerRole;
 use service::stats::Mode;
@@ -23,64 +22,39 @@ use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::Layout;
 use tokio::task::spawn_blocking;
-use types::ServerId;
-use znode::SessionId;
 
-/// A supported command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Command {
-    Configuration,
-    Connections,
-    Dirs,
-    Dump,
-    Environment,
-    Hash,
-    IsReadOnly,
-    LastSnapshot,
-    Leader,
-    Monitor,
-    Observers,
-    Ruok,
-    ServerStats,
-    Stats,
-    TraceMask,
-    VotingView,
-    WatchSummary,
-    Watches,
-    WatchesByPath,
-    ZabState,
-}
-
-/// Each command with its names. Responses use the first name.
-const COMMANDS: [(Command, &[&str]); 20] = [
-    (Command::Configuration, &["configuration", "conf", "config"]),
-    (Command::Connections, &["connections", "cons"]),
-    (Command::Dirs, &["dirs"]),
-    (Command::Dump, &["dump"]),
-    (Command::Environment, &["environment", "env", "envi"]),
-    (Command::TraceMask, &["get_trace_mask", "gtmk"]),
-    (Command::Hash, &["hash"]),
-    (Command::IsReadOnly, &["is_read_only", "isro"]),
-    (Command::LastSnapshot, &["last_snapshot", "lsnp"]),
-    (Command::Leader, &["leader", "lead"]),
-    (Command::Monitor, &["monitor", "mntr"]),
-    (Command::Observers, &["observers", "obsr"]),
-    (Command::Ruok, &["ruok"]),
-    (Command::ServerStats, &["server_stats", "srvr"]),
-    (Command::Stats, &["stats", "stat"]),
-    (Command::VotingView, &["voting_view"]),
-    (Command::WatchSummary, &["watch_summary", "wchs"]),
-    (Command::Watches, &["watches", "wchc"]),
-    (Command::WatchesByPath, &["watches_by_path", "wchp"]),
-    (Command::ZabState, &["zabstate"]),
+/// The names of each command. Responses use the first name.
+const COMMANDS: [&[&str]; 20] = [
+    &["configuration", "conf", "config"],
+    &["connections", "cons"],
+    &["dirs"],
+    &["dump"],
+    &["environment", "env", "envi"],
+    &["get_trace_mask", "gtmk"],
+    &["hash"],
+    &["is_read_only", "isro"],
+    &["last_snapshot", "lsnp"],
+    &["leader", "lead"],
+    &["monitor", "mntr"],
+    &["observers", "obsr"],
+    &["ruok"],
+    &["server_stats", "srvr"],
+    &["stats", "stat"],
+    &["voting_view"],
+    &["watch_summary", "wchs"],
+    &["watches", "wchc"],
+    &["watches_by_path", "wchp"],
+    &["zabstate"],
 ];
 
-/// The fields of a response.
-pub(super) type Fields = Map<String, Value>;
+/// Returns the first name of a command, or `None` if `name` is not a name of any command.
+fn primary_name(name: &str) -> Option<&'static str> {
+    Some(COMMANDS.iter().find(|names| names.contains(&name))?[0])
+}
 
 /// The reason why a command failed. The text appears in the response's `error` field.
 #[derive(Debug, thiserror::Error)]
-enum CommandError {
+pub(super) enum CommandError {
     #[error("Unknown command: {0}")]
     Unknown(String),
     #[error("{}", NOT_SERVING.trim())]
@@ -92,106 +66,63 @@ enum CommandError {
 }
 
 /// A response. As in ZooKeeper, `command` and `error` are serialized last.
-struct CommandResponse {
-    fields: Fields,
-    command: String,
+#[derive(Serialize)]
+struct CommandResponse<'a> {
+    #[serde(flatten)]
+    fields: Option<Value>,
+    command: &'a str,
     error: Option<String>,
-}
-
-impl Serialize for CommandResponse {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        for (name, value) in &self.fields {
-            map.serialize_entry(name, value)?;
-        }
-        map.serialize_entry("command", &self.command)?;
-        map.serialize_entry("error", &self.error)?;
-        map.end()
-    }
 }
 
 impl ClientPort {
     /// Returns the primary name of each AdminServer command.
     pub fn commands() -> impl Iterator<Item = &'static str> {
-        COMMANDS
-            .iter()
-            .filter_map(|(_, names)| names.first().copied())
+        COMMANDS.iter().map(|names| names[0])
     }
 
-    /// Runs an AdminServer command and returns its JSON response. A failure is reported in the
-    /// `error` field.
+    /// Runs an AdminServer command and returns its JSON response. A failure is reported in the `error`
+    /// field.
     pub async fn command(&self, name: &str) -> String {
-        let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
-        let (command, outcome) = match known {
-            Some((command, names)) => (names[0], self.outcome(*command).await),
-            None => (name, Err(CommandError::Unknown(name.to_owned()))),
-        };
-        let (fields, error) = match outcome {
-            Ok(fields) => (fields, None),
-            Err(error) => (Fields::new(), Some(error.to_string())),
-        };
+        let outcome = self.command_fields(name).await;
         let response = CommandResponse {
-            fields,
-            command: command.to_owned(),
-            error,
+            error: outcome.as_ref().err().map(CommandError::to_string),
+            fields: outcome.ok(),
+            command: primary_name(name).unwrap_or(name),
         };
         // Serializing strings, numbers and maps with string keys cannot fail.
         serde_json::to_string_pretty(&response).unwrap_or_default()
     }
 
-    /// Runs a command on behalf of the four-letter command of the same name. Returns `None` if the
-    /// server is not serving.
-    pub(super) async fn command_fields(&self, name: &str) -> Option<Fields> {
-        let known = COMMANDS.iter().find(|(_, names)| names.contains(&name));
-        self.outcome(known?.0).await.ok()
-    }
-
-    async fn outcome(&self, command: Command) -> Result<Fields, CommandError> {
+    /// Runs a command and returns the fields of its response as a JSON object.
+    pub(super) async fn command_fields(&self, name: &str) -> Result<Value, CommandError> {
+        let unknown = || CommandError::Unknown(name.to_owned());
+        let command = primary_name(name).ok_or_else(unknown)?;
         let status = self.status().await.ok_or(CommandError::NotServing)?;
-        let is_always_available = matches!(
-            command,
-            Command::Environment | Command::ZabState | Command::TraceMask
-        );
-        if status.stats.mode == Mode::Looking && !is_always_available {
-            return Err(CommandError::NotServing);
-        }
-        let value = match command {
-            Command::Configuration => self.configuration(),
-            Command::Connections => self.connections(true),
-            Command::Dirs => {
+        Ok(match command {
+            "environment" => json!(BTreeMap::from(environment())),
+            "get_trace_mask" => json!({"tracemask": self.mask.get()}),
+            "zabstate" => zab_state(&status),
+            _ if status.stats.mode == Mode::Looking => return Err(CommandError::NotServing),
+            "configuration" => self.configuration(),
+            "connections" => self.connections(true),
+            "dirs" => {
                 let [data, log] = self.sizes().await;
                 json!({"datadir_size": data, "logdir_size": log})
             }
-            Command::Dump => ephemerals(status).await,
-            Command::Environment => json!(environment().into_iter().collect::<BTreeMap<_, _>>()),
-            Command::Hash => digests(&status),
-            Command::IsReadOnly => json!({"read_only": status.stats.mode == Mode::ReadOnly}),
-            Command::LastSnapshot => self.last_snapshot().await?,
-            Command::Leader => leader(&status)?,
-            Command::Monitor => Value::Object(metrics::object(&collect_metrics(self, &status))),
-            Command::Observers => observers(&status),
-            Command::Ruok => json!({}),
-            Command::ServerStats => self.server_stats(&status).await,
-            Command::Stats => {
-                let mut stats = self.server_stats(&status).await;
-                if let (Value::Object(stats), Value::Object(connections)) =
-                    (&mut stats, self.connections(false))
-                {
-                    stats.extend(connections);
-                }
-                stats
-            }
-            Command::TraceMask => json!({"tracemask": self.mask.get()}),
-            Command::VotingView => voting_view(&status),
-            Command::WatchSummary | Command::Watches | Command::WatchesByPath => {
-                self.watches(command, status).await
-            }
-            Command::ZabState => zab_state(&status),
-        };
-        match value {
-            Value::Object(fields) => Ok(fields),
-            _ => Ok(Fields::new()),
-        }
+            "dump" => ephemerals(status).await,
+            "hash" => digests(&status),
+            "is_read_only" => json!({"read_only": status.stats.mode == Mode::ReadOnly}),
+            "last_snapshot" => self.last_snapshot().await?,
+            "leader" => leader(&status)?,
+            "monitor" => collect_metrics(self, &status).json(),
+            "observers" => observers(&status),
+            "ruok" => json!({}),
+            "server_stats" => self.server_stats(&status).await,
+            "stats" => merged(self.server_stats(&status).await, self.connections(false)),
+            "voting_view" => voting_view(&status),
+            "watch_summary" | "watches" | "watches_by_path" => self.watches(command, status).await,
+            _ => return Err(unknown()),
+        })
     }
 
     fn configuration(&self) -> Value {
@@ -212,55 +143,49 @@ impl ClientPort {
     /// Lists the connections of both ports, with session details if `is_detailed` is set.
     fn connections(&self, is_detailed: bool) -> Value {
         let connections = self.connections.lock();
-        let shown = |is_secure: bool| -> Vec<Value> {
-            let all = connections.values().map(|handle| handle.stats.lock());
-            let own = all.filter(|stats| stats.is_secure == is_secure);
-            own.map(|stats| self.connection(&stats, is_detailed))
+        let shown = |is_secure: bool| -> Value {
+            let all = connections.values();
+            let own = all.filter(|handle| handle.is_secure == is_secure);
+            own.map(|handle| self.connection(handle, is_detailed))
                 .collect()
         };
         json!({"connections": shown(false), "secure_connections": shown(true)})
     }
 
-    fn connection(&self, stats: &ConnectionStats, is_detailed: bool) -> Value {
-        let mut shown = json!({
-            "remote_socket_address": stats.address.to_string(),
+    fn connection(&self, handle: &Handle, is_detailed: bool) -> Value {
+        let stats = handle.stats.lock();
+        let summary = json!({
+            "remote_socket_address": handle.address.to_string(),
             "interest_ops": 1,
             "outstanding_requests": stats.queued(),
             "packets_received": stats.received,
             "packets_sent": stats.sent,
         });
-        if let Value::Object(shown) = &mut shown
-            && is_detailed
-        {
-            let latency = stats.latency;
-            let more = [
-                ("session_id", json!(stats.session.0)),
-                ("last_operation", json!(stats.last_operation)),
-                ("established", json!(stats.established)),
-                ("session_timeout", json!(stats.timeout_ms)),
-                ("last_cxid", json!(stats.last_xid)),
-                ("last_zxid", json!(stats.last_zxid.0)),
-                (
-                    "last_response_time",
-                    json!(self.elapsed(stats.last_response) as u64),
-                ),
-                ("last_latency", json!(stats.last_latency)),
-                ("min_latency", json!(latency.min)),
-                ("avg_latency", json!(latency.average().round() as u64)),
-                ("max_latency", json!(latency.max)),
-            ];
-            shown.extend(more.map(|(name, value)| (name.to_owned(), value)));
+        if !is_detailed {
+            return summary;
         }
-        shown
+        let details = json!({
+            "session_id": stats.session.0,
+            "last_operation": stats.last_operation(),
+            "established": handle.established,
+            "session_timeout": stats.timeout_ms,
+            "last_cxid": stats.last_xid,
+            "last_zxid": stats.last_zxid.0,
+            "last_response_time": self.elapsed(stats.last_response),
+            "last_latency": stats.last_latency,
+            "min_latency": stats.latency.min,
+            "avg_latency": stats.latency.average().round() as u64,
+            "max_latency": stats.latency.max,
+        });
+        merged(summary, details)
     }
 
     /// Returns the total file sizes of `dataDir` and `dataLogDir`, in bytes.
     pub(super) async fn sizes(&self) -> [u64; 2] {
         let layout = Layout::from(&self.config);
+        let sizes = spawn_blocking(move || layout.sizes()).await;
         // The task fails only during shutdown.
-        spawn_blocking(move || layout.sizes())
-            .await
-            .unwrap_or_default()
+        sizes.unwrap_or_default()
     }
 
     async fn last_snapshot(&self) -> Result<Value, CommandError> {
@@ -295,7 +220,7 @@ impl ClientPort {
                 "auth_failed_count": connects.auth_failures,
                 "non_mtlsremote_conn_count": connects.plaintext_remote,
                 "non_mtlslocal_conn_count": connects.plaintext_local,
-                "uptime": uptime(status),
+                "uptime": status.uptime(),
             },
             "client_response": responses,
             "node_count": status.stats.znodes,
@@ -306,50 +231,41 @@ impl ClientPort {
         shown
     }
 
-    /// Returns the session of each connection.
-    fn sessions(&self) -> BTreeMap<Id, SessionId> {
-        let connections = self.connections.lock();
-        let sessions = connections.iter();
-        sessions
-            .map(|(id, handle)| (Id::from(*id), handle.stats.lock().session))
-            .collect()
-    }
-
     /// Groups the watches by session or by path, or counts them, depending on `command`.
-    async fn watches(&self, command: Command, status: Status) -> Value {
-        let sessions = self.sessions();
+    async fn watches(&self, command: &'static str, status: Status) -> Value {
+        let mut sessions = BTreeMap::new();
+        for (id, handle) in self.connections.lock().iter() {
+            sessions.insert(Id::from(*id), handle.stats.lock().session.0);
+        }
         let sorted = spawn_blocking(move || {
-            let watches = status.watches.iter();
-            let watches = watches.filter_map(|(path, id)| Some((path, sessions.get(&id)?.0)));
-            let watches: BTreeSet<(&str, i64)> = watches.collect();
+            let mut by_session = BTreeMap::<i64, BTreeSet<&str>>::new();
+            let mut by_path = BTreeMap::<&str, BTreeSet<i64>>::new();
+            for (path, connection) in status.watches.iter() {
+                if let Some(&session) = sessions.get(&connection) {
+                    by_session.entry(session).or_default().insert(path);
+                    by_path.entry(path).or_default().insert(session);
+                }
+            }
             match command {
-                Command::Watches => {
-                    let mut by_session = BTreeMap::<i64, Vec<&str>>::new();
-                    for (path, session) in watches {
-                        by_session.entry(session).or_default().push(path);
-                    }
-                    json!({"session_id_to_watched_paths": by_session})
-                }
-                Command::WatchesByPath => {
-                    let mut by_path = BTreeMap::<&str, Vec<i64>>::new();
-                    for (path, session) in watches {
-                        by_path.entry(path).or_default().push(session);
-                    }
-                    json!({"path_to_session_ids": by_path})
-                }
-                _ => {
-                    let paths: BTreeSet<&str> = watches.iter().map(|(path, _)| *path).collect();
-                    let sessions: BTreeSet<i64> = watches.iter().map(|(_, id)| *id).collect();
-                    json!({
-                        "num_connections": sessions.len(),
-                        "num_paths": paths.len(),
-                        "num_total_watches": watches.len(),
-                    })
-                }
+                "watches" => json!({"session_id_to_watched_paths": by_session}),
+                "watches_by_path" => json!({"path_to_session_ids": by_path}),
+                _ => json!({
+                    "num_connections": by_session.len(),
+                    "num_paths": by_path.len(),
+                    "num_total_watches": by_path.values().map(BTreeSet::len).sum::<usize>(),
+                }),
             }
         });
         sorted.await.unwrap_or_default()
     }
+}
+
+/// Returns an object with the fields of two objects.
+fn merged(mut object: Value, more: Value) -> Value {
+    if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
+        object.extend(more);
+    }
+    object
 }
 
 fn buffer(sizes: &Sizes) -> Value {
@@ -381,17 +297,10 @@ async fn ephemerals(status: Status) -> Value {
     found.await.unwrap_or_default()
 }
 
-/// Returns the leader, if this server knows one.
-fn leader_of(status: &Status) -> Option<ServerId> {
-    match status.quorum.role {
-        ServerRole::Looking { .. } => None,
-        ServerRole::Following { leader, .. } => Some(leader),
-        ServerRole::Leading { .. } => Some(status.quorum.sid),
-    }
-}
-
 fn leader(status: &Status) -> Result<Value, CommandError> {
-    let leader = leader_of(status).filter(|_| status.stats.mode != Mode::Standalone);
+    let leader = status
+        .leader()
+        .filter(|_| status.stats.mode != Mode::Standalone);
     let leader = leader.ok_or(CommandError::NoLeader)?;
     let host = status.servers.get(&leader);
     Ok(json!({
@@ -403,48 +312,37 @@ fn leader(status: &Status) -> Result<Value, CommandError> {
 
 /// Lists the observers that have synchronized with this leader.
 fn observers(status: &Status) -> Value {
-    let learners = status.stats.synced_learners.iter();
-    let observers =
-        learners.filter(|learner| status.quorum.membership.observers.contains(**learner));
-    let shown = observers.map(|observer| {
-        let address = status.servers.get(observer);
-        let address = address.map(|server| endpoint(&server.peer().host, server.peer().port));
+    let shown = status.observers().map(|observer| {
+        let server = status.servers.get(&observer);
+        let address = server.map(|server| server.peer().to_string());
         json!({"sid": observer.0, "remote_socket_address": address})
     });
     let shown: Vec<Value> = shown.collect();
     json!({"synced_observers": shown.len(), "observers": shown})
 }
 
-fn endpoint(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
-}
-
 /// Returns the quorum addresses and the election addresses of a server.
-fn addresses(server: &PeerAddress) -> [Vec<String>; 2] {
-    let all = || server.addresses.iter();
-    let of_peers = all().map(|address| endpoint(&address.peer.host, address.peer.port));
-    let of_elections = all().map(|address| endpoint(&address.peer.host, address.election_port));
-    [of_peers.collect(), of_elections.collect()]
+fn addresses(server: &PeerAddress) -> (Vec<String>, Vec<String>) {
+    let pairs = server.addresses.iter().map(|address| {
+        let (host, port) = (address.peer.host.clone(), address.election_port);
+        let election = Endpoint { host, port };
+        (address.peer.to_string(), election.to_string())
+    });
+    pairs.unzip()
 }
 
 fn client_address(server: &PeerAddress) -> Option<String> {
-    let client = server.client.as_ref()?;
-    let host = if client.host.is_empty() {
-        "0.0.0.0"
-    } else {
-        &client.host
-    };
-    Some(endpoint(host, client.port))
+    let mut client = server.client.clone()?;
+    if client.host.is_empty() {
+        client.host = "0.0.0.0".to_owned();
+    }
+    Some(client.to_string())
 }
 
 fn voting_view(status: &Status) -> Value {
     let voters = status.servers.iter().filter(|(_, server)| !server.observer);
     let shown = voters.map(|(id, server)| {
-        let [peers, elections] = addresses(server);
+        let (peers, elections) = addresses(server);
         let view = json!({
             "server_addresses": peers,
             "election_addresses": elections,
@@ -453,7 +351,7 @@ fn voting_view(status: &Status) -> Value {
         });
         (id.0.to_string(), view)
     });
-    json!({"current_config": shown.collect::<Fields>()})
+    json!({"current_config": Map::from_iter(shown)})
 }
 
 fn zab_state(status: &Status) -> Value {
@@ -462,10 +360,10 @@ fn zab_state(status: &Status) -> Value {
         return json!({"voting": false, "zabstate": ""});
     };
     let zxid = quorum.last;
-    let [peers, elections] = addresses(own);
+    let (peers, elections) = addresses(own);
     json!({
         "myid": quorum.sid.0,
-        "is_leader": leader_of(status) == Some(quorum.sid),
+        "is_leader": status.leader() == Some(quorum.sid),
         "quorum_address": {"all_addresses": peers},
         "election_address": {"all_addresses": elections},
         "client_address": client_address(own),

@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use types::Zxid;
 use zab::History;
-use znode::{Acl, AuthId, Perms, SessionId, TxnBody};
+use znode::{Acl, AuthId, SessionId, TxnBody};
 
 /// The audit state of one connection: its identities and its outstanding writes.
 #[derive(Debug)]
@@ -82,10 +82,11 @@ impl AuditTrail {
         match input {
             ClientInput::Auth { auth_ids, .. } => self.add(auth_ids),
             ClientInput::Request { xid, request } => {
-                let changes = match request {
-                    Request::Multi(operations) => operations.iter().map(change).collect(),
-                    request => change(request).into_iter().map(Some).collect::<Vec<_>>(),
+                let operations = match request {
+                    Request::Multi(operations) => operations,
+                    request => std::slice::from_ref(request),
                 };
+                let changes: Vec<_> = operations.iter().map(change).collect();
                 if changes.iter().any(Option::is_some) {
                     let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
                     self.pending.push_back(PendingWrite {
@@ -151,6 +152,11 @@ impl AuditTrail {
     /// Formats one line for each change of a request.
     fn lines(&self, request: &PendingWrite, outcome: Outcome) -> Vec<String> {
         let (session, address, users) = (self.session.0, &self.address, sanitize(&request.users));
+        let result = match outcome {
+            Outcome::Success => "success",
+            Outcome::Failure => "failure",
+            Outcome::Invoked => "invoked",
+        };
         let lines = request.changes.iter().flatten().map(|change| {
             let mut line = format!("session=0x{session:x}\tuser={users}\tip={address}");
             line += &format!("\toperation={}", change.operation);
@@ -160,7 +166,7 @@ impl AuditTrail {
             if let Some((key, value)) = &change.detail {
                 line += &format!("\t{key}={}", sanitize(value));
             }
-            line + "\tresult=" + outcome_name(outcome)
+            line + "\tresult=" + result
         });
         lines.collect()
     }
@@ -172,14 +178,6 @@ fn created_path(result: &MultiResult) -> Option<&String> {
         | MultiResult::Create2(path, _)
         | MultiResult::CreateIfNotExists(path) => Some(path),
         _ => None,
-    }
-}
-
-fn outcome_name(outcome: Outcome) -> &'static str {
-    match outcome {
-        Outcome::Success => "success",
-        Outcome::Failure => "failure",
-        Outcome::Invoked => "invoked",
     }
 }
 
@@ -252,29 +250,14 @@ fn name(mode: CreateMode) -> &'static str {
 }
 
 /// Formats an ACL entry in ZooKeeper's short form.
-fn entry(entry: &Acl) -> String {
-    let letters = [
-        (Perms::CREATE, 'c'),
-        (Perms::DELETE, 'd'),
-        (Perms::READ, 'r'),
-        (Perms::WRITE, 'w'),
-        (Perms::ADMIN, 'a'),
-    ];
-    let letters = letters.iter();
-    let given: String = letters
-        .filter(|(perm, _)| entry.perms.intersects(*perm))
-        .map(|(_, letter)| letter)
-        .collect();
-    format!("{}:{}:{given}", entry.who.scheme, entry.who.id)
+fn entry(Acl { perms, who }: &Acl) -> String {
+    format!("{}:{}:{}", who.scheme, who.id, perms.letters())
 }
 
 /// Logs the ephemeral znodes that closed sessions deleted in the transactions with
 /// `after < zxid <= through`.
 pub fn on_applied(history: &History<ZooKeeper>, after: Zxid, through: Zxid) {
-    let applied = history
-        .after(after)
-        .take_while(|entry| entry.zxid <= through);
-    for entry in applied {
+    for entry in metrics::between(history, after, through) {
         if let TxnBody::CloseSession { ephemerals } = &entry.txn.body {
             for path in ephemerals {
                 let line = format!(
@@ -303,7 +286,7 @@ fn owner() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use znode::{ErrorCode, acl};
+    use znode::{ErrorCode, Perms, acl};
 
     fn create(path: &str, mode: CreateMode) -> Request {
         Request::Create {

@@ -53,14 +53,11 @@ pub(super) enum Admission {
 impl<'a> Authenticator<'a> {
     /// Creates the authenticator of a connection whose TLS certificate established `ids`.
     pub(super) fn new(security: &'a Security, from: SocketAddr, ids: &[AuthId]) -> Self {
+        let schemes = ids.iter().map(|id| id.scheme.clone());
         Self {
             security,
             from,
-            schemes: [&[AuthId::ip(from.ip())], ids]
-                .concat()
-                .into_iter()
-                .map(|id| id.scheme)
-                .collect(),
+            schemes: schemes.chain(["ip".to_owned()]).collect(),
             sasl: DigestMd5::Fresh,
         }
     }
@@ -83,8 +80,7 @@ impl<'a> Authenticator<'a> {
             Request::Sasl { token } => self.on_sasl(&token),
             request if self.is_authenticated() => return Admission::Request(request),
             _ => {
-                let schemes = self.security.enforced.iter().map(String::as_str);
-                let schemes = schemes.collect::<Vec<_>>().join(", ");
+                let schemes = Vec::from_iter(self.security.enforced.clone()).join(", ");
                 tracing::warn!(client = %self.from, %schemes, "closing connection: client has not authenticated as enforce.auth.schemes requires");
                 (Vec::new(), Err(ErrorCode::SessionClosedRequireSaslAuth))
             }

@@ -6,11 +6,9 @@
 
 use super::status::Status;
 use super::{ClientPort, VERSION};
-use Value::{Counter, Decimal, Gauge, Percentiles, Summary, Text};
-use metrics::{Distribution, Metric, Value, max_files, open_files};
+use metrics::{Distribution, Metrics, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
-use std::time::{Duration, Instant};
 
 /// ZooKeeper counters that are always zero in keepright. They are exported so that existing alerts
 /// find them.
@@ -31,46 +29,31 @@ const NEVER_COUNTED: [&str; 8] = [
 const NEVER_TIMED: [&str; 2] = ["restore_time", "socket_closing_time"];
 
 /// Returns all metrics, in a stable order.
-pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Vec<Metric> {
-    let parts = [
-        role(status),
-        clients(port),
-        data(status),
-        sessions_and_watches(port, status),
-        protocol(status),
-        storage(status),
-        leading(port, status),
-        own(port, status),
-        never(),
-    ];
-    parts.into_iter().flatten().collect()
-}
-
-fn list<const N: usize>(metrics: [(&'static str, Value); N]) -> Vec<Metric> {
-    let metrics = metrics.into_iter();
+pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
+    let mut metrics = Metrics::default();
+    add_role(&mut metrics, status);
+    add_requests(&mut metrics, port);
+    add_connections(&mut metrics, port);
+    add_data(&mut metrics, port, status);
+    add_protocol(&mut metrics, status);
+    add_storage(&mut metrics, status);
+    if status.stats.mode == Mode::Leader {
+        add_leader(&mut metrics, port, status);
+    }
+    add_extensions(&mut metrics, port, status);
+    for name in NEVER_COUNTED {
+        metrics.counter(name, 0);
+    }
+    for name in NEVER_TIMED {
+        metrics.summary(name, &Distribution::default());
+    }
     metrics
-        .map(|(name, value)| Metric::new(name, value))
-        .collect()
 }
 
-/// Returns a gauge for a number of items.
-fn count(items: usize) -> Value {
-    Gauge(items as i64)
-}
-
-/// Returns a summary of a single duration, in milliseconds.
-fn once(took: Duration) -> Value {
-    let mut distribution = Distribution::default();
-    distribution.add(took.as_millis() as u64);
-    Summary(distribution)
-}
-
-fn role(status: &Status) -> Vec<Metric> {
+fn add_role(out: &mut Metrics, status: &Status) {
     let mode = status.stats.mode;
-    let mut metrics = list([
-        ("version", Text(VERSION.to_owned())),
-        ("server_state", Text(mode.name().to_owned())),
-    ]);
+    out.add("version", Value::Text(VERSION.to_owned()));
+    out.add("server_state", Value::Text(mode.name().to_owned()));
     let peer_state = match mode {
         Mode::Leader => Some("leading - broadcast"),
         Mode::Follower => Some("following - broadcast"),
@@ -79,208 +62,131 @@ fn role(status: &Status) -> Vec<Metric> {
         Mode::Standalone => None,
     };
     if let Some(peer_state) = peer_state {
-        let voters = status.quorum.membership.voters.len();
-        metrics.extend(list([
-            ("peer_state", Text(peer_state.to_owned())),
-            ("quorum_size", count(voters)),
-        ]));
+        out.add("peer_state", Value::Text(peer_state.to_owned()));
+        out.gauge("quorum_size", status.quorum.membership.voters.len());
     }
-    let uptime = uptime(status);
-    metrics.extend(uptime.map(|millis| Metric::new("uptime", Gauge(millis))));
-    metrics
+    out.optional_gauge("uptime", status.uptime());
 }
 
-/// Returns how long the server has served in its current role, in milliseconds.
-pub(super) fn uptime(status: &Status) -> Option<i64> {
-    let since = status.protocol.serving_since?;
-    Some(Instant::now().duration_since(since).as_millis() as i64)
-}
-
-fn clients(port: &ClientPort) -> Vec<Metric> {
+fn add_requests(out: &mut Metrics, port: &ClientPort) {
     let (stats, scheduler) = (port.stats.lock(), port.scheduler.lock());
-    let connects = &stats.connects;
     let [last, min, max] = stats.response_sizes.shown();
-    list([
-        ("avg_latency", Decimal(stats.latency.average())),
-        ("min_latency", Gauge(stats.latency.min as i64)),
-        ("max_latency", Gauge(stats.latency.max as i64)),
-        ("packets_received", Gauge(stats.received as i64)),
-        ("packets_sent", Gauge(stats.sent as i64)),
-        (
-            "num_alive_connections",
-            Gauge(port.connection_count() as i64),
-        ),
-        ("outstanding_requests", Gauge(stats.outstanding as i64)),
-        ("readlatency", Percentiles(stats.reads.clone())),
-        ("updatelatency", Percentiles(stats.updates.clone())),
-        ("bytes_received_count", Counter(stats.bytes_received)),
-        ("response_bytes", Counter(stats.response_bytes)),
-        ("last_client_response_size", Gauge(last)),
-        ("min_client_response_size", Gauge(min)),
-        ("max_client_response_size", Gauge(max)),
-        ("large_requests_rejected", Counter(stats.too_large)),
-        ("request_throttle_wait_count", Counter(stats.read_pauses)),
-        ("stale_requests", Counter(scheduler.stale)),
-        ("stale_requests_dropped", Counter(scheduler.dropped)),
-        ("connection_request_count", Counter(connects.sessions)),
-        ("connection_revalidate_count", Counter(connects.renewed)),
-        ("connection_rejected", Counter(connects.rejected)),
-        ("connection_drop_count", Counter(connects.throttled)),
-        ("connection_drop_probability", Decimal(0.0)),
-        (
-            "connection_token_deficit",
-            Summary(connects.deficit.clone()),
-        ),
-        (
-            "sessionless_connections_expired",
-            Counter(connects.timed_out),
-        ),
-        ("auth_failed_count", Gauge(connects.auth_failures as i64)),
-        ("ensemble_auth_skip", Counter(connects.ensemble_skipped)),
-        ("ensemble_auth_success", Counter(connects.ensemble_matched)),
-        ("ensemble_auth_fail", Counter(connects.ensemble_mismatched)),
-        (
-            "non_mtls_local_conn_count",
-            Gauge(connects.plaintext_local as i64),
-        ),
-        (
-            "non_mtls_remote_conn_count",
-            Gauge(connects.plaintext_remote as i64),
-        ),
-        (
-            "outstanding_tls_handshake",
-            Gauge(connects.handshakes_in_progress as i64),
-        ),
-        (
-            "unsuccessful_handshake",
-            Counter(connects.handshake_failures),
-        ),
-        ("insecure_admin_count", Counter(connects.plaintext_admin)),
-    ])
+    out.add("avg_latency", Value::Decimal(stats.latency.average()));
+    out.gauge("min_latency", stats.latency.min);
+    out.gauge("max_latency", stats.latency.max);
+    out.gauge("packets_received", stats.received);
+    out.gauge("packets_sent", stats.sent);
+    out.gauge("num_alive_connections", port.connection_count());
+    out.gauge("outstanding_requests", stats.outstanding);
+    out.percentiles("readlatency", &stats.reads);
+    out.percentiles("updatelatency", &stats.updates);
+    out.counter("bytes_received_count", stats.bytes_received);
+    out.counter("response_bytes", stats.response_bytes);
+    out.gauge("last_client_response_size", last);
+    out.gauge("min_client_response_size", min);
+    out.gauge("max_client_response_size", max);
+    out.counter("large_requests_rejected", stats.too_large);
+    out.counter("request_throttle_wait_count", stats.read_pauses);
+    out.counter("stale_requests", scheduler.stale);
+    out.counter("stale_requests_dropped", scheduler.dropped);
 }
 
-fn data(status: &Status) -> Vec<Metric> {
-    let stats = &status.stats;
-    list([
-        ("znode_count", count(stats.znodes)),
-        ("ephemerals_count", count(stats.ephemerals)),
-        ("approximate_data_size", Gauge(stats.data_size as i64)),
-        ("digest_mismatches_count", Counter(stats.digest_mismatches)),
-    ])
+fn add_connections(out: &mut Metrics, port: &ClientPort) {
+    let stats = &port.stats.lock().connects;
+    out.counter("connection_request_count", stats.sessions);
+    out.counter("connection_revalidate_count", stats.renewed);
+    out.counter("connection_rejected", stats.rejected);
+    out.counter("connection_drop_count", stats.throttled);
+    out.add("connection_drop_probability", Value::Decimal(0.0));
+    out.summary("connection_token_deficit", &stats.deficit);
+    out.counter("sessionless_connections_expired", stats.timed_out);
+    out.gauge("auth_failed_count", stats.auth_failures);
+    out.counter("ensemble_auth_skip", stats.ensemble_skipped);
+    out.counter("ensemble_auth_success", stats.ensemble_matched);
+    out.counter("ensemble_auth_fail", stats.ensemble_mismatched);
+    out.gauge("non_mtls_local_conn_count", stats.plaintext_local);
+    out.gauge("non_mtls_remote_conn_count", stats.plaintext_remote);
+    out.gauge("outstanding_tls_handshake", stats.handshakes_in_progress);
+    out.counter("unsuccessful_handshake", stats.handshake_failures);
+    out.counter("insecure_admin_count", stats.plaintext_admin);
 }
 
-fn sessions_and_watches(port: &ClientPort, status: &Status) -> Vec<Metric> {
+fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
     let (stats, clients) = (&status.stats, port.stats.lock());
-    let mut metrics = list([
-        ("global_sessions", count(stats.sessions)),
-        ("local_sessions", count(stats.local_sessions)),
-        (
-            "stale_sessions_expired",
-            Counter(status.protocol.expired_sessions),
-        ),
-        ("watch_count", count(stats.watches)),
-        ("watch_bytes", Counter(clients.event_bytes)),
-    ]);
-    let fired = clients.watches.clone().distributions().into_iter();
-    metrics.extend(fired.map(|(name, distribution)| Metric::new(name, Summary(distribution))));
-    metrics
-}
-
-fn protocol(status: &Status) -> Vec<Metric> {
-    let protocol = status.protocol.clone();
-    list([
-        ("looking_count", Counter(protocol.looking_count)),
-        ("election_time", Summary(protocol.elections)),
-        ("unavailable_time", Summary(protocol.unavailable)),
-        (
-            "leader_unavailable_time",
-            Summary(protocol.leader_unavailable),
-        ),
-        ("follower_sync_time", Summary(protocol.follower_syncs)),
-        ("observer_sync_time", Summary(protocol.observer_syncs)),
-        (
-            "quit_leading_due_to_disloyal_voter",
-            Counter(protocol.disloyal_voters),
-        ),
-        ("diff_count", Counter(protocol.diffs.all.count)),
-        ("snap_count", Counter(protocol.snaps.all.count)),
-        ("inflight_diff_count", Summary(protocol.diffs)),
-        ("inflight_snap_count", Summary(protocol.snaps)),
-        ("proposal_count", Counter(protocol.proposed)),
-        ("commit_count", Counter(protocol.committed)),
-        (
-            "learner_proposal_received_count",
-            Counter(protocol.proposals_received),
-        ),
-        (
-            "learner_commit_received_count",
-            Counter(protocol.commits_received),
-        ),
-        ("proposal_latency", Percentiles(protocol.proposal_latency)),
-        (
-            "proposal_ack_creation_latency",
-            Percentiles(protocol.durable),
-        ),
-        ("quorum_ack_latency", Percentiles(protocol.quorum)),
-        (
-            "commit_propagation_latency",
-            Percentiles(protocol.commit_latency),
-        ),
-        ("propagation_latency", Percentiles(protocol.applied)),
-    ])
-}
-
-fn storage(status: &Status) -> Vec<Metric> {
-    let start = &status.start;
-    let mut loaded = Distribution::default();
-    loaded.add(start.loading.transactions as u64);
-    let mut metrics = list([
-        ("fsynctime", Summary(status.flushes.clone())),
-        ("snapshottime", Summary(status.snapshots.clone())),
-        ("dbinittime", once(start.opened)),
-        ("startup_snap_load_time", once(start.loading.snapshot)),
-        ("startup_txns_load_time", once(start.loading.log)),
-        ("startup_txns_loaded", Summary(loaded)),
-    ]);
-    let files = [
-        ("open_file_descriptor_count", open_files()),
-        ("max_file_descriptor_count", max_files()),
-    ];
-    let known = files.into_iter();
-    metrics.extend(known.filter_map(|(name, files)| Some(Metric::new(name, Gauge(files?)))));
-    metrics
-}
-
-/// Returns the metrics that only a leader reports.
-fn leading(port: &ClientPort, status: &Status) -> Vec<Metric> {
-    let stats = &status.stats;
-    if stats.mode != Mode::Leader {
-        return Vec::new();
+    out.gauge("znode_count", stats.znodes);
+    out.gauge("ephemerals_count", stats.ephemerals);
+    out.gauge("approximate_data_size", stats.data_size);
+    out.counter("digest_mismatches_count", stats.digest_mismatches);
+    out.gauge("global_sessions", stats.sessions);
+    out.gauge("local_sessions", stats.local_sessions);
+    out.counter("stale_sessions_expired", status.protocol.expired_sessions);
+    out.gauge("watch_count", stats.watches);
+    out.counter("watch_bytes", clients.event_bytes);
+    for (name, fired) in clients.watches.clone().distributions() {
+        out.summary(name, &fired);
     }
+}
+
+fn add_protocol(out: &mut Metrics, status: &Status) {
+    let zab = &status.protocol;
+    out.counter("looking_count", zab.looking_count);
+    out.summary("election_time", &zab.elections);
+    out.summary("unavailable_time", &zab.unavailable);
+    out.summary("leader_unavailable_time", &zab.leader_unavailable);
+    out.summary("follower_sync_time", &zab.follower_syncs);
+    out.summary("observer_sync_time", &zab.observer_syncs);
+    out.counter("quit_leading_due_to_disloyal_voter", zab.disloyal_voters);
+    out.counter("diff_count", zab.diffs.all.count);
+    out.counter("snap_count", zab.snaps.all.count);
+    out.summary("inflight_diff_count", &zab.diffs);
+    out.summary("inflight_snap_count", &zab.snaps);
+    out.counter("proposal_count", zab.proposed);
+    out.counter("commit_count", zab.committed);
+    out.counter("learner_proposal_received_count", zab.proposals_received);
+    out.counter("learner_commit_received_count", zab.commits_received);
+    out.percentiles("proposal_latency", &zab.proposal_latency);
+    out.percentiles("proposal_ack_creation_latency", &zab.durable);
+    out.percentiles("quorum_ack_latency", &zab.quorum);
+    out.percentiles("commit_propagation_latency", &zab.commit_latency);
+    out.percentiles("propagation_latency", &zab.applied);
+}
+
+fn add_storage(out: &mut Metrics, status: &Status) {
+    out.summary("fsynctime", &status.flushes);
+    out.summary("snapshottime", &status.snapshots);
+    let loading = status.start.loading;
+    // ZooKeeper reports each measurement of the startup as a summary of one sample.
+    for (name, sample) in [
+        ("dbinittime", status.start.opened.as_millis()),
+        ("startup_snap_load_time", loading.snapshot.as_millis()),
+        ("startup_txns_load_time", loading.log.as_millis()),
+        ("startup_txns_loaded", loading.transactions as u128),
+    ] {
+        let mut samples = Distribution::default();
+        samples.add(sample as u64);
+        out.summary(name, &samples);
+    }
+    out.optional_gauge("open_file_descriptor_count", open_files());
+    out.optional_gauge("max_file_descriptor_count", max_files());
+}
+
+/// Adds the metrics that only a leader reports.
+fn add_leader(out: &mut Metrics, port: &ClientPort, status: &Status) {
+    let stats = &status.stats;
     let [last, min, max] = status.protocol.proposals.shown();
-    let learners = stats.synced_learners.iter();
-    let observers =
-        learners.filter(|learner| status.quorum.membership.observers.contains(**learner));
-    let observers = observers.count();
-    let others = stats.synced_learners.len() - observers;
-    let mut metrics = list([
-        ("learners", count(stats.synced_learners.len())),
-        ("synced_followers", count(stats.synced_followers)),
-        (
-            "synced_non_voting_followers",
-            count(others.saturating_sub(stats.synced_followers)),
-        ),
-        ("synced_observers", count(observers)),
-        ("pending_syncs", Gauge(port.stats.lock().syncs as i64)),
-        ("last_proposal_size", Gauge(last)),
-        ("min_proposal_size", Gauge(min)),
-        ("max_proposal_size", Gauge(max)),
-        ("outstanding_proposals", count(stats.waiting_proposals)),
-        ("learner_lag", Gauge(max_lag(&status.quorum) as i64)),
-    ]);
-    let uptime = uptime(status);
-    metrics.extend(uptime.map(|millis| Metric::new("leader_uptime", Gauge(millis))));
-    metrics
+    let (learners, observers) = (stats.synced_learners.len(), status.observers().count());
+    let non_voting = (learners - observers).saturating_sub(stats.synced_followers);
+    out.gauge("learners", learners);
+    out.gauge("synced_followers", stats.synced_followers);
+    out.gauge("synced_non_voting_followers", non_voting);
+    out.gauge("synced_observers", observers);
+    out.gauge("pending_syncs", port.stats.lock().syncs);
+    out.gauge("last_proposal_size", last);
+    out.gauge("min_proposal_size", min);
+    out.gauge("max_proposal_size", max);
+    out.gauge("outstanding_proposals", stats.waiting_proposals);
+    out.gauge("learner_lag", max_lag(&status.quorum));
+    out.optional_gauge("leader_uptime", status.uptime());
 }
 
 /// Returns the number of transactions that the slowest learner has not acknowledged.
@@ -294,32 +200,17 @@ fn max_lag(quorum: &QuorumStatus) -> u64 {
     lags.max().unwrap_or(0)
 }
 
-/// Returns the metrics that ZooKeeper does not have.
-fn own(port: &ClientPort, status: &Status) -> Vec<Metric> {
-    let exposed = port.config.peers.is_exposed;
-    let clients = port.tls.as_ref().and_then(|tls| tls.valid_until());
-    let ends = clients.into_iter().chain(status.valid_until).min();
-    let mut metrics = list([
-        ("peer_datagrams_refused", Counter(status.datagrams.garbage)),
-        ("peer_messages_dropped", Counter(status.datagrams.dropped)),
-        ("reads_from_view", Counter(port.stats.lock().from_view)),
-        ("peers_in_clear", Gauge(exposed.into())),
-        ("current_epoch", Gauge(i64::from(status.epoch.0))),
-        (
-            "zxid_counter",
-            Gauge(i64::from(status.stats.applied.counter())),
-        ),
-        (
-            "current_zxid",
-            Text(format!("0x{:x}", status.stats.applied.0)),
-        ),
-    ]);
-    metrics.extend(ends.map(|end| Metric::new("earliest_certificate_expiry", Gauge(end))));
-    metrics
-}
-
-fn never() -> Vec<Metric> {
-    let counted = NEVER_COUNTED.map(|name| Metric::new(name, Counter(0)));
-    let timed = NEVER_TIMED.map(|name| Metric::new(name, Summary(Distribution::default())));
-    counted.into_iter().chain(timed).collect()
+/// Adds the metrics that ZooKeeper does not have.
+fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
+    let applied = status.stats.applied;
+    out.counter("peer_datagrams_refused", status.datagrams.garbage);
+    out.counter("peer_messages_dropped", status.datagrams.dropped);
+    out.counter("reads_from_view", port.stats.lock().from_view);
+    out.gauge("peers_in_clear", port.config.peers.is_exposed);
+    out.gauge("current_epoch", status.epoch.0);
+    out.gauge("zxid_counter", applied.counter());
+    out.add("current_zxid", Value::Text(format!("{:#x}", applied.0)));
+    let for_clients = port.tls.as_ref().and_then(|tls| tls.valid_until());
+    let expiry = for_clients.into_iter().chain(status.valid_until).min();
+    out.optional_gauge("earliest_certificate_expiry", expiry);
 }

@@ -9,7 +9,7 @@
 
 use super::auth::{Admission, Authenticator, EnsembleMatch};
 use super::exchange::InputBatch;
-use super::four_letter::{self, FourLetterCommand};
+use super::four_letter;
 use super::frames::Frames;
 use super::handle::{Handle, WriterAction};
 use super::scheduler::Scheduler;
@@ -18,12 +18,12 @@ use super::throttle::SessionKind;
 use super::wrong_protocol::WrongProtocol;
 use super::{ClientPort, ConnectionId};
 use crate::audit::AuditTrail;
-use bytes::{Buf, BytesMut};
+use bytes::Buf;
 use config::requests;
 use jute::{ConnectRequest, Response};
 use service::{ClientInput, LongRead};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -79,20 +79,15 @@ pub(super) async fn serve(
     }
     let stream = match handshake {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return warn_limited!(port, from, "TLS", %error, "TLS handshake failed"),
-        Err(_) => return warn_limited!(port, from, "TLS", "TLS handshake timed out"),
+        Ok(Err(error)) => return warn_limited!(port, from, "TLS" => %error, "TLS handshake failed"),
+        Err(_) => return warn_limited!(port, from, "TLS" => "TLS handshake timed out"),
     };
     let shown = stream.get_ref().1.peer_certificates();
     let auth_ids = match shown.and_then(<[_]>::first).map(tls::subject) {
         Some(Some(subject)) => identities(port, subject),
         Some(None) => {
             port.stats.lock().connects.auth_failures += 1;
-            return warn_limited!(
-                port,
-                from,
-                "certificate",
-                "closing connection: cannot parse the client certificate"
-            );
+            return warn_limited!(port, from, "certificate" => "closing connection: cannot parse the client certificate");
         }
         None => Vec::new(),
     };
@@ -120,53 +115,34 @@ async fn serve_stream(
     mut write: impl AsyncWrite + Unpin,
 ) {
     let mut frames = Frames::new(read);
-    let first = match timeout(port.config.service.sessionless_timeout, frames.peek()).await {
-        Ok(Ok(first)) => first,
-        // Port scans and health checks disconnect without sending anything. Do not log them.
-        Ok(Err(_)) => return,
-        Err(_) => {
-            port.stats.lock().connects.timed_out += 1;
-            return;
-        }
-    };
-    let response = match (four_letter::word(first), WrongProtocol::of(first)) {
-        (Some(word), _) => {
-            if word == FourLetterCommand::Mask("stmk") && four_letter::is_allowed(port, word) {
-                match timeout(port.config.service.sessionless_timeout, frames.take(8)).await {
-                    Ok(Ok(mask)) => port.mask.set(mask.as_ref().get_i64()),
-                    Ok(Err(_)) | Err(_) => return,
-                }
-            }
-            Some(four_letter::run(port, id, word).await)
-        }
-        (None, Some(protocol)) => {
-            let secure = port.config.security.tls.as_ref().map(|tls| tls.port);
-            let problem = protocol.problem(secure);
-            warn_limited!(port, from, protocol.kind(), %problem, "closing connection: not a ZooKeeper client");
-            Some(protocol.response())
-        }
-        (None, None) => None,
-    };
-    if let Some(response) = response {
-        let written = timeout(STALL_TIMEOUT, write.write_all(response.as_bytes())).await;
-        if matches!(written, Ok(Ok(()))) {
-            let _ = write.shutdown().await;
-        }
+    // Port scans and health checks disconnect without sending anything. Do not log them.
+    let Ok(first) = with_sessionless_timeout(port, frames.peek()).await else {
         return;
+    };
+    let secure_port = port.config.security.tls.as_ref().map(|tls| tls.port);
+    if let Some(word) = four_letter::word(first) {
+        if word == "stmk" && four_letter::is_allowed(port, word) {
+            match timeout(port.config.service.sessionless_timeout, frames.take(8)).await {
+                Ok(Ok(mask)) => port.mask.set(mask.as_ref().get_i64()),
+                Ok(Err(_)) | Err(_) => return,
+            }
+        }
+        return respond_and_close(&mut write, &four_letter::run(port, id, word).await).await;
+    } else if let Some(wrong) = WrongProtocol::of(first, secure_port) {
+        warn_limited!(port, from, wrong.kind => problem = %wrong.problem, "closing connection: not a ZooKeeper client");
+        return respond_and_close(&mut write, &wrong.response).await;
     }
-    let is_recorded = port.config.audit;
     let is_secure = auth_ids.is_some();
     let auth_ids = auth_ids.unwrap_or_default();
-    let trail = is_recorded.then(|| AuditTrail::new(from.ip(), &auth_ids));
+    let trail = port
+        .config
+        .audit
+        .then(|| AuditTrail::new(from.ip(), &auth_ids));
     let handle = Arc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
     port.sessionless.lock().remove(&id);
     port.connections.lock().insert(id, Arc::clone(&handle));
-    let connection = Connection {
-        port,
-        id,
-        from,
-        handle: &handle,
-    };
+    let handle = &*handle;
+    let connection = Connection { port, id, handle };
     let end = tokio::select! {
         end = connection.read(frames, first, auth_ids) => end,
         end = connection.write(write) => end,
@@ -186,23 +162,33 @@ async fn serve_stream(
     match end {
         Ok(()) => tracing::debug!(client = %from, "connection closed"),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            warn_limited!(port, from, "request", %error, "closing connection");
+            warn_limited!(port, from, "request" => %error, "closing connection");
         }
         Err(error) => tracing::debug!(client = %from, %error, "connection lost"),
     }
 }
 
-/// The reason why the server stops reading from a client.
-enum Stop {
-    Invalid(io::Error),
-    /// Authentication failed. The input reports the failure to the actor.
-    AuthFailed(ClientInput),
+async fn respond_and_close(write: &mut (impl AsyncWrite + Unpin), response: &str) {
+    if let Ok(Ok(())) = timeout(STALL_TIMEOUT, write.write_all(response.as_bytes())).await {
+        let _ = write.shutdown().await;
+    }
+}
+
+/// Runs a read on a connection that has no session yet, and counts a timeout.
+async fn with_sessionless_timeout<T>(
+    port: &ClientPort,
+    read: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let result = timeout(port.config.service.sessionless_timeout, read).await;
+    result.unwrap_or_else(|_| {
+        port.stats.lock().connects.timed_out += 1;
+        Err(invalid("timed out reading the connect request"))
+    })
 }
 
 struct Connection<'a> {
     port: &'a ClientPort,
     id: ConnectionId,
-    from: SocketAddr,
     handle: &'a Handle,
 }
 
@@ -214,27 +200,11 @@ impl Connection<'_> {
         mut auth_ids: Vec<AuthId>,
     ) -> io::Result<()> {
         let length = i32::from_be_bytes(first);
-        let length = usize::try_from(length)
-            .ok()
-            .filter(|length| *length <= MAX_CONNECT_BYTES);
-        let length = length.ok_or_else(|| {
-            let length = i32::from_be_bytes(first);
-            invalid(format!(
-                "not a ZooKeeper client: the first message announces {length} bytes"
-            ))
-        })?;
-        let message = match timeout(
-            self.port.config.service.sessionless_timeout,
-            frames.take(length),
-        )
-        .await
-        {
-            Ok(read) => read?,
-            Err(_) => {
-                self.port.stats.lock().connects.timed_out += 1;
-                return Err(invalid("timed out reading the connect request"));
-            }
+        let Ok(length @ ..=MAX_CONNECT_BYTES) = usize::try_from(length) else {
+            let problem = format!("the first message announces {length} bytes");
+            return Err(invalid(format!("not a ZooKeeper client: {problem}")));
         };
+        let message = with_sessionless_timeout(self.port, frames.take(length)).await?;
         let request = jute::decode_connect(&message)
             .map_err(|error| invalid(format!("malformed connect request: {error}")))?;
         let size = LENGTH_PREFIX_BYTES + message.len();
@@ -244,38 +214,35 @@ impl Connection<'_> {
             let problem = "connection rate limit exceeded (connection_throttle_tokens)";
             return Err(invalid(problem));
         }
-        let from: IpAddr = self.from.ip().to_canonical();
-        let mut authenticator =
-            Authenticator::new(&self.port.config.security, self.from, &auth_ids);
+        let address = self.handle.address;
+        let mut authenticator = Authenticator::new(&self.port.config.security, address, &auth_ids);
         if self.port.config.service.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
             auth_ids.push(AuthId::new("super", requests::SKIP_ACL));
         }
         let inputs = vec![ClientInput::Connect {
             request,
-            from,
+            from: address.ip().to_canonical(),
             auth_ids,
         }];
         self.submit(InputBatch { inputs, size });
-        match self.read_requests(&mut frames, &mut authenticator).await? {
-            Stop::Invalid(error) => Err(error),
-            Stop::AuthFailed(input) => {
-                self.port.stats.lock().connects.auth_failures += 1;
-                sleep(AUTH_FAILURE_DELAY).await;
-                let inputs = vec![input];
-                self.submit(InputBatch { inputs, size: 0 });
-                // Ignore further input until the actor closes the connection.
-                std::future::pending().await
-            }
-        }
+        let inputs = vec![self.read_requests(&mut frames, &mut authenticator).await?];
+        self.port.stats.lock().connects.auth_failures += 1;
+        sleep(AUTH_FAILURE_DELAY).await;
+        self.submit(InputBatch { inputs, size: 0 });
+        // Ignore further input until the actor closes the connection.
+        std::future::pending().await
     }
 
     /// Reads and submits requests. Requests that arrive together are submitted as one batch.
+    ///
+    /// Returns without an error only if an authentication fails. The result is the input that
+    /// reports this failure to the actor.
     async fn read_requests(
         &self,
         frames: &mut Frames<impl AsyncRead + Unpin>,
         authenticator: &mut Authenticator<'_>,
-    ) -> io::Result<Stop> {
+    ) -> io::Result<ClientInput> {
         let small = LARGE_REQUEST_BYTES.min(self.port.config.service.max_request);
         let mut served_bytes = 0;
         loop {
@@ -292,14 +259,18 @@ impl Connection<'_> {
                 (frames.take(length).await?, None)
             };
             let others = std::iter::from_fn(|| frames.take_now(small));
-            let mut messages = std::iter::once(first).chain(others).take(max_requests);
             let mut batch = InputBatch::default();
-            let read =
-                messages.try_for_each(|message| self.admit(authenticator, &message, &mut batch));
-            served_bytes += self.submit(batch);
-            if let Err(stop) = read {
-                return Ok(*stop);
+            for message in std::iter::once(first).chain(others).take(max_requests) {
+                batch.size += LENGTH_PREFIX_BYTES + message.len();
+                match self.admit(authenticator, &message) {
+                    last @ (Err(_) | Ok(ClientInput::Auth { result: Err(_), .. })) => {
+                        self.submit(batch);
+                        return last;
+                    }
+                    Ok(input) => batch.inputs.push(input),
+                }
             }
+            served_bytes += self.submit(batch);
             if reservation.is_some() {
                 self.until(|scheduler| scheduler.is_idle(self.id)).await;
             }
@@ -323,48 +294,27 @@ impl Connection<'_> {
         self.port.scheduler.lock().read_capacity(self.id).max(1)
     }
 
-    /// Decodes a message, passes it through the authenticator, and adds the result to `batch`.
-    fn admit(
-        &self,
-        authenticator: &mut Authenticator<'_>,
-        message: &BytesMut,
-        batch: &mut InputBatch,
-    ) -> Result<(), Box<Stop>> {
-        let stop = |problem: String| Box::new(Stop::Invalid(invalid(problem)));
-        batch.size += LENGTH_PREFIX_BYTES + message.len();
+    /// Decodes a message and passes it through the authenticator.
+    fn admit(&self, authenticator: &mut Authenticator, message: &[u8]) -> io::Result<ClientInput> {
         let (xid, request) = jute::decode_request_in(self.port.config.service.dialect(), message)
-            .map_err(|error| stop(format!("malformed request: {error}")))?;
+            .map_err(|error| invalid(format!("malformed request: {error}")))?;
         let (auth_ids, result) = match authenticator.admit(request) {
-            Admission::Request(request) => {
-                batch.inputs.push(ClientInput::Request { xid, request });
-                return Ok(());
-            }
-            Admission::Ensemble(ensemble_match) => {
-                self.port
-                    .stats
-                    .lock()
-                    .connects
-                    .on_ensemble_check(ensemble_match);
-                if ensemble_match == EnsembleMatch::Other {
-                    return Err(stop(
-                        "the client expects another ensemble (ensembleAuthName)".into(),
-                    ));
+            Admission::Request(request) => return Ok(ClientInput::Request { xid, request }),
+            Admission::Authentication { auth_ids, result } => (auth_ids, result),
+            Admission::Ensemble(found) => {
+                self.port.stats.lock().connects.on_ensemble_check(found);
+                if found == EnsembleMatch::Other {
+                    let problem = "the client expects another ensemble (ensembleAuthName)";
+                    return Err(invalid(problem));
                 }
                 (Vec::new(), Ok(Response::Empty))
             }
-            Admission::Authentication { auth_ids, result } => (auth_ids, result),
         };
-        let is_rejected = result.is_err();
-        let proof = ClientInput::Auth {
+        Ok(ClientInput::Auth {
             xid,
             auth_ids,
             result,
-        };
-        if is_rejected {
-            return Err(Box::new(Stop::AuthFailed(proof)));
-        }
-        batch.inputs.push(proof);
-        Ok(())
+        })
     }
 
     /// Classifies a connect request for the connection throttle.
@@ -426,23 +376,19 @@ impl Connection<'_> {
     /// Builds a deferred response, such as a long list of children, on a blocking thread.
     async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
         let (session, expected) = (read.session, read.size());
+        let (port, handle) = (self.port, self.handle);
         // The semaphore is never closed.
-        let _permit = self.port.long_reads.acquire().await;
-        let lists = Arc::clone(&self.port.lists);
+        let _permit = port.long_reads.acquire().await;
+        let lists = Arc::clone(&port.lists);
         let (message, reply) = spawn_blocking(move || lists.response(&read)).await?;
         {
-            let (mut server, mut stats) = (self.port.stats.lock(), self.handle.stats.lock());
-            let now = Instant::now();
-            self.handle
-                .on_reply(&mut stats, &mut server, session, &reply, now);
+            let (mut server, mut stats) = (port.stats.lock(), handle.stats.lock());
+            handle.on_reply(&mut stats, &mut server, session, &reply, Instant::now());
             server.on_response_bytes(message.len());
         }
         // Replace the estimated size with the real size.
-        self.port
-            .scheduler
-            .lock()
-            .on_output(self.id, 1, message.len());
-        self.port.on_written(self.id, expected);
+        port.scheduler.lock().on_output(self.id, 1, message.len());
+        port.on_written(self.id, expected);
         Ok(message)
     }
 

@@ -8,6 +8,8 @@
 
 use config::jaas::Users;
 use md5::{Digest, Md5};
+use std::collections::BTreeMap;
+use subtle::ConstantTimeEq;
 
 /// The realm and host name that ZooKeeper servers use.
 const REALM: &str = "zk-sasl-md5";
@@ -80,11 +82,10 @@ impl DigestMd5 {
                 let user = response.user()?;
                 // Hash for an unknown user too, so that timing does not reveal which users exist.
                 let password = users.get(&user);
-                let unknown = String::new();
-                let hash = response.secret_hash(password.map_or(&unknown, |p| &p.0));
+                let hash = response.secret_hash(password.map_or("", |password| &password.0));
                 let right = response.hash(hash, "AUTHENTICATE:");
                 let given = response.field("response")?;
-                if !constant_time_eq(right.as_bytes(), given) || password.is_none() {
+                if !bool::from(right.as_bytes().ct_eq(given)) || password.is_none() {
                     return Err(SaslError::BadCredentials);
                 }
                 let token = format!("rspauth={}", response.hash(hash, ":")).into_bytes();
@@ -96,16 +97,8 @@ impl DigestMd5 {
     }
 }
 
-/// Compares in a time that does not depend on the position of the first difference.
-fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
-    let difference = a.iter().zip(b).fold(0, |sum, (a, b)| sum | (a ^ b));
-    a.len() == b.len() && difference == 0
-}
-
-/// The directives of a client's response, in their original order.
-struct Response {
-    fields: Vec<(String, Vec<u8>)>,
-}
+/// The directives of a client's response, by their names in lower case.
+struct Response(BTreeMap<String, Vec<u8>>);
 
 impl Response {
     /// Parses comma-separated `name=value` and `name="value"` pairs. Rejects duplicate names.
@@ -113,30 +106,27 @@ impl Response {
         if token.len() > MAX_RESPONSE_BYTES {
             return Err(SaslError::Malformed);
         }
-        let mut fields: Vec<(String, Vec<u8>)> = Vec::new();
-        let mut rest = token;
+        let (mut fields, mut rest) = (BTreeMap::new(), token);
         loop {
-            rest = skip(rest, |byte| byte == b',' || byte.is_ascii_whitespace());
-            if rest.is_empty() {
-                return Ok(Self { fields });
+            while let [b',', more @ ..] = rest.trim_ascii_start() {
+                rest = more;
+            }
+            if rest.trim_ascii_start().is_empty() {
+                return Ok(Self(fields));
             }
             let equals = rest.iter().position(|byte| *byte == b'=');
             let (name, value) = rest.split_at(equals.ok_or(SaslError::Malformed)?);
             let name = std::str::from_utf8(name.trim_ascii()).map_err(|_| SaslError::Malformed)?;
-            let name = name.to_ascii_lowercase();
-            let (value, after) = read_value(skip(&value[1..], |byte| byte.is_ascii_whitespace()))?;
-            if name.is_empty() || fields.iter().any(|(known, _)| *known == name) {
+            let (value, after) = read_value(value[1..].trim_ascii_start())?;
+            if name.is_empty() || fields.insert(name.to_ascii_lowercase(), value).is_some() {
                 return Err(SaslError::Malformed);
             }
-            fields.push((name, value));
             rest = after;
         }
     }
 
     fn find(&self, name: &str) -> Option<&[u8]> {
-        let mut fields = self.fields.iter();
-        let field = fields.find(|(known, _)| known == name);
-        field.map(|(_, value)| &value[..])
+        self.0.get(name).map(Vec::as_slice)
     }
 
     fn field(&self, name: &'static str) -> Result<&[u8], SaslError> {
@@ -158,23 +148,13 @@ impl Response {
             return Err(SaslError::Missing("cnonce"));
         }
         // The remaining directives are optional.
-        if self
-            .find("realm")
-            .is_some_and(|realm| realm != REALM.as_bytes())
-        {
+        if self.find("realm").unwrap_or(REALM.as_bytes()) != REALM.as_bytes() {
             return Err(SaslError::Unexpected("realm"));
         }
-        if self
-            .find("qop")
-            .is_some_and(|qop| !qop.eq_ignore_ascii_case(b"auth"))
-        {
-            return Err(SaslError::Unexpected("qop"));
-        }
-        if self
-            .find("charset")
-            .is_some_and(|set| !set.eq_ignore_ascii_case(b"utf-8"))
-        {
-            return Err(SaslError::Unexpected("charset"));
+        for (name, value) in [("qop", "auth"), ("charset", "utf-8")] {
+            if self.find(name).is_some() {
+                must_be(name, value)?;
+            }
         }
         Ok(())
     }
@@ -196,46 +176,25 @@ impl Response {
         };
         let user = self.find("username").unwrap_or_default();
         let realm = self.find("realm").unwrap_or_default();
-        Md5::new()
-            .chain_update(text(user))
-            .chain_update(b":")
-            .chain_update(text(realm))
-            .chain_update(b":")
-            .chain_update(latin_1(password))
-            .finalize()
-            .into()
+        md5(&[&text(user), &text(realm), &latin_1(password)])
     }
 
     /// Computes `response` (if `what` is `AUTHENTICATE:`) or `rspauth` (if it is `:`), in
     /// hexadecimal.
     fn hash(&self, secret: [u8; 16], what: &str) -> String {
         let field = |name| self.find(name).unwrap_or_default();
-        let mut a1 = Md5::new()
-            .chain_update(secret)
-            .chain_update(b":")
-            .chain_update(field("nonce"))
-            .chain_update(b":")
-            .chain_update(field("cnonce"));
-        if let Some(authzid) = self.find("authzid") {
-            a1 = a1.chain_update(b":").chain_update(authzid);
-        }
-        let a2 = Md5::new()
-            .chain_update(what)
-            .chain_update(field("digest-uri"));
-        let mut all = Md5::new().chain_update(hex(&a1.finalize()));
-        for part in [field("nonce"), field("nc"), field("cnonce"), b"auth"] {
-            all = all.chain_update(b":").chain_update(part);
-        }
-        hex(&all
-            .chain_update(b":")
-            .chain_update(hex(&a2.finalize()))
-            .finalize())
+        let (nonce, cnonce) = (field("nonce"), field("cnonce"));
+        let mut a1 = vec![&secret, nonce, cnonce];
+        a1.extend(self.find("authzid"));
+        let a1 = hex(&md5(&a1)).into_bytes();
+        let a2 = hex(&md5(&[&[what.as_bytes(), field("digest-uri")].concat()])).into_bytes();
+        hex(&md5(&[&a1, nonce, field("nc"), cnonce, b"auth", &a2]))
     }
 }
 
-fn skip(bytes: &[u8], what: impl Fn(u8) -> bool) -> &[u8] {
-    let start = bytes.iter().position(|byte| !what(*byte));
-    &bytes[start.unwrap_or(bytes.len())..]
+/// Hashes the parts with colons between them.
+fn md5(parts: &[&[u8]]) -> [u8; 16] {
+    Md5::digest(parts.join(&b':')).into()
 }
 
 /// Parses a quoted or unquoted value, and returns it with the remaining input.
@@ -251,7 +210,7 @@ fn read_value(bytes: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
         match byte {
             b'\\' => value.push(*bytes.next().ok_or(SaslError::Malformed)?),
             b'"' => {
-                let rest = skip(bytes.as_slice(), |byte| byte.is_ascii_whitespace());
+                let rest = bytes.as_slice().trim_ascii_start();
                 return match rest.first() {
                     None | Some(b',') => Ok((value, rest)),
                     Some(_) => Err(SaslError::Malformed),

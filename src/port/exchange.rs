@@ -60,7 +60,7 @@ impl ClientPort {
             server.bytes_received += size as u64;
             for input in &inputs {
                 stats.on_received(&mut server, Operation::of(input), now);
-                self.mask.on_input(stats.address, input);
+                self.mask.on_input(handle.address, input);
             }
         }
         if let Some(trail) = &handle.trail {
@@ -69,9 +69,9 @@ impl ClientPort {
         let served_bytes = self.serve_from_view(id, handle, &mut inputs, now);
         if !inputs.is_empty() {
             let mut scheduler = self.scheduler.lock();
-            inputs
-                .into_iter()
-                .for_each(|input| scheduler.push(id, input));
+            for input in inputs {
+                scheduler.push(id, input);
+            }
             drop(scheduler);
             self.requested.notify_one();
         }
@@ -189,13 +189,7 @@ impl ClientPort {
             if let ClientOutput::Connected(response) = &message.output
                 && response.session == SessionId::default()
             {
-                let from = handle.stats.lock().address;
-                warn_limited!(
-                    self,
-                    from,
-                    "session",
-                    "unknown session: it has expired or belongs to another ensemble"
-                );
+                warn_limited!(self, handle.address, "session" => "unknown session: it has expired or belongs to another ensemble");
             }
             let (responses, size) = handle.deliver(std::iter::once(message), &mut stats, now);
             scheduler.on_output(to, responses, size);

@@ -11,185 +11,99 @@ use super::collector::collect_metrics;
 use super::listings;
 use super::quorum::quor;
 use super::status::Status;
-use super::{ClientPort, ConnectionId, VERSION};
-use config::{LISTING_COMMANDS, RESET_COMMANDS, TRACE_MASK_COMMANDS, all_commands};
+use super::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
+use config::{LISTING_COMMANDS, all_commands};
 use members::Members;
 use service::stats::Mode;
-use std::fmt;
 use znode::CONFIG;
-
-pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
-
-/// A four-letter command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FourLetterCommand {
-    Ruok,
-    Srvr,
-    Stat,
-    Mntr,
-    Conf,
-    Cons,
-    Envi,
-    Isro,
-    /// Shows the server's view of the quorum. ZooKeeper does not have this command.
-    Quor,
-    /// Lists znodes or sessions. See [`listings`].
-    Listing(&'static str),
-    /// Resets statistics.
-    Reset(&'static str),
-    /// Gets or sets the trace mask.
-    Mask(&'static str),
-    /// A ZooKeeper command that keepright does not support.
-    Other([u8; 4]),
-}
 
 /// The unsupported ZooKeeper commands. They are recognized so that they are not mistaken for a
 /// message length.
-const UNSUPPORTED: [&[u8; 4]; 3] = [b"kill", b"reqs", b"lsnp"];
+const UNSUPPORTED: [&str; 3] = ["kill", "reqs", "lsnp"];
 
 /// Parses the first four bytes of a connection as a command.
-pub(super) fn word(first: [u8; 4]) -> Option<FourLetterCommand> {
-    let mut listings = LISTING_COMMANDS.into_iter();
-    if let Some(word) = listings.find(|word| word.as_bytes() == first) {
-        return Some(FourLetterCommand::Listing(word));
-    }
-    if let Some(word) = RESET_COMMANDS
-        .into_iter()
-        .find(|word| word.as_bytes() == first)
-    {
-        return Some(FourLetterCommand::Reset(word));
-    }
-    if let Some(word) = TRACE_MASK_COMMANDS
-        .into_iter()
-        .find(|word| word.as_bytes() == first)
-    {
-        return Some(FourLetterCommand::Mask(word));
-    }
-    Some(match &first {
-        b"ruok" => FourLetterCommand::Ruok,
-        b"srvr" => FourLetterCommand::Srvr,
-        b"stat" => FourLetterCommand::Stat,
-        b"mntr" => FourLetterCommand::Mntr,
-        b"conf" => FourLetterCommand::Conf,
-        b"cons" => FourLetterCommand::Cons,
-        b"envi" => FourLetterCommand::Envi,
-        b"isro" => FourLetterCommand::Isro,
-        b"quor" => FourLetterCommand::Quor,
-        other if UNSUPPORTED.contains(&other) => FourLetterCommand::Other(first),
-        _ => return None,
-    })
-}
-
-impl fmt::Display for FourLetterCommand {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ruok => "ruok",
-            Self::Srvr => "srvr",
-            Self::Stat => "stat",
-            Self::Mntr => "mntr",
-            Self::Conf => "conf",
-            Self::Cons => "cons",
-            Self::Envi => "envi",
-            Self::Isro => "isro",
-            Self::Quor => "quor",
-            Self::Listing(word) | Self::Reset(word) | Self::Mask(word) => word,
-            Self::Other(word) => return f.write_str(&String::from_utf8_lossy(word)),
-        })
-    }
+pub(super) fn word(first: [u8; 4]) -> Option<&'static str> {
+    let mut words = all_commands().into_iter().chain(UNSUPPORTED);
+    words.find(|word| word.as_bytes() == first)
 }
 
 /// Returns whether `4lw.commands.whitelist` allows a command.
-pub(super) fn is_allowed(port: &ClientPort, word: FourLetterCommand) -> bool {
+pub(super) fn is_allowed(port: &ClientPort, word: &str) -> bool {
     let allowed = &port.config.four_letter_commands;
-    allowed.contains("*") || allowed.contains(&word.to_string())
+    allowed.contains("*") || allowed.contains(word)
 }
 
 /// Runs a command for the connection `requester` and returns its output.
-pub(super) async fn run(
-    port: &ClientPort,
-    requester: ConnectionId,
-    word: FourLetterCommand,
-) -> String {
+pub(super) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) -> String {
     port.stats.lock().on_command();
-    let text = text(port, requester, word).await;
+    let text = match word {
+        // Keep ZooKeeper's exact text, because scripts match on it.
+        _ if !is_allowed(port, word) => {
+            format!("{word} is not executed because it is not in the whitelist.\n")
+        }
+        _ if UNSUPPORTED.contains(&word) => {
+            let commands = all_commands().join(" ");
+            format!("{word} is not supported by keepright; commands: {commands}\n")
+        }
+        "ruok" => "imok".to_owned(),
+        "envi" => envi(),
+        "gtmk" | "stmk" => port.mask.get().to_string(),
+        _ => {
+            let text = run_with_status(port, requester, word).await;
+            text.unwrap_or_else(|| NOT_SERVING.to_owned())
+        }
+    };
     port.stats.lock().sent += 1;
     text
 }
 
-async fn text(port: &ClientPort, requester: ConnectionId, word: FourLetterCommand) -> String {
-    if !is_allowed(port, word) {
-        // Keep ZooKeeper's exact text, because scripts match on it.
-        return format!("{word} is not executed because it is not in the whitelist.\n");
+/// Runs a command that depends on the server's status. Returns `None` if the server is shutting
+/// down, or if the command needs a server that serves clients and this one does not.
+async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str) -> Option<String> {
+    if LISTING_COMMANDS.contains(&word) {
+        return Some(listings::text(word, &port.command_fields(word).await.ok()?));
     }
-    if let FourLetterCommand::Other(_) = word {
-        return format!(
-            "{word} is not supported by keepright; commands: {}\n",
-            all_commands().join(" ")
-        );
-    }
-    match word {
-        FourLetterCommand::Ruok => return "imok".to_owned(),
-        FourLetterCommand::Envi => return envi(),
-        FourLetterCommand::Mask(_) => return port.mask.get().to_string(),
-        FourLetterCommand::Listing(word) => {
-            let fields = port.command_fields(word).await;
-            return fields.map_or(NOT_SERVING.to_owned(), |fields| {
-                listings::text(word, &fields)
-            });
-        }
-        _ => {}
-    }
-    let Some(status) = port.status().await else {
-        return NOT_SERVING.to_owned(); // The server is shutting down.
-    };
+    let status = port.status().await?;
     let serves = status.stats.mode != Mode::Looking;
-    match word {
-        FourLetterCommand::Conf => conf(port, &status, port.sizes().await),
-        FourLetterCommand::Quor => quor(&status.quorum, &status.links),
-        FourLetterCommand::Isro => match status.stats.mode {
+    Some(match word {
+        "conf" => conf(port, &status, port.sizes().await),
+        // This command shows the server's view of the quorum. ZooKeeper does not have it.
+        "quor" => quor(&status.quorum, &status.links),
+        "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
             _ => "rw".to_owned(),
         },
         // After a digest mismatch, the metrics show why the server has stopped serving.
-        FourLetterCommand::Mntr if status.stats.digest_mismatches > 0 => {
-            metrics::mntr(&collect_metrics(port, &status))
+        "mntr" if serves || status.stats.digest_mismatches > 0 => {
+            collect_metrics(port, &status).mntr()
         }
-        _ if !serves => NOT_SERVING.to_owned(),
-        FourLetterCommand::Reset("crst") => {
-            let connections = port.connections.lock();
-            let all = connections.values();
-            all.for_each(|handle| handle.stats.lock().reset());
+        _ if !serves => return None,
+        "crst" => {
+            for handle in port.connections.lock().values() {
+                handle.stats.lock().reset();
+            }
             "Connection stats reset.\n".to_owned()
         }
-        FourLetterCommand::Reset(_) => {
+        "srst" => {
             port.stats.lock().reset();
             "Server stats reset.\n".to_owned()
         }
-        FourLetterCommand::Stat => stat(port, &status, Some(requester)),
-        FourLetterCommand::Mntr => metrics::mntr(&collect_metrics(port, &status)),
-        FourLetterCommand::Cons => cons(port, requester),
-        FourLetterCommand::Srvr
-        | FourLetterCommand::Ruok
-        | FourLetterCommand::Envi
-        | FourLetterCommand::Listing(_)
-        | FourLetterCommand::Mask(_)
-        | FourLetterCommand::Other(_) => stat(port, &status, None),
-    }
+        "cons" => cons(port, requester),
+        "stat" => stat(port, &status, Some(requester)),
+        "srvr" => stat(port, &status, None),
+        _ => return None,
+    })
 }
 
-/// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
-pub(super) fn report(port: &ClientPort, status: &Status) -> String {
-    let waiting = port.scheduler.lock().waiting();
-    let queues = format!(
-        "Queued requests: {waiting}\nPending saves: {}\n",
-        status.unsaved
-    );
-    let (quorum, metrics) = (
-        quor(&status.quorum, &status.links),
-        metrics::mntr(&collect_metrics(port, status)),
-    );
-    quorum + &queues + &threads() + &metrics
+impl ClientPort {
+    /// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
+    pub fn report(&self, status: &Status) -> String {
+        let (waiting, unsaved) = (self.scheduler.lock().waiting(), status.unsaved);
+        let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
+        let metrics = collect_metrics(self, status).mntr();
+        quor(&status.quorum, &status.links) + &queues + &threads() + &metrics
+    }
 }
 
 /// Lists the process's threads with their states from `/proc`: R is running, S is sleeping, and D
@@ -214,7 +128,7 @@ fn stat(port: &ClientPort, status: &Status, requester: Option<ConnectionId>) -> 
         for handle in port.connections.lock().values() {
             let stats = handle.stats.lock();
             let (queued, received, sent) = (stats.queued(), stats.received, stats.sent);
-            let address = stats.address;
+            let address = handle.address;
             text += &format!(" /{address}[1](queued={queued},recved={received},sent={sent})\n");
         }
         text += "\n";
@@ -288,12 +202,11 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         for (id, server) in servers {
             text += &format!("server.{id}={server}\n");
         }
-        let shown = status.tree.node(CONFIG);
-        let shown = shown.map_or(String::new(), |node| {
-            String::from_utf8_lossy(&node.data).into_owned()
-        });
-        let version = shown.lines().rfind(|line| line.starts_with("version="));
-        text += version.unwrap_or_default();
+        if let Some(node) = status.tree.node(CONFIG) {
+            let shown = String::from_utf8_lossy(&node.data);
+            let version = shown.lines().rfind(|line| line.starts_with("version="));
+            text += version.unwrap_or_default();
+        }
     }
     text
 }
@@ -306,13 +219,13 @@ fn cons(port: &ClientPort, requester: ConnectionId) -> String {
         text += &format!(
             " /{}[1](queued={},recved={},sent={},sid={},lop={},est={},to={},lcxid=0x{:x},lzxid=0x{:x},\
              lresp={},llat={},minlat={},avglat={:.0},maxlat={})\n",
-            stats.address,
+            handle.address,
             stats.queued(),
             stats.received,
             stats.sent,
             stats.session,
-            stats.last_operation,
-            stats.established,
+            stats.last_operation(),
+            handle.established,
             stats.timeout_ms,
             stats.last_xid,
             stats.last_zxid.0,
@@ -329,20 +242,4 @@ fn cons(port: &ClientPort, requester: ConnectionId) -> String {
 fn envi() -> String {
     let lines = environment().map(|(name, value)| format!("{name}={value}\n"));
     "Environment:\n".to_owned() + &lines.concat()
-}
-
-/// Describes the server's environment, with ZooKeeper's property names.
-pub(super) fn environment() -> [(&'static str, String); 5] {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    let directory = std::env::current_dir().unwrap_or_default();
-    [
-        ("zookeeper.version", VERSION.to_owned()),
-        (
-            "host.name",
-            host.map_or("unknown".into(), |host| host.trim().to_owned()),
-        ),
-        ("os.name", std::env::consts::OS.to_owned()),
-        ("os.arch", std::env::consts::ARCH.to_owned()),
-        ("user.dir", directory.display().to_string()),
-    ]
 }

@@ -40,12 +40,12 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// # Errors
     /// Fails if the stream fails or ends first.
     pub async fn peek(&mut self) -> io::Result<[u8; 4]> {
-        while self.buffer.len() < 4 {
-            self.fill().await?;
+        loop {
+            match self.buffer.first_chunk() {
+                Some(first) => return Ok(*first),
+                None => self.fill().await?,
+            }
         }
-        let mut first = [0; 4];
-        first.copy_from_slice(&self.buffer[..4]);
-        Ok(first)
     }
 
     /// Consumes the next message, whose `length` the caller got from [`Self::peek`]. Returns it

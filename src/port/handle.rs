@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use service::{ClientOutput, LongRead};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 use tokio::sync::Notify;
 use traces::{CompletedRequest, Traces};
 use znode::SessionId;
@@ -53,6 +53,10 @@ impl Outgoing {
 
 /// The shared state of one connection.
 pub(super) struct Handle {
+    pub(super) address: SocketAddr,
+    pub(super) is_secure: bool,
+    /// The time of connection, in milliseconds since the Unix epoch.
+    pub(super) established: u64,
     pub(super) stats: Mutex<ConnectionStats>,
     outbox: Mutex<Outbox>,
     /// Notified when the queued events exceed [`MAX_EVENT_BYTES`].
@@ -87,13 +91,16 @@ pub(super) enum WriterAction {
 
 impl Handle {
     pub(super) fn new(
-        from: SocketAddr,
+        address: SocketAddr,
         is_secure: bool,
         trail: Option<AuditTrail>,
         traces: Option<Arc<Traces>>,
     ) -> Self {
         Self {
-            stats: Mutex::new(ConnectionStats::new(from, is_secure)),
+            address,
+            is_secure,
+            established: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+            stats: Mutex::default(),
             outbox: Mutex::default(),
             flooded: Notify::new(),
             has_output: Notify::new(),
@@ -118,7 +125,8 @@ impl Handle {
             size += length;
             match message.output {
                 ClientOutput::Connected(response) => {
-                    stats.on_connected(server, &response, now);
+                    (stats.session, stats.timeout_ms) = (response.session, response.timeout_ms);
+                    stats.on_response(server, now);
                     server.on_response_bytes(length);
                     responses += 1;
                 }
@@ -176,7 +184,7 @@ impl Handle {
         let completed = stats.on_reply(server, reply, now);
         if let (Some(traces), Some((received, operation))) = (&self.traces, completed) {
             traces.on_response(&CompletedRequest {
-                client: stats.address,
+                client: self.address,
                 session,
                 operation: operation.full,
                 received,

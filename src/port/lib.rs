@@ -13,7 +13,7 @@
 /// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
 /// are logged at level `debug`.
 macro_rules! warn_limited {
-($port:expr, $from:expr, $kind:expr, $($event:tt)+) => {
+($port:expr, $from:expr, $kind:expr => $($event:tt)+) => {
 if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
 tracing::warn!(client = %$from, $($event)+)
 } else {
@@ -75,7 +75,7 @@ use std::time::{Duration, Instant};
 use threads::Dispatcher;
 use throttle::{SessionKind, Throttle};
 use tls::ReloadingAcceptor;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use trace_mask::TraceMask;
@@ -112,6 +112,9 @@ const VERSION: &str = concat!(
     ", built on ",
     env!("KEEPRIGHT_BUILT")
 );
+
+/// ZooKeeper's response to a command that needs a server that serves clients.
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// A request to the event loop for the server's current [`Status`].
 pub type StatusRequest = oneshot::Sender<Status>;
@@ -170,18 +173,15 @@ enum Port {
 pub struct Listener {
     port: Port,
     listener: TcpListener,
+    /// The bound address. The operating system may have chosen the port number.
+    address: SocketAddr,
 }
 
-/// Shows the actual port number, which the operating system may have chosen.
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.listener.local_addr() {
-            Ok(address) => write!(f, "port {}", address.port())?,
-            Err(error) => write!(f, "an unknown port ({error})")?,
-        }
         match self.port {
-            Port::Plain => Ok(()),
-            Port::Secure => f.write_str(" with TLS"),
+            Port::Plain => write!(f, "port {}", self.address.port()),
+            Port::Secure => write!(f, "port {} with TLS", self.address.port()),
         }
     }
 }
@@ -200,6 +200,7 @@ impl ClientPort {
     ) -> Result<Arc<Self>, tls::TlsError> {
         let tls = config.security.tls.as_ref().map(ReloadingAcceptor::new);
         let throttling = &config.throttling;
+        let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
             tls: tls.transpose()?,
@@ -215,10 +216,7 @@ impl ClientPort {
             socket_count: AtomicU64::new(0),
             max_sockets: descriptors::for_clients(),
             stats: Mutex::default(),
-            scheduler: Mutex::new(Scheduler::new(
-                throttling.outstanding,
-                throttling.max_concurrent_requests,
-            )),
+            scheduler: Mutex::new(scheduler),
             requested: Notify::new(),
             large_requests: Semaphore::new(throttling.large_request_bytes),
             waiting: Arc::default(),
@@ -243,15 +241,10 @@ impl ClientPort {
     pub async fn bind(&self) -> Result<Vec<Listener>, BindError> {
         let mut listeners = Vec::new();
         if let Some(port) = self.config.client_port {
-            let address = self.config.client_address.as_deref();
-            let listener = bind(port, address, "clientPort").await?;
-            let port = Port::Plain;
-            listeners.push(Listener { port, listener });
+            listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
         }
         if let Some(tls) = &self.config.security.tls {
-            let listener = bind(tls.port, tls.address.as_deref(), "secureClientPort").await?;
-            let port = Port::Secure;
-            listeners.push(Listener { port, listener });
+            listeners.push(bind(Port::Secure, tls.port, tls.address.as_deref()).await?);
         }
         Ok(listeners)
     }
@@ -290,19 +283,16 @@ impl ClientPort {
                 // Wait until the task has closed its socket.
                 let _ = accept_task.await;
             }
-            match (own.serve_at(&endpoint).await, kept) {
-                (Ok(address), _) => tracing::info!(%address, "moved the client port"),
-                (Err(error), None) => {
-                    tracing::error!(%error, "cannot move the client port; keeping the old address")
-                }
-                (Err(error), Some(former)) => match own.serve_at(&former).await {
-                    Ok(address) => {
-                        tracing::error!(%error, %address, "cannot move the client port; keeping the old address")
-                    }
-                    Err(restore_error) => {
-                        tracing::error!(%error, %restore_error, "cannot move or restore the client port; clients cannot connect")
-                    }
-                },
+            let error = match own.serve_at(&endpoint).await {
+                Ok(address) => return tracing::info!(%address, "moved the client port"),
+                Err(error) => error,
+            };
+            if let Some(former) = kept
+                && let Err(restore_error) = own.serve_at(&former).await
+            {
+                tracing::error!(%error, %restore_error, "cannot move or restore the client port; clients cannot connect");
+            } else {
+                tracing::error!(%error, "cannot move the client port; keeping the old address");
             }
         });
     }
@@ -310,23 +300,19 @@ impl ClientPort {
     /// Binds the plaintext port at `endpoint`, and replaces the previous accept task.
     async fn serve_at(self: &Arc<Self>, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
         let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
-        let listener = bind(endpoint.port, host, "clientPort").await?;
-        let at = listener.local_addr();
-        let at = at.unwrap_or((Ipv4Addr::UNSPECIFIED, endpoint.port).into());
-        let port = Port::Plain;
-        self.open(Listener { port, listener });
-        Ok(at)
+        let listener = bind(Port::Plain, endpoint.port, host).await?;
+        let address = listener.address;
+        self.open(listener);
+        Ok(address)
     }
 
     async fn listen(self: Arc<Self>, bound: Listener) {
-        let at = bound.listener.local_addr();
-        let at = at.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
         loop {
             match bound.listener.accept().await {
                 Ok((stream, from)) => self.accept(bound.port, stream, from),
                 Err(error) => {
                     // The usual cause is a lack of file descriptors. Retrying at once would spin.
-                    warn_limited!(self, at, "accept", %error, "cannot accept a client");
+                    warn_limited!(self, bound.address, "accept" => %error, "cannot accept a client");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -339,7 +325,7 @@ impl ClientPort {
         let source = (port, from.ip());
         if let Err(reason) = self.count_socket(source) {
             self.stats.lock().connects.rejected += 1;
-            return warn_limited!(self, from, "rejected", %reason, "rejected connection");
+            return warn_limited!(self, from, "rejected" => %reason, "rejected connection");
         }
         let id = ConnectionId(self.next.fetch_add(1, Relaxed));
         if port == Port::Plain {
@@ -357,7 +343,7 @@ impl ClientPort {
         self.dispatcher.spawn(stream, async move |stream| {
             match stream {
                 Ok(stream) => connection::serve(&own, id, stream, from, tls).await,
-                Err(error) => warn_limited!(own, from, "accept", %error, "cannot assign the connection to a thread"),
+                Err(error) => warn_limited!(own, from, "accept" => %error, "cannot assign the connection to a thread"),
             }
             own.forget(id, source);
         });
@@ -428,14 +414,9 @@ impl ClientPort {
         Arc::strong_count(&self.waiting) > 1 || self.scheduler.lock().is_full()
     }
 
-    /// Returns whether a rolling restart may continue with the next server. That is the case if
-    /// this server serves clients, possibly in read-only mode, and is not catching up after the
-    /// loss of its data. Returns `None` during shutdown.
-    pub async fn is_ready(&self) -> Option<bool> {
-        self.readiness().await.map(|(is_ready, _)| is_ready)
-    }
-
-    /// Returns the result of [`Self::is_ready`] and the name of the server's mode.
+    /// Returns whether a rolling restart may continue with the next server, and the name of the
+    /// server's mode. A restart may continue if this server serves clients, possibly in read-only
+    /// mode, and is not catching up after the loss of its data. Returns `None` during shutdown.
     pub async fn readiness(&self) -> Option<(bool, &'static str)> {
         let status = self.status().await?;
         let mode = status.stats.mode;
@@ -453,22 +434,16 @@ impl ClientPort {
     pub async fn metrics(&self, with_process: bool) -> Option<String> {
         let mut metrics = collector::collect_metrics(self, &self.status().await?);
         if with_process {
-            metrics.extend(metrics::process());
+            metrics.add_process();
         }
-        Some(metrics::prometheus(&metrics))
-    }
-
-    /// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
-    pub fn report(&self, status: &Status) -> String {
-        four_letter::report(self, status)
+        Some(metrics.prometheus())
     }
 
     /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
     /// only reached `here`. This can happen if the server lags, or after a restore from a backup.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
-            let from = handle.stats.lock().address;
-            warn_limited!(self, from, "ahead",
+            warn_limited!(self, handle.address, "ahead" =>
             client_zxid = %format_args!("{:#x}", seen.0),
             server_zxid = %format_args!("{:#x}", here.0),
             "rejected client that has seen a later zxid; this is temporary if the server lags; \
@@ -483,10 +458,8 @@ impl ClientPort {
     }
 
     /// Returns the milliseconds from the creation of the port to `moment`, or 0 for `None`.
-    fn elapsed(&self, moment: Option<Instant>) -> u128 {
-        moment.map_or(0, |moment| {
-            moment.duration_since(self.created_at).as_millis()
-        })
+    fn elapsed(&self, moment: Option<Instant>) -> u64 {
+        moment.map_or(0, |moment| (moment - self.created_at).as_millis() as u64)
     }
 
     /// Requests the server's status from the event loop. Returns `None` during shutdown.
@@ -496,6 +469,20 @@ impl ClientPort {
         let _ = self.status_requests.send(sender);
         status.await.ok()
     }
+}
+
+/// Describes the server's environment, with ZooKeeper's property names.
+fn environment() -> [(&'static str, String); 5] {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    let host = host.map_or("unknown".into(), |host| host.trim().to_owned());
+    let directory = std::env::current_dir().unwrap_or_default();
+    [
+        ("zookeeper.version", VERSION.to_owned()),
+        ("host.name", host),
+        ("os.name", std::env::consts::OS.to_owned()),
+        ("os.arch", std::env::consts::ARCH.to_owned()),
+        ("user.dir", directory.display().to_string()),
+    ]
 }
 
 /// The limit that a new connection would exceed.
@@ -524,15 +511,12 @@ pub struct BindError {
 
 impl BindError {
     fn hint(&self) -> String {
+        use io::ErrorKind::{AddrInUse, AddrNotAvailable, PermissionDenied};
         let key = self.key;
         match self.source.kind() {
-            io::ErrorKind::AddrInUse => {
-                format!("stop the program that uses it, or choose another {key}")
-            }
-            io::ErrorKind::AddrNotAvailable => {
-                format!("this machine has no such address: correct {key}Address")
-            }
-            io::ErrorKind::PermissionDenied => {
+            AddrInUse => format!("stop the program that uses it, or choose another {key}"),
+            AddrNotAvailable => format!("this machine has no such address: correct {key}Address"),
+            PermissionDenied => {
                 format!("choose a {key} above 1023, or allow this program to bind privileged ports")
             }
             _ => format!("choose another {key} or {key}Address"),
@@ -540,16 +524,22 @@ impl BindError {
     }
 }
 
-/// Binds the client port with the configuration key `key`, on all addresses if `host` is `None`.
-async fn bind(port: u16, host: Option<&str>, key: &'static str) -> Result<TcpListener, BindError> {
-    let address = match host {
-        Some(host) => format!("{host}:{port}"),
-        None => format!("port {port}"),
-    };
-    listen(port, host).await.map_err(|source| BindError {
-        address,
-        key,
+/// Binds a client port, on all addresses if `host` is `None`.
+async fn bind(port: Port, number: u16, host: Option<&str>) -> Result<Listener, BindError> {
+    let fail = |source| BindError {
+        address: host.map_or(format!("port {number}"), |host| format!("{host}:{number}")),
+        key: match port {
+            Port::Plain => "clientPort",
+            Port::Secure => "secureClientPort",
+        },
         source,
+    };
+    let listener = listen(number, host).await.map_err(fail)?;
+    let address = listener.local_addr().map_err(fail)?;
+    Ok(Listener {
+        port,
+        listener,
+        address,
     })
 }
 
@@ -560,13 +550,11 @@ async fn bind(port: u16, host: Option<&str>, key: &'static str) -> Result<TcpLis
 /// Fails if the host cannot be resolved or the port cannot be bound.
 pub async fn listen(port: u16, host: Option<&str>) -> io::Result<TcpListener> {
     if let Some(host) = host {
-        let addresses: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
-        return TcpListener::bind(&addresses[..]).await;
+        return TcpListener::bind((host, port)).await;
     }
-    let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-    match TcpListener::bind(any).await {
+    match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
         Ok(listener) => Ok(listener),
-        Err(_) => TcpListener::bind(("0.0.0.0", port)).await,
+        Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await,
     }
 }
 

@@ -5,18 +5,17 @@
 //!
 //! Spec: `spec/6-server.md`.
 
+use super::stats::LENGTH_PREFIX_BYTES;
 use jute::{Reply, Response};
+use parking_lot::Mutex;
 use service::LongRead;
 use service::requests::long_read::ListVersion;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of cached lists.
 const MAX_ENTRIES: usize = 16;
 /// The maximum total size of the cached lists.
 const MAX_BYTES: usize = 16 << 20;
-/// The size of a message's length prefix.
-const LENGTH_PREFIX_BYTES: usize = 4;
 
 /// Encoded responses, oldest first. Only the threads that build deferred responses use them.
 #[derive(Default)]
@@ -48,26 +47,17 @@ impl ListCache {
     }
 
     fn find(&self, version: &ListVersion) -> Option<Vec<u8>> {
-        let entries = self.entries();
+        let entries = self.0.lock();
         let (_, message) = entries.iter().find(|(cached, _)| cached == version)?;
         Some(message.clone())
     }
 
     fn insert(&self, version: ListVersion, message: Vec<u8>) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         entries.push_back((version, message));
-        while entries.len() > MAX_ENTRIES
-            || entries
-                .iter()
-                .map(|(_, message)| message.len())
-                .sum::<usize>()
-                > MAX_BYTES
-        {
+        let size = |(_, message): &(_, Vec<u8>)| message.len();
+        while entries.len() > MAX_ENTRIES || entries.iter().map(size).sum::<usize>() > MAX_BYTES {
             entries.pop_front();
         }
-    }
-
-    fn entries(&self) -> MutexGuard<'_, VecDeque<(ListVersion, Vec<u8>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,68 +6,57 @@
 //! Spec: `spec/6-server.md`.
 
 use serde_json::{Map, Value};
-use std::fmt::Write;
 
 /// Formats the response to `word` from the fields of the corresponding AdminServer command.
-pub(super) fn text(word: &str, fields: &Map<String, Value>) -> String {
-    let number = |name| fields.get(name).and_then(Value::as_u64).unwrap_or_default();
+pub(super) fn text(word: &str, fields: &Value) -> String {
     match word {
         "dirs" => format!(
             "datadir_size: {}\nlogdir_size: {}\n",
-            number("datadir_size"),
-            number("logdir_size")
+            fields["datadir_size"], fields["logdir_size"]
         ),
         "wchs" => format!(
             "{} connections watching {} paths\nTotal watches:{}\n",
-            number("num_connections"),
-            number("num_paths"),
-            number("num_total_watches")
+            fields["num_connections"], fields["num_paths"], fields["num_total_watches"]
         ),
-        "wchc" => grouped(fields, "session_id_to_watched_paths", "") + "\n",
-        "wchp" => grouped(fields, "path_to_session_ids", "") + "\n",
+        "wchc" => grouped(&fields["session_id_to_watched_paths"], "") + "\n",
+        "wchp" => grouped(&fields["path_to_session_ids"], "") + "\n",
         "hash" => {
-            let digests = fields.get("digests").and_then(Value::as_array);
-            let lines = digests.into_iter().flatten().map(|shown| {
-                let field = |name| shown.get(name).and_then(Value::as_u64).unwrap_or_default();
-                format!("{:x}: {}\n", field("zxid"), field("digest"))
+            let digests = fields["digests"].as_array().into_iter().flatten();
+            let lines = digests.map(|entry| {
+                let zxid = entry["zxid"].as_u64().unwrap_or_default();
+                format!("{zxid:x}: {}\n", entry["digest"])
             });
             lines.collect()
         }
         _ => dump(fields),
     }
 }
-
 /// Formats `dump` as a ZooKeeper follower does: without expiry times, which only the leader tracks.
-fn dump(fields: &Map<String, Value>) -> String {
-    let map = |name| fields.get(name).and_then(Value::as_object);
-    let timeouts = map("session_id_to_timeout_ms");
-    let sessions = timeouts.into_iter().flatten();
-    let sessions: String = sessions
-        .map(|(session, timeout)| format!("{}\t{timeout}ms\n", shown(session)))
-        .collect();
-    let owners = map("session_id_to_ephemeral_paths").map_or(0, Map::len);
-    let owned = grouped(fields, "session_id_to_ephemeral_paths", ":");
-    format!(
-        "SessionTracker dump:\nGlobal Sessions({}):\n{sessions}\
-         ephemeral nodes dump:\nSessions with Ephemerals ({owners}):\n{owned}",
-        timeouts.map_or(0, Map::len)
-    )
+fn dump(fields: &Value) -> String {
+    let timeouts = &fields["session_id_to_timeout_ms"];
+    let owners = &fields["session_id_to_ephemeral_paths"];
+    let count = |map: &Value| map.as_object().map_or(0, Map::len);
+    let mut text = "SessionTracker dump:\n".to_owned();
+    text += &format!("Global Sessions({}):\n", count(timeouts));
+    for (session, timeout) in timeouts.as_object().into_iter().flatten() {
+        text += &format!("{}\t{timeout}ms\n", shown(session));
+    }
+    text += "ephemeral nodes dump:\n";
+    text += &format!("Sessions with Ephemerals ({}):\n", count(owners));
+    text + &grouped(owners, ":")
 }
 
-/// Formats each key of the map `name` on its own line, followed by `suffix`, with its values
-/// indented below it.
-fn grouped(fields: &Map<String, Value>, name: &str, suffix: &str) -> String {
+/// Formats each key of a map on its own line, followed by `suffix`, with its values indented below
+/// it.
+fn grouped(groups: &Value, suffix: &str) -> String {
     let mut text = String::new();
-    let groups = fields.get(name).and_then(Value::as_object);
-    for (key, values) in groups.into_iter().flatten() {
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{}{suffix}", shown(key));
+    for (key, values) in groups.as_object().into_iter().flatten() {
+        text += &format!("{}{suffix}\n", shown(key));
         for value in values.as_array().into_iter().flatten() {
-            let value = match value {
-                Value::String(path) => path.clone(),
-                id => shown(&id.to_string()),
+            text += &match value {
+                Value::String(path) => format!("\t{path}\n"),
+                id => format!("\t{}\n", shown(&id.to_string())),
             };
-            let _ = writeln!(text, "\t{value}");
         }
     }
     text
@@ -88,7 +77,7 @@ mod tests {
 
     #[test]
     fn the_format_matches_zookeeper() {
-        let render = |word, fields: Value| text(word, fields.as_object().unwrap());
+        let render = |word, fields: Value| text(word, &fields);
         let watched = json!({"session_id_to_watched_paths": {"255": ["/a", "/b"]}});
         assert_eq!(render("wchc", watched), "0xff\n\t/a\n\t/b\n\n");
         let watchers = json!({"path_to_session_ids": {"/a": [255, -1]}});

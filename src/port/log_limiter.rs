@@ -25,10 +25,7 @@ impl LogLimiter {
     pub(super) fn is_due(&self, now: Instant, about: IpAddr, kind: &'static str) -> bool {
         let mut last_logged = self.last_logged.lock();
         let is_old = |at: &Instant| now.duration_since(*at) >= INTERVAL;
-        if last_logged
-            .get(&(about, kind))
-            .is_some_and(|at| !is_old(at))
-        {
+        if !last_logged.get(&(about, kind)).is_none_or(is_old) {
             return false;
         }
         if last_logged.len() >= MAX_ENTRIES {

@@ -2,7 +2,6 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use super::collector::uptime;
 use super::{ClientPort, Status, VERSION};
 use client::status::{Member, Role, ServerStatus};
 use members::Endpoint;
@@ -10,9 +9,7 @@ use metrics::Distribution;
 use serde_json::{Value, json};
 use service::quorum::ServerRole;
 use service::stats::Mode;
-use std::collections::BTreeMap;
-use types::quorum::ServerSet;
-use types::{ServerId, Zxid};
+use types::ServerId;
 use zab::DiskState;
 
 /// The number of requests that the server has completed since it started.
@@ -33,72 +30,47 @@ pub struct Overview {
     /// The metrics that the status page shows.
     pub metrics: Value,
     /// This server's own knowledge of the other members.
-    knowledge: PeerKnowledge,
-}
-
-struct PeerKnowledge {
-    me: ServerId,
-    leader: Option<ServerId>,
-    /// The peers from which this server receives messages.
-    in_contact: ServerSet,
-    /// The peers whose history has diverged from this server's.
-    diverged: ServerSet,
-    observers: ServerSet,
-    /// On a leader: the last zxid that each learner acknowledged, and the leader's own last zxid.
-    learners: Option<(BTreeMap<ServerId, Option<Zxid>>, Zxid)>,
+    status: Status,
 }
 
 impl Overview {
     /// Adds this server's own knowledge to the result of querying another member.
     pub fn complete(&self, server: &mut ServerStatus) {
-        let knowledge = &self.knowledge;
-        let Some(id) = server.id.map(ServerId).filter(|id| *id != knowledge.me) else {
+        let (quorum, me) = (&self.status.quorum, self.status.quorum.sid);
+        let Some(id) = server.id.map(ServerId).filter(|id| *id != me) else {
             return;
         };
-        let is_in_contact = knowledge.in_contact.contains(id);
-        match server.role {
-            Role::Unknown => (server.role, server.note) = knowledge.infer_role(id),
-            Role::NoResponse => {
-                let note = server.note.take().unwrap_or_default();
-                let me = knowledge.me;
-                server.note = Some(if is_in_contact {
-                    format!("{note}, but server {me} receives its messages")
-                } else {
-                    format!("{note}, and server {me} has no contact with it")
-                });
-            }
-            _ => {}
-        }
-        if let Some((learners, last)) = &knowledge.learners
-            && let Some(Some(acknowledged)) = learners.get(&id)
-        {
-            server.lag = Some(client::status::lag(*last, *acknowledged));
-        }
-        if knowledge.diverged.contains(id) {
-            server.note = Some(format!(
-                "its history has diverged from server {}",
-                knowledge.me
-            ));
-        }
-    }
-}
-
-impl PeerKnowledge {
-    /// Infers the role of a member that could not be queried, with a note if it is unreachable.
-    fn infer_role(&self, id: ServerId) -> (Role, Option<String>) {
-        let learners = self.learners.as_ref();
-        let role = match learners.map(|(learners, _)| learners.get(&id)) {
-            Some(Some(Some(_))) if self.observers.contains(id) => Role::Observer,
-            Some(Some(Some(_))) => Role::Follower,
-            Some(Some(None)) => Role::NotServing,
-            _ if self.leader == Some(id) => Role::Leader,
-            _ if self.in_contact.contains(id) => Role::Running,
-            _ => {
-                let note = format!("server {} has no contact with it", self.me);
-                return (Role::NoResponse, Some(note));
-            }
+        let is_in_contact = self.status.links.contains_key(&id);
+        // A leader knows its learners, and the last zxid that each of them has acknowledged.
+        let learner = match &quorum.role {
+            ServerRole::Leading { active, .. } => active.get(&id),
+            _ => None,
         };
-        (role, None)
+        if server.role == Role::Unknown {
+            server.role = match learner {
+                Some(Some(_)) if quorum.membership.observers.contains(id) => Role::Observer,
+                Some(Some(_)) => Role::Follower,
+                Some(None) => Role::NotServing,
+                None if self.status.leader() == Some(id) => Role::Leader,
+                None if is_in_contact => Role::Running,
+                None => Role::NoResponse,
+            };
+            let is_silent = server.role == Role::NoResponse;
+            server.note = is_silent.then(|| format!("server {me} has no contact with it"));
+        } else if server.role == Role::NoResponse {
+            let note = server.note.take().unwrap_or_default();
+            server.note = Some(if is_in_contact {
+                format!("{note}, but server {me} receives its messages")
+            } else {
+                format!("{note}, and server {me} has no contact with it")
+            });
+        }
+        if let Some(Some(acknowledged)) = learner {
+            server.lag = Some(client::status::lag(quorum.last, *acknowledged));
+        }
+        if quorum.diverged.contains_key(&id) {
+            server.note = Some(format!("its history has diverged from server {me}"));
+        }
     }
 }
 
@@ -115,31 +87,14 @@ impl ClientPort {
     /// Returns this server's view of the ensemble, or `None` during shutdown.
     pub async fn overview(&self) -> Option<Overview> {
         let status = self.status().await?;
-        let quorum = &status.quorum;
-        let others = status.servers.iter().filter(|(id, _)| **id != quorum.sid);
-        let others = others.map(|(id, server)| (*id, server.clone()));
-        let usual_port = self
-            .endpoint
-            .lock()
-            .as_ref()
-            .map_or(2181, |endpoint| endpoint.port);
-        let (leader, learners) = match &quorum.role {
-            ServerRole::Leading { active, .. } => (None, Some((active.clone(), quorum.last))),
-            ServerRole::Following { leader, .. } => (Some(*leader), None),
-            ServerRole::Looking { .. } => (None, None),
-        };
+        let mut others = status.servers.clone();
+        others.remove(&status.quorum.sid);
+        let usual_port = self.endpoint.lock().as_ref().map_or(2181, |own| own.port);
         Some(Overview {
             own: self.own(&status),
             others: client::status::locate_members(others, usual_port),
             metrics: self.page_metrics(&status),
-            knowledge: PeerKnowledge {
-                me: quorum.sid,
-                leader,
-                in_contact: status.links.keys().copied().collect(),
-                diverged: quorum.diverged.keys().copied().collect(),
-                observers: quorum.membership.observers,
-                learners,
-            },
+            status,
         })
     }
 
@@ -204,7 +159,7 @@ impl ClientPort {
             "read_p99": worst(&clients.reads),
             "write_p99": worst(&clients.updates),
             "flush_p99": worst(&status.flushes),
-            "uptime": uptime(status).map(|millis| duration(millis / 1000)),
+            "uptime": status.uptime().map(|millis| duration(millis / 1000)),
         })
     }
 }

@@ -7,41 +7,37 @@
 
 use service::quorum::{QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
-use std::fmt::Write;
-use types::quorum::{Membership, ServerSet};
+use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
 use zab::DiskState;
+
+const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data";
+const WIPED_DISK: &str = "was empty; does not count toward a quorum until it has caught up";
 
 /// Returns lines of the form `name: value`. `links` maps each peer from which this server receives
 /// messages to the servers from which that peer receives messages.
 pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>) -> String {
-    let mut text = format!(
-        "Server: {}\nRole: {}\nQuorum: {}\n",
-        quorum.sid,
-        role(&quorum.role),
-        if quorum.has_quorum() { "yes" } else { "no" }
-    );
-    // Writing to a string cannot fail.
-    let mut line = |name: &str, value: &str| {
-        let _ = writeln!(text, "{name}: {value}");
-    };
+    let mut text = String::new();
+    let mut line = |name: &str, value: &str| text += &format!("{name}: {value}\n");
+    line("Server", &quorum.sid.to_string());
+    line("Role", &role(&quorum.role));
+    line("Quorum", if quorum.has_quorum() { "yes" } else { "no" });
     let (accepted, current) = (quorum.accepted_epoch, quorum.current_epoch);
     line("Epoch", &format!("{current}, accepted {accepted}"));
-    let [last, durable, committed] =
-        [quorum.last, quorum.durable, quorum.committed].map(|Zxid(zxid)| format!("0x{zxid:x}"));
-    let history = format!("up to {last}, durable {durable}, committed {committed}");
+    let [last, durable, committed] = [quorum.last.0, quorum.durable.0, quorum.committed.0];
+    let history = format!("up to {last:#x}, durable {durable:#x}, committed {committed:#x}");
     line("History", &history);
-    let Zxid(applied) = quorum.applied;
-    let digest = format!("0x{:x} at 0x{applied:x}", quorum.digest);
-    let digest = match quorum.mismatch {
-        None => digest,
-        Some(mismatch) => format!("{digest}, DIFFERS since 0x{:x}", mismatch.zxid.0),
-    };
+    let mut digest = format!("{:#x} at {:#x}", quorum.digest, quorum.applied.0);
+    if let Some(mismatch) = quorum.mismatch {
+        digest += &format!(", DIFFERS since {:#x}", mismatch.zxid.0);
+    }
     line("Digest", &digest);
     let now = Some((["Voters", "Group", "Observers"], &quorum.membership));
     let next = quorum.next_membership.as_ref();
     let next = next.map(|next| (["Next voters", "Next group", "Next observers"], next));
+    let mut members = ServerSet::EMPTY;
     for ([voters, group, observers], membership) in now.into_iter().chain(next) {
+        members = members.union(&membership.voters.union(&membership.observers));
         line(voters, &list(&membership.voters));
         for weights in membership.groups() {
             let all = weights.iter();
@@ -52,31 +48,19 @@ pub(super) fn quor(quorum: &QuorumStatus, links: &BTreeMap<ServerId, ServerSet>)
     }
     match quorum.disk_state {
         DiskState::Intact => {}
-        DiskState::New => line(
-            "Disk",
-            "empty; counts toward a quorum only if no server has data",
-        ),
-        DiskState::Wiped => line(
-            "Disk",
-            "was empty; does not count toward a quorum until it has caught up",
-        ),
+        DiskState::New => line("Disk", NEW_DISK),
+        DiskState::Wiped => line("Disk", WIPED_DISK),
     }
-    for (peer, divergence) in &quorum.diverged {
-        line(
-            &format!("Diverged from server {peer}"),
-            &divergence.to_string(),
-        );
+    for (peer, reason) in &quorum.diverged {
+        line(&format!("Diverged from server {peer}"), &reason.to_string());
     }
     if let ServerRole::Leading { active, .. } = &quorum.role {
-        let memberships = [Some(&quorum.membership), quorum.next_membership.as_ref()];
-        let members = memberships.into_iter().flatten().map(members);
-        let learners = active.keys().copied().collect();
-        let all = members.fold(learners, |all: ServerSet, some| all.union(&some));
+        let all = members.union(&active.keys().copied().collect());
         for peer in all.iter().filter(|peer| *peer != quorum.sid) {
             let state = match active.get(&peer) {
                 None => "no contact".to_owned(),
                 Some(None) => "not up to date".to_owned(),
-                Some(Some(Zxid(acked))) => format!("has acknowledged 0x{acked:x}"),
+                Some(Some(Zxid(acked))) => format!("has acknowledged {acked:#x}"),
             };
             line(&format!("Server {peer}"), &state);
         }
@@ -106,10 +90,6 @@ fn role(role: &ServerRole) -> String {
     }
 }
 
-fn members(membership: &Membership) -> ServerSet {
-    membership.voters.union(&membership.observers)
-}
-
 fn list(servers: &ServerSet) -> String {
     let ids: Vec<String> = servers.iter().map(|sid| sid.to_string()).collect();
     if ids.is_empty() {
@@ -124,6 +104,7 @@ mod tests {
     use super::*;
     use service::digest::Mismatch;
     use types::Epoch;
+    use types::quorum::Membership;
 
     #[test]
     fn a_leader_reports_both_memberships_and_each_learners_progress() {

@@ -6,11 +6,10 @@
 
 use super::auth::EnsembleMatch;
 use super::operation::{Kind, Operation};
-use jute::{ConnectResponse, EventType, Reply, WatchEvent};
+use jute::{EventType, Reply, WatchEvent};
 use metrics::{Aggregate, Distribution, Sizes};
 use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 use types::Zxid;
 use znode::SessionId;
 
@@ -58,6 +57,14 @@ impl Stats {
     pub(super) fn on_command(&mut self) {
         self.received += 1;
         self.bytes_received += LENGTH_PREFIX_BYTES as u64;
+    }
+
+    /// Counts a request that is no longer outstanding.
+    fn on_finished(&mut self, operation: Operation) {
+        self.outstanding = self.outstanding.saturating_sub(1);
+        if operation.kind == Kind::Sync {
+            self.syncs = self.syncs.saturating_sub(1);
+        }
     }
 
     /// Counts a response. `bytes` includes the length prefix.
@@ -156,16 +163,13 @@ impl TriggeredWatches {
 }
 
 /// The counters of one connection.
+#[derive(Default)]
 pub(super) struct ConnectionStats {
-    pub(super) address: SocketAddr,
-    pub(super) is_secure: bool,
     pub(super) received: u64,
     pub(super) sent: u64,
     pub(super) session: SessionId,
     pub(super) timeout_ms: i32,
-    /// The time of connection, in milliseconds since the Unix epoch.
-    pub(super) established: u64,
-    pub(super) last_operation: &'static str,
+    last_operation: Option<Operation>,
     pub(super) last_response: Option<Instant>,
     pub(super) last_latency: u64,
     pub(super) last_xid: i32,
@@ -176,30 +180,16 @@ pub(super) struct ConnectionStats {
 }
 
 impl ConnectionStats {
-    pub(super) fn new(address: SocketAddr, is_secure: bool) -> Self {
-        Self {
-            address,
-            is_secure,
-            received: 0,
-            sent: 0,
-            session: SessionId(0),
-            timeout_ms: 0,
-            established: now(),
-            last_operation: "NA",
-            last_response: None,
-            last_latency: 0,
-            last_xid: 0,
-            last_zxid: Zxid::ZERO,
-            latency: Aggregate::default(),
-            waiting: VecDeque::new(),
-        }
-    }
-
     /// Resets the counters that `cons` shows.
     pub(super) fn reset(&mut self) {
         (self.received, self.sent) = (0, 0);
         self.latency = Aggregate::default();
-        (self.last_operation, self.last_response, self.last_latency) = ("NA", None, 0);
+        (self.last_operation, self.last_response, self.last_latency) = (None, None, 0);
+    }
+
+    /// Returns ZooKeeper's abbreviation for the operation that completed last.
+    pub(super) fn last_operation(&self) -> &'static str {
+        self.last_operation.map_or("NA", |operation| operation.name)
     }
 
     pub(super) fn queued(&self) -> usize {
@@ -212,17 +202,6 @@ impl ConnectionStats {
         server.received += 1;
         server.outstanding += 1;
         server.syncs += u64::from(operation.kind == Kind::Sync);
-    }
-
-    pub(super) fn on_connected(
-        &mut self,
-        server: &mut Stats,
-        response: &ConnectResponse,
-        now: Instant,
-    ) {
-        self.session = response.session;
-        self.timeout_ms = response.timeout_ms;
-        self.on_response(server, now);
     }
 
     /// Counts a reply. Returns the arrival time and the operation of its request.
@@ -239,13 +218,18 @@ impl ConnectionStats {
         self.on_response(server, now)
     }
 
-    fn on_response(&mut self, server: &mut Stats, now: Instant) -> Option<(Instant, Operation)> {
+    /// Counts a reply or the response to a connect request.
+    pub(super) fn on_response(
+        &mut self,
+        server: &mut Stats,
+        now: Instant,
+    ) -> Option<(Instant, Operation)> {
         self.sent += 1;
         server.sent += 1;
         self.last_response = Some(now);
         let (start, operation) = self.waiting.pop_front()?;
         let millis = now.duration_since(start).as_millis() as u64;
-        self.last_operation = operation.name;
+        self.last_operation = Some(operation);
         self.last_latency = millis;
         self.latency.add(millis);
         server.latency.add(millis);
@@ -253,10 +237,7 @@ impl ConnectionStats {
             Kind::Update => server.updates.add(millis),
             Kind::Read | Kind::Sync => server.reads.add(millis),
         }
-        server.outstanding = server.outstanding.saturating_sub(1);
-        if operation.kind == Kind::Sync {
-            server.syncs = server.syncs.saturating_sub(1);
-        }
+        server.on_finished(operation);
         Some((start, operation))
     }
 
@@ -267,19 +248,10 @@ impl ConnectionStats {
     }
 
     pub(super) fn on_closed(&mut self, server: &mut Stats) {
-        let syncs = self.waiting.iter();
-        let syncs = syncs.filter(|(_, operation)| operation.kind == Kind::Sync);
-        server.syncs = server.syncs.saturating_sub(syncs.count() as u64);
-        server.outstanding = server.outstanding.saturating_sub(self.waiting.len() as u64);
-        self.waiting.clear();
+        for (_, operation) in self.waiting.drain(..) {
+            server.on_finished(operation);
+        }
     }
-}
-
-/// Returns the wall-clock time in milliseconds since the Unix epoch.
-fn now() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis() as u64)
 }
 
 #[cfg(test)]

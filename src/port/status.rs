@@ -9,7 +9,7 @@ use members::PeerAddress;
 use metrics::{Distribution, ProtocolMetrics};
 use peer::transport::Counters;
 use service::Stats;
-use service::quorum::QuorumStatus;
+use service::quorum::{QuorumStatus, ServerRole};
 use service::watches::Watches;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,6 +56,28 @@ pub struct Status {
     pub digests: Vector<(Zxid, u64)>,
     /// The watches of this server's clients.
     pub watches: Watches,
+}
+
+impl Status {
+    /// Returns how long the server has served in its current role, in milliseconds.
+    pub(super) fn uptime(&self) -> Option<i64> {
+        Some(self.protocol.serving_since?.elapsed().as_millis() as i64)
+    }
+
+    /// Returns the leader, if this server knows one.
+    pub(super) fn leader(&self) -> Option<ServerId> {
+        match self.quorum.role {
+            ServerRole::Looking { .. } => None,
+            ServerRole::Following { leader, .. } => Some(leader),
+            ServerRole::Leading { .. } => Some(self.quorum.sid),
+        }
+    }
+
+    /// Returns the observers that have synchronized with this leader.
+    pub(super) fn observers(&self) -> impl Iterator<Item = ServerId> {
+        let learners = self.stats.synced_learners.iter().copied();
+        learners.filter(|learner| self.quorum.membership.observers.contains(*learner))
+    }
 }
 
 /// The durations of the startup phases.

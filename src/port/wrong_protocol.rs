@@ -6,14 +6,14 @@ use config::DEFAULT_COMMANDS;
 use types::spelling;
 
 /// A protocol other than ZooKeeper's, as identified by the first four bytes of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WrongProtocol {
-    /// An HTTP request.
-    Http,
-    /// A TLS handshake on the plaintext port.
-    Tls,
-    /// Four printable characters that are not a known command.
-    Text([u8; 4]),
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct WrongProtocol {
+    /// The key under which warnings about this protocol are rate-limited.
+    pub(super) kind: &'static str,
+    /// The description of the problem for the server's log.
+    pub(super) problem: String,
+    /// An error response in the client's own protocol. It is empty for TLS.
+    pub(super) response: String,
 }
 
 /// The first four bytes of each HTTP method.
@@ -22,72 +22,47 @@ const METHODS: [&[u8; 4]; 9] = [
 ];
 
 impl WrongProtocol {
-    /// Classifies the first four bytes of a connection. A ZooKeeper client cannot be misclassified:
-    /// its first message has fewer than 100 bytes, and each pattern here would be a length of
-    /// hundreds of megabytes.
-    pub(super) fn of(first: [u8; 4]) -> Option<Self> {
-        match first {
-            _ if METHODS.contains(&&first) => Some(Self::Http),
-            [0x16, 0x03, ..] => Some(Self::Tls),
-            _ if first.iter().all(|byte| (b' '..=b'~').contains(byte)) => Some(Self::Text(first)),
-            _ => None,
-        }
-    }
-
-    /// Returns the key under which warnings about this protocol are rate-limited.
-    pub(super) fn kind(self) -> &'static str {
-        match self {
-            Self::Http => "HTTP",
-            Self::Tls => "TLS",
-            Self::Text(_) => "text",
-        }
-    }
-
-    /// Describes the problem for the server's log. `secure` is the TLS port, if there is one.
-    pub(super) fn problem(self, secure: Option<u16>) -> String {
-        match (self, secure) {
-            (Self::Http, _) => "received HTTP; use admin.serverPort".to_owned(),
-            (Self::Tls, Some(port)) => format!("received TLS; use port {port}"),
-            (Self::Tls, None) => {
-                "received TLS on a plaintext port; set secureClientPort".to_owned()
+    /// Classifies the first four bytes of a connection. `secure` is the TLS port, if there is one.
+    ///
+    /// A ZooKeeper client cannot be misclassified: its first message has fewer than 100 bytes, and each
+    /// pattern here would be a length of hundreds of megabytes.
+    pub(super) fn of(first: [u8; 4], secure: Option<u16>) -> Option<Self> {
+        let commands = || DEFAULT_COMMANDS.join(" ");
+        let (kind, problem, response) = if METHODS.contains(&&first) {
+            let text = format!(
+                "This port serves ZooKeeper clients, not HTTP. To see the server's status, send \
+         a four-letter command, for example: printf srvr | nc HOST PORT\nCommands: {}.\n",
+                commands()
+            );
+            let length = text.len();
+            let response = format!(
+                "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\
+         Connection: close\r\n\r\n{text}"
+            );
+            let problem = "received HTTP; use admin.serverPort".to_owned();
+            ("HTTP", problem, response)
+        } else if first.starts_with(&[0x16, 0x03]) {
+            let problem = match secure {
+                Some(port) => format!("received TLS; use port {port}"),
+                None => "received TLS on a plaintext port; set secureClientPort".to_owned(),
+            };
+            ("TLS", problem, String::new())
+        } else if first.iter().all(|byte| (b' '..=b'~').contains(byte)) {
+            let word = String::from_utf8_lossy(&first);
+            let mut problem = format!("unknown four-letter command `{word}`");
+            if let Some(suggestion) = spelling::nearest(&word, DEFAULT_COMMANDS) {
+                problem += &format!(" (did you mean {suggestion}?)");
             }
-            (Self::Text(_), _) => self.unknown_word(),
-        }
-    }
-
-    /// Returns an error response in the client's own protocol. It is empty for TLS.
-    pub(super) fn response(self) -> String {
-        match self {
-            Self::Http => {
-                let text = format!(
-                    "This port serves ZooKeeper clients, not HTTP. To see the server's status, send \
-                    a four-letter command, for example: printf srvr | nc HOST PORT\nCommands: {}.\n",
-                    DEFAULT_COMMANDS.join(" ")
-                );
-                let length = text.len();
-                format!(
-                    "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\
-                     Connection: close\r\n\r\n{text}"
-                )
-            }
-            Self::Tls => String::new(),
-            Self::Text(_) => self.unknown_word() + "\n",
-        }
-    }
-
-    fn unknown_word(self) -> String {
-        let Self::Text(letters) = self else {
-            return String::new();
+            problem += &format!("; commands: {}", commands());
+            ("text", problem.clone(), problem + "\n")
+        } else {
+            return None;
         };
-        let word = String::from_utf8_lossy(&letters);
-        let suggestion = spelling::nearest(&word, DEFAULT_COMMANDS);
-        let suggestion = suggestion.map_or(String::new(), |suggestion| {
-            format!(" (did you mean {suggestion}?)")
-        });
-        format!(
-            "unknown four-letter command `{word}`{suggestion}; commands: {}",
-            DEFAULT_COMMANDS.join(" ")
-        )
+        Some(Self {
+            kind,
+            problem,
+            response,
+        })
     }
 }
 
@@ -107,23 +82,22 @@ mod tests {
                 "commands: ruok srvr",
             ),
         ] {
-            let protocol = WrongProtocol::of(first).expect("not a message length");
-            let problem = protocol.problem(Some(2281));
-            assert!(problem.contains(log), "{problem}");
-            assert!(
-                protocol.response().contains(response),
-                "{}",
-                protocol.response()
-            );
+            let wrong = WrongProtocol::of(first, Some(2281)).expect("not a message length");
+            assert!(wrong.problem.contains(log), "{wrong:?}");
+            assert!(wrong.response.contains(response), "{wrong:?}");
         }
-        let none = WrongProtocol::Tls.problem(None);
+        let none = WrongProtocol::of([0x16, 3, 1, 2], None).unwrap().problem;
         assert!(none.contains("set secureClientPort"), "{none}");
     }
 
     #[test]
     fn a_message_length_is_not_mistaken_for_another_protocol() {
         for length in [0, 45, 1 << 10, 1 << 20, 100 << 20, -1_i32] {
-            assert_eq!(WrongProtocol::of(length.to_be_bytes()), None, "{length}");
+            assert_eq!(
+                WrongProtocol::of(length.to_be_bytes(), None),
+                None,
+                "{length}"
+            );
         }
     }
 }

@@ -250,9 +250,7 @@ pub fn insert_data(shown: &mut Map<String, Value>, data: &Data) {
 /// Formats each entry of an ACL like ZooKeeper's command line does: `scheme:id:cdrwa`.
 pub fn acl_names(acl: &[Acl]) -> Value {
     let names = acl.iter().map(|entry| {
-        let letters = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
-        let letters = letters.iter().filter(|(bit, _)| entry.perms.0 & bit != 0);
-        let perms: String = letters.map(|(_, letter)| *letter).collect();
+        let perms = entry.perms.letters();
         Value::from(format!("{}:{}:{perms}", entry.who.scheme, entry.who.id))
     });
     Value::Array(names.collect())

@@ -32,6 +32,22 @@ impl Perms {
     pub const ADMIN: Self = Self(16);
     /// All five permissions.
     pub const ALL: Self = Self(31);
+    /// The letter of each permission, in the order in which ZooKeeper prints them.
+    pub const LETTERS: [(char, Self); 5] = [
+        ('c', Self::CREATE),
+        ('d', Self::DELETE),
+        ('r', Self::READ),
+        ('w', Self::WRITE),
+        ('a', Self::ADMIN),
+    ];
+
+    /// Returns the letters of the permissions, such as `cdr`.
+    pub fn letters(self) -> String {
+        let given = Self::LETTERS
+            .iter()
+            .filter(|(_, one)| self.intersects(*one));
+        given.map(|(letter, _)| letter).collect()
+    }
 
     /// Returns whether the two sets have a permission in common.
     pub const fn intersects(self, other: Self) -> bool {
