@@ -30,16 +30,14 @@ pub enum ConnectStringError {
     InvalidPort(String),
     /// The chroot (first field) is not a valid znode path, for the reason in the second field.
     #[error("invalid path `{0}`: {1}")]
-    InvalidChroot(String, String),
+    InvalidChroot(String, znode::path::PathError),
 }
 
 impl Default for ConnectString {
     fn default() -> Self {
+        let (host, port) = ("localhost".to_owned(), DEFAULT_PORT);
         Self {
-            servers: vec![Endpoint {
-                host: "localhost".to_owned(),
-                port: DEFAULT_PORT,
-            }],
+            servers: vec![Endpoint { host, port }],
             chroot: String::new(),
         }
     }
@@ -61,8 +59,7 @@ impl FromStr for ConnectString {
         if !chroot.is_empty()
             && let Err(error) = znode::path::validate(&chroot)
         {
-            let reason = error.to_string();
-            return Err(ConnectStringError::InvalidChroot(chroot, reason));
+            return Err(ConnectStringError::InvalidChroot(chroot, error));
         }
         // Templates often leave an extra comma, and ZooKeeper's clients ignore it.
         let hosts = hosts.split(',').map(str::trim);

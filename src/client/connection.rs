@@ -81,11 +81,9 @@ impl Connection {
     ///
     /// Returns an error if the connection fails or the server rejects a request.
     pub fn call_batch(&mut self, requests: &[Request]) -> io::Result<()> {
-        let frames: Vec<_> = requests
-            .iter()
-            .map(|request| self.encode(request))
-            .collect();
-        self.stream.write_all(&frames.concat())?;
+        let frames = requests.iter().map(|request| self.encode(request));
+        let frames = Vec::from_iter(frames).concat();
+        self.stream.write_all(&frames)?;
         let mut reader = BufReader::with_capacity(BATCH_BUFFER_BYTES, &self.stream);
         for _ in requests {
             check_reply(read_frame(&mut reader, &mut self.buffer)?, &[])?;

@@ -13,11 +13,11 @@ use jute::{
     decode_reply_header, encode_request,
 };
 use members::Endpoint;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, split};
@@ -96,10 +96,6 @@ struct Shared {
     last_error: String,
 }
 
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Session {
     /// Starts to connect in the background and returns immediately.
     ///
@@ -118,21 +114,20 @@ impl Session {
         let (calls, receiver) = unbounded_channel();
         let shared = Arc::<Mutex<Shared>>::default();
         let driver = Driver {
-            servers: servers.to_vec(),
             connector,
-            attempts: 0,
             listener,
             shared: Arc::clone(&shared),
             credentials: Credentials::default(),
             session_timeout: Duration::ZERO,
             last_zxid_seen: Zxid::ZERO,
+            is_closing: false,
             xid: 0,
             auth_requests: Vec::new(),
             watches: SetWatches::default(),
         };
-        thread::Builder::new()
-            .name("session".to_owned())
-            .spawn(move || runtime.block_on(driver.run(receiver)))?;
+        let run = driver.run(servers.to_vec(), receiver);
+        let thread = thread::Builder::new().name("session".to_owned());
+        thread.spawn(move || runtime.block_on(run))?;
         Ok(Self {
             calls,
             shared,
@@ -150,8 +145,8 @@ impl Session {
         results.pop().unwrap_or(Err(RequestError::ConnectionLoss))
     }
 
-    /// Pipelines the requests and returns their results in the same order. If one request times
-    /// out, the call does not wait for the later ones.
+    /// Pipelines the requests and returns their results in the same order. If one request gets no
+    /// reply, the call does not wait for the later ones.
     pub fn call_all(&self, requests: impl IntoIterator<Item = Request>) -> Vec<CallResult> {
         let send = |request| {
             let (result, receiver) = mpsc::channel();
@@ -173,8 +168,9 @@ impl Session {
                 if is_claimed.swap(true, Ordering::Relaxed) {
                     return Err(RequestError::ConnectionLoss);
                 }
-                let last_error = lock(&self.shared).last_error.clone();
-                Err(RequestError::NotConnected(last_error))
+                Err(RequestError::NotConnected(
+                    self.shared.lock().last_error.clone(),
+                ))
             })
         });
         results.collect()
@@ -182,13 +178,13 @@ impl Session {
 
     /// Returns the id of the server that opened the session: the top byte of the session id.
     pub fn server_id(&self) -> Option<u8> {
-        let SessionId(id) = lock(&self.shared).id;
+        let SessionId(id) = self.shared.lock().id;
         (id != 0).then_some((id >> 56) as u8)
     }
 
     /// Ends the session, which deletes its ephemeral znodes.
     pub fn close(mut self) {
-        if lock(&self.shared).id == SessionId(0) {
+        if self.shared.lock().id == SessionId(0) {
             return;
         }
         // If the request fails, the session expires after its timeout.
@@ -199,15 +195,14 @@ impl Session {
 
 /// The state of the background thread.
 struct Driver {
-    servers: Vec<Endpoint>,
     connector: Connector,
-    /// The number of connection attempts so far. It selects the next server.
-    attempts: usize,
     listener: Listener,
     shared: Arc<Mutex<Shared>>,
     credentials: Credentials,
     session_timeout: Duration,
     last_zxid_seen: Zxid,
+    /// Whether a request to close the session has been sent.
+    is_closing: bool,
     xid: i32,
     /// The accepted authentication requests. Each new connection repeats them.
     auth_requests: Vec<Request>,
@@ -217,31 +212,23 @@ struct Driver {
 
 impl Driver {
     /// Connects to one server after another until the session is closed or dropped.
-    async fn run(mut self, mut calls: UnboundedReceiver<Call>) {
-        while !calls.is_closed() {
-            let server = self.servers[self.attempts % self.servers.len()].clone();
-            self.attempts += 1;
-            match with_timeout(CONNECT_TIMEOUT, self.connect(&server)).await {
+    async fn run(mut self, servers: Vec<Endpoint>, mut calls: UnboundedReceiver<Call>) {
+        for (index, server) in servers.iter().enumerate().cycle() {
+            if calls.is_closed() {
+                return;
+            }
+            match with_timeout(CONNECT_TIMEOUT, self.connect(server)).await {
                 Ok(stream) => {
-                    (self.listener)(SessionEvent::Connected(server));
-                    let mut pending = VecDeque::new();
-                    let mut closing = false;
-                    let result = self
-                        .serve(stream, &mut calls, &mut pending, &mut closing)
-                        .await;
-                    for call in pending {
-                        // The caller may have timed out.
-                        let _ = call.result.send(Err(RequestError::ConnectionLoss));
-                    }
+                    (self.listener)(SessionEvent::Connected(server.clone()));
                     // The server closes the connection when it closes the session.
-                    if closing || result.is_ok() {
+                    if self.serve(stream, &mut calls).await.is_ok() || self.is_closing {
                         return;
                     }
                     (self.listener)(SessionEvent::Disconnected);
                 }
-                Err(error) => lock(&self.shared).last_error = format!("{server}: {error}"),
+                Err(error) => self.shared.lock().last_error = format!("{server}: {error}"),
             }
-            if self.attempts.is_multiple_of(self.servers.len()) {
+            if index + 1 == servers.len() {
                 sleep(RETRY_DELAY).await;
             }
         }
@@ -257,7 +244,7 @@ impl Driver {
                 (self.listener)(SessionEvent::Expired);
             }
         })?;
-        lock(&self.shared).id = self.credentials.id;
+        self.shared.lock().id = self.credentials.id;
         for request in &self.auth_requests {
             send(&mut stream, &encode_request(AUTH_XID, request)).await?;
         }
@@ -272,15 +259,11 @@ impl Driver {
     }
 
     /// Relays requests and replies. Returns `Ok` when the [`Session`] is dropped, and an error when
-    /// the connection breaks. Sets `closing` when it sends a request to close the session.
-    async fn serve(
-        &mut self,
-        stream: Stream,
-        calls: &mut UnboundedReceiver<Call>,
-        pending: &mut VecDeque<Call>,
-        closing: &mut bool,
-    ) -> io::Result<()> {
-        let (mut reader, mut writer) = split(stream);
+    /// the connection breaks.
+    async fn serve(&mut self, link: Stream, calls: &mut UnboundedReceiver<Call>) -> io::Result<()> {
+        // When these calls are dropped, their callers report a connection loss.
+        let mut pending = VecDeque::new();
+        let (mut reader, mut writer) = split(link);
         let mut received = BytesMut::new();
         let mut last_received = Instant::now();
         let mut next_ping = last_received + self.session_timeout / 3;
@@ -292,7 +275,7 @@ impl Driver {
                     }
                     last_received = Instant::now();
                     while let Some(message) = take_frame(&mut received)? {
-                        self.on_message(&message, pending)?;
+                        self.on_message(&message, &mut pending)?;
                     }
                 }
                 call = calls.recv() => {
@@ -302,7 +285,7 @@ impl Driver {
                                         }
                     self.xid = self.xid.wrapping_add(1) & i32::MAX;
                     let frame = encode_request(self.xid, &call.request);
-                    *closing |= call.request == Request::CloseSession;
+                    self.is_closing |= call.request == Request::CloseSession;
                     pending.push_back(call);
                     send(&mut writer, &frame).await?;
                 }
@@ -327,16 +310,17 @@ impl Driver {
             }
             PING_XID | AUTH_XID | SET_WATCHES_XID => {}
             _ => {
-                let Call {
-                    request, result, ..
-                } = pending.pop_front().ok_or(ErrorKind::InvalidData)?;
+                let call = pending.pop_front().ok_or(ErrorKind::InvalidData)?;
                 // Some replies carry -1 instead of a zxid.
                 if i64::try_from(zxid.0).is_ok() {
                     self.last_zxid_seen = self.last_zxid_seen.max(zxid);
                 }
-                let reply = decode_reply(message, &request).map_err(io::Error::other)?;
-                self.record_for_reconnect(&request, &reply.result);
-                let _ = result.send(reply.result.map_err(RequestError::Rejected));
+                let reply = decode_reply(message, &call.request).map_err(io::Error::other)?;
+                self.record_for_reconnect(&call.request, &reply.result);
+                // The caller may have timed out.
+                let _ = call
+                    .result
+                    .send(reply.result.map_err(RequestError::Rejected));
             }
         }
         Ok(())
@@ -381,20 +365,13 @@ impl Driver {
 
     /// Removes the one-time watches that `event` has triggered.
     fn remove_fired_watches(&mut self, event: &WatchEvent) {
-        let watches = &mut self.watches;
-        let lists = match event.kind {
-            EventType::ChildrenChanged => vec![&mut watches.children],
-            EventType::Deleted => vec![
-                &mut watches.data,
-                &mut watches.exists,
-                &mut watches.children,
-            ],
-            EventType::Created | EventType::DataChanged => {
-                vec![&mut watches.data, &mut watches.exists]
-            }
-        };
-        for list in lists {
-            list.retain(|path| *path != event.path);
+        let remove = |list: &mut Vec<String>| list.retain(|path| *path != event.path);
+        if event.kind != EventType::ChildrenChanged {
+            remove(&mut self.watches.data);
+            remove(&mut self.watches.exists);
+        }
+        if matches!(event.kind, EventType::ChildrenChanged | EventType::Deleted) {
+            remove(&mut self.watches.children);
         }
     }
 }

@@ -63,10 +63,8 @@ impl Credentials {
         let response = decode_connect_response(message).map_err(io::Error::other)?;
         if response.session == SessionId(0) {
             *self = Self::default();
-            return Err(io::Error::new(
-                ErrorKind::NotFound,
-                "the session has expired",
-            ));
+            let problem = "the session has expired";
+            return Err(io::Error::new(ErrorKind::NotFound, problem));
         }
         (self.id, self.password) = (response.session, response.password);
         Ok(Duration::from_millis(response.timeout_ms.max(1) as u64))

@@ -11,23 +11,23 @@ use tls::ReloadingAcceptor;
 
 /// Returns a message for each directory, key or certificate that would prevent a start.
 pub fn errors(config: &Config) -> Vec<String> {
-    let directories = if config.create_directories {
-        Ok(())
-    } else {
-        storage::Layout::from(config).must_exist()
-    };
-    let admin = config.monitoring.admin.as_ref();
-    let ports = config.security.tls.iter();
-    let ports = ports.chain(admin.and_then(|admin| admin.tls.as_ref()));
+    let mut errors = Vec::new();
+    if !config.create_directories
+        && let Err(error) = storage::Layout::from(config).must_exist()
+    {
+        errors.push(error.to_string());
+    }
     let peers = crate::runtime::transport(config, 0, system_random());
-    [
-        directories.map_err(|error| error.to_string()).err(),
-        peers.err().map(|error| error.to_string()),
-    ]
-    .into_iter()
-    .flatten()
-    .chain(ports.filter_map(|tls| Some(ReloadingAcceptor::new(tls).err()?.to_string())))
-    .collect()
+    errors.extend(peers.err().map(|error| error.to_string()));
+    let admin = config.monitoring.admin.iter().flat_map(|admin| &admin.tls);
+    for tls in config.security.tls.iter().chain(admin) {
+        errors.extend(
+            ReloadingAcceptor::new(tls)
+                .err()
+                .map(|error| error.to_string()),
+        );
+    }
+    errors
 }
 
 /// Returns a warning for each server whose peer port and election port are equal.

@@ -234,10 +234,11 @@ impl<S: Io> EventLoop<S> {
                     self.io.on_step_outcome(outcome);
                     self.state_logger.on_step_outcome(outcome, input);
                 }
+                // These are inputs. The actor never sends them.
                 Command::Send(
                     _,
                     Msg::Saved(_) | Msg::Clock(_) | Msg::Links(_) | Msg::Client(_),
-                ) => {} // These are inputs. The actor never sends them.
+                ) => {}
                 Command::SetTimer(timer, range) => self.set_timer(now(&self.io), timer, range),
                 Command::CancelTimer(timer) => self.timers.cancel(&timer),
                 Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
@@ -268,10 +269,8 @@ impl<S: Io> EventLoop<S> {
     fn advance_heartbeat(&mut self) {
         if std::mem::take(&mut self.sent_broadcast) {
             let now = self.io.now();
-            let wait = self
-                .heartbeat
-                .saturating_duration_since(now)
-                .min(EARLY_HEARTBEAT_DELAY);
+            let remaining = self.heartbeat.saturating_duration_since(now);
+            let wait = remaining.min(EARLY_HEARTBEAT_DELAY);
             self.timers.set(now, HEARTBEAT, wait..wait);
         }
     }
@@ -390,10 +389,8 @@ impl<S: Io> EventLoop<S> {
         if let Some(state) = &self.state {
             let (io, zab) = (&mut self.io, self.replica.zab());
             let now = io.now();
-            self.link_layer
-                .transmit(now, zab, state.zab(), |to, datagram| {
-                    io.send(to, datagram);
-                });
+            let send = |to, datagram: &[u8]| io.send(to, datagram);
+            self.link_layer.transmit(now, zab, state.zab(), send);
         }
         self.io.flush();
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need
@@ -421,9 +418,8 @@ impl<S: Io> EventLoop<S> {
     /// silent peers. Does nothing in other iterations.
     fn on_link_heartbeat(&mut self) {
         let transport = &self.link_layer.transport;
-        if std::mem::replace(&mut self.next_link_heartbeat, transport.next_heartbeat())
-            == transport.next_heartbeat()
-        {
+        let next = transport.next_heartbeat();
+        if std::mem::replace(&mut self.next_link_heartbeat, next) == next {
             return;
         }
         self.io.set_reachable_peers(transport.links.up());
@@ -452,10 +448,8 @@ impl<S: Io> EventLoop<S> {
     /// Updates the set of peers to the current and the proposed members.
     fn update_peers(&mut self) {
         let history = &self.state().zab().storage().history;
-        let last_change = history
-            .changes()
-            .last()
-            .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let last_change = history.changes().last();
+        let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let members_version = Some((history.snapshot().zxid, last_change));
         if self.members_version == members_version {
             return;
@@ -468,21 +462,15 @@ impl<S: Io> EventLoop<S> {
         }
         let configured = self.replica.config().members.as_ref();
         if !is_first || configured.is_some_and(|members| *members.servers() != servers) {
-            let members: Vec<String> = servers
-                .iter()
-                .map(|(id, server)| format!("server.{id}={server}"))
-                .collect();
+            let line = |(id, server)| format!("server.{id}={server}");
+            let members: Vec<String> = servers.iter().map(line).collect();
             tracing::info!(members = members.join(", "), "peer addresses changed");
         }
         self.io.set_peers(self.me, &servers);
         let transport = &mut self.link_layer.transport;
         transport.set_members(servers.keys().copied().collect());
-        let hosts = servers.iter();
-        transport.set_hosts(
-            hosts
-                .map(|(id, server)| (*id, server.peer().host.clone()))
-                .collect(),
-        );
+        let host = |(id, server): (&ServerId, &PeerAddress)| (*id, server.peer().host.clone());
+        transport.set_hosts(servers.iter().map(host).collect());
         self.servers = servers;
     }
 }

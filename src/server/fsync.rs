@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Tracks the saves that are not durable yet, and the latency of the completed ones.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FsyncMonitor {
     /// The time at which each pending save was queued.
     pending: VecDeque<Instant>,
@@ -19,20 +19,17 @@ pub struct FsyncMonitor {
     /// The duration above which a flush is slow (`fsync.warningthresholdms`).
     threshold: Duration,
     warned: Option<Instant>,
-    times: Distribution,
-    /// The number of slow flushes.
-    slow: u64,
+    /// The durations of all flushes, in milliseconds.
+    pub times: Distribution,
+    /// The number of flushes that exceeded the threshold.
+    pub slow: u64,
 }
 
 impl FsyncMonitor {
     pub fn new(threshold: Duration) -> Self {
         Self {
-            pending: VecDeque::new(),
-            last_completed: None,
             threshold,
-            warned: None,
-            times: Distribution::default(),
-            slow: 0,
+            ..Self::default()
         }
     }
 
@@ -50,24 +47,12 @@ impl FsyncMonitor {
         let elapsed = now.saturating_duration_since(started);
         self.times.add(elapsed.as_millis() as u64);
         self.slow += u64::from(elapsed > self.threshold);
-        let warned_recently = self
-            .warned
-            .is_some_and(|at| now.duration_since(at) < WARNING_INTERVAL);
-        if elapsed <= self.threshold || warned_recently {
+        let is_recent = |warned| now.duration_since(warned) < WARNING_INTERVAL;
+        if elapsed <= self.threshold || self.warned.is_some_and(is_recent) {
             return None;
         }
         self.warned = Some(now);
         Some(elapsed)
-    }
-
-    /// Returns the durations of all flushes, in milliseconds.
-    pub fn times(&self) -> &Distribution {
-        &self.times
-    }
-
-    /// Returns the number of flushes that exceeded the threshold.
-    pub fn slow(&self) -> u64 {
-        self.slow
     }
 
     /// Returns the number of saves that are not durable yet.
@@ -103,7 +88,7 @@ mod tests {
             min: 900,
             max: 3000,
         };
-        assert_eq!(flushes.slow(), 3);
-        assert_eq!((flushes.times().all, flushes.pending()), (times, 0));
+        assert_eq!(flushes.slow, 3);
+        assert_eq!((flushes.times.all, flushes.pending()), (times, 0));
     }
 }

@@ -36,7 +36,7 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use storage::{DataDir, Layout, LogEvent, LogWriter, Save, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_blocking, spawn_local, yield_now};
@@ -152,13 +152,10 @@ async fn serve(
     log_start(&config, &dir, &listeners);
     let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let replica = Replica::new(Zab::new(zab), service);
-    let journal = match journal {
-        None => None,
-        Some(dir) => {
-            let journal = Journal::create(dir, &replica);
-            Some(journal.map_err(|error| RunError::Journal(dir.to_owned(), error))?)
-        }
-    };
+    let journal = journal.map(|dir| {
+        Journal::create(dir, &replica).map_err(|error| RunError::Journal(dir.to_owned(), error))
+    });
+    let journal = journal.transpose()?;
     if let Some(journal) = &journal {
         tracing::info!(path = %journal.path().display(), "recording journal");
     }
@@ -446,8 +443,7 @@ impl Io for Machine {
     }
 
     fn time_of_day(&self) -> Duration {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH);
-        since.unwrap_or_default()
+        UNIX_EPOCH.elapsed().unwrap_or_default()
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
@@ -488,10 +484,8 @@ impl Io for Machine {
         let has_views = self.has_views;
         let view = || has_views.then(|| state.service().view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
-        let time = self.time_of_day();
-        let advance = self
-            .progress
-            .on_iteration(Instant::now(), time, replica, state);
+        let (now, time) = (Instant::now(), self.time_of_day());
+        let advance = self.progress.on_iteration(now, time, replica, state);
         if let Some(writes) = &mut self.writes {
             writes.on_iteration(&state.zab().storage().history, advance);
         }
@@ -507,13 +501,10 @@ impl Io for Machine {
 }
 
 fn on_datagrams(server: &mut Server) {
-    let (link_layer, now) = (&mut server.link_layer, Instant::now());
-    server
-        .io
-        .sockets
-        .receive(MAX_DATAGRAMS_PER_ITERATION, |from, datagram| {
-            link_layer.on_datagram(now, from, datagram);
-        });
+    let (sockets, link_layer, now) = (&server.io.sockets, &mut server.link_layer, Instant::now());
+    sockets.receive(MAX_DATAGRAMS_PER_ITERATION, |from, datagram| {
+        link_layer.on_datagram(now, from, datagram);
+    });
     let undecodable = link_layer.take_undecodable();
     if undecodable > 0 {
         tracing::warn!(
@@ -563,8 +554,8 @@ fn status(server: &Server) -> Status {
     let (replica, state) = (server.replica(), server.state());
     let transport = &server.link_layer.transport;
     Status {
-        flushes: server.io.flushes.times().clone(),
-        slow_flushes: server.io.flushes.slow(),
+        flushes: server.io.flushes.times.clone(),
+        slow_flushes: server.io.flushes.slow,
         start: server.io.start,
         valid_until: transport.certificate_expiry(),
         snapshots: server.io.log.snapshot_times(),

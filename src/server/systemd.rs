@@ -51,18 +51,16 @@ pub async fn notify_periodically(port: Arc<ClientPort>) {
         match &result {
             Ok(()) => (was_ready, reported_role) = (was_ready || is_ready, role),
             // The next notification repeats what this one failed to report.
-            Err(error) if !was_failing => {
-                tracing::warn!(%error, "cannot notify service manager");
-            }
+            Err(error) if !was_failing => tracing::warn!(%error, "cannot notify service manager"),
             Err(_) => {}
         }
         was_failing = result.is_err();
-        sleep(max_interval.min(if was_ready {
+        let interval = if was_ready {
             STEADY_INTERVAL
         } else {
             STARTUP_INTERVAL
-        }))
-        .await;
+        };
+        sleep(interval.min(max_interval)).await;
     }
 }
 

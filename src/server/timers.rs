@@ -45,14 +45,8 @@ impl<T: Ord + Clone> Timers<T> {
 
     /// Removes and returns the timer with the earliest deadline, if that deadline has passed.
     pub fn take_due(&mut self, now: Instant) -> Option<T> {
-        let (timer, deadline) = self
-            .deadlines
-            .iter()
-            .min_by_key(|(_, deadline)| **deadline)?;
-        if *deadline > now {
-            return None;
-        }
-        let timer = timer.clone();
+        let (timer, deadline) = self.deadlines.iter().min_by_key(|(_, at)| **at)?;
+        let timer = (*deadline <= now).then(|| timer.clone())?;
         self.deadlines.remove(&timer);
         Some(timer)
     }

@@ -74,9 +74,9 @@ impl Worker {
             set_data(path, data())
         };
         // The clients share the rate and send in rotation.
-        let interval = workload
-            .rate
-            .map(|rate| Duration::from_secs(1) / rate.max(1));
+        let second = Duration::from_secs(1);
+        let interval = workload.rate.map(|rate| second / rate.max(1));
+        let create = create_with_mode(path, data(), CreateMode::Ephemeral);
         Self {
             workload: workload.clone(),
             servers: target.servers.clone(),
@@ -84,10 +84,7 @@ impl Worker {
             next_server: index as usize,
             credentials: Credentials::default(),
             stream: None,
-            create_frame: encode_request(
-                XID,
-                &create_with_mode(path, data(), CreateMode::Ephemeral),
-            ),
+            create_frame: encode_request(XID, &create),
             read_frame: encode_request(XID, &get_data(path)),
             write_frame: encode_request(XID, &write),
             read_credit: 0,

@@ -5,17 +5,17 @@ use super::query::{QueryOptions, four_letter_command, measure_lag, query, query_
 use super::report::{EnsembleStatus, ServerStatus};
 use crate::Session;
 use crate::requests::get_data;
+use futures_util::future::join_all;
 use jute::Response;
 use members::Endpoint;
 use std::io;
-use tokio::task::JoinSet;
 
 /// A server that the user named, and what it reports about its ensemble.
 struct Seed {
     address: Endpoint,
-    responded: bool,
-    /// The response to `conf`, or the data of `/zookeeper/config`.
-    config: String,
+    /// The response to `conf`, or the data of `/zookeeper/config`. It is `None` if the server did
+    /// not respond.
+    config: Option<String>,
     id: Option<u8>,
 }
 
@@ -28,9 +28,12 @@ struct Seed {
 /// Returns an error if the I/O runtime cannot be created. An unreachable server is not an error.
 pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<EnsembleStatus> {
     let runtime = crate::runtime()?;
-    let mut seeds = runtime.block_on(query_seeds(addresses, options));
+    let queries = addresses.iter().map(|at| Seed::query(at, options));
+    let mut seeds = runtime.block_on(join_all(queries));
     for seed in &mut seeds {
-        if seed.responded && !seed.config.contains("serverId=") {
+        if let Some(conf) = &seed.config
+            && !conf.contains("serverId=")
+        {
             seed.read_config_znode(options);
         }
     }
@@ -38,33 +41,16 @@ pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<En
     Ok(EnsembleStatus::new(servers))
 }
 
-/// Sends `conf` to all addresses concurrently.
-async fn query_seeds(addresses: &[Endpoint], options: &QueryOptions) -> Vec<Seed> {
-    let mut queries = JoinSet::new();
-    for (index, address) in addresses.iter().cloned().enumerate() {
-        let options = options.clone();
-        queries.spawn(async move {
-            let response = four_letter_command(&address, "conf", &options).await;
-            let responded = response.is_ok();
-            let config = response.unwrap_or_default();
-            let id = parse_server_id(&config);
-            (
-                index,
-                Seed {
-                    address,
-                    responded,
-                    config,
-                    id,
-                },
-            )
-        });
-    }
-    let mut seeds = queries.join_all().await;
-    seeds.sort_by_key(|(index, _)| *index);
-    seeds.into_iter().map(|(_, seed)| seed).collect()
-}
-
 impl Seed {
+    async fn query(address: &Endpoint, options: &QueryOptions) -> Self {
+        let config = four_letter_command(address, "conf", options).await.ok();
+        Self {
+            address: address.clone(),
+            id: config.as_deref().and_then(parse_server_id),
+            config,
+        }
+    }
+
     /// Reads the membership through a session, because ZooKeeper runs `conf` only if it is
     /// whitelisted. Any client may read `/zookeeper/config`, and the session id contains the id of
     /// the server.
@@ -75,14 +61,14 @@ impl Seed {
             return;
         };
         if let Ok(Response::Data(config, _)) = session.call(get_data(znode::CONFIG)) {
-            self.config = String::from_utf8_lossy(&config).into_owned();
+            self.config = Some(String::from_utf8_lossy(&config).into_owned());
             self.id = session.server_id();
         }
         session.close();
     }
 
     fn members(&self, options: &QueryOptions) -> Vec<Member> {
-        let mut members = parse_members(&self.config, self.address.port);
+        let mut members = parse_members(self.config.as_deref().unwrap_or(""), self.address.port);
         // The configuration lists only plaintext ports. Assume that all servers share a TLS port.
         if options.connector.uses_tls() {
             for member in &mut members {

@@ -7,6 +7,9 @@ use super::report::{Role, ServerStatus};
 use members::{Endpoint, PeerAddress};
 use types::{ServerId, Zxid};
 
+/// The hosts with which a server listens on all addresses.
+const WILDCARD_HOSTS: [&str; 4] = ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0"];
+
 /// A member of an ensemble and its client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -21,20 +24,15 @@ pub struct Member {
 /// Fills in `server` from the response to `srvr`.
 pub(super) fn parse_srvr(server: &mut ServerStatus, response: &str) {
     server.role = Role::NotServing;
-    for line in response.lines() {
-        let Some((name, value)) = line.split_once(": ") else {
-            continue;
-        };
+    for (name, value) in response.lines().filter_map(|line| line.split_once(": ")) {
         match name {
             "Zookeeper version" => server.version = Some(short_version(value)),
             "Connections" => server.connections = value.parse().ok(),
             "Outstanding" => server.outstanding = value.parse().ok(),
             "Latency min/avg/max" => {
                 let mut parts = value.split('/').skip(1);
-                server.avg_latency_ms = parts
-                    .next()
-                    .and_then(|part| part.parse().ok())
-                    .map(round_to_tenths);
+                let average = parts.next().and_then(|part| part.parse().ok());
+                server.avg_latency_ms = average.map(round_to_tenths);
                 server.max_latency_ms = parts.next().and_then(|part| part.parse().ok());
             }
             "Zxid" => {
@@ -44,30 +42,22 @@ pub(super) fn parse_srvr(server: &mut ServerStatus, response: &str) {
                 }
             }
             "Mode" => {
-                server.role = match value {
-                    "leader" => Role::Leader,
-                    "follower" => Role::Follower,
-                    "observer" => Role::Observer,
-                    "standalone" => Role::Standalone,
-                    "read-only" => Role::ReadOnly,
-                    _ => Role::NotServing,
-                }
+                use Role::{Follower, Leader, Observer, ReadOnly, Standalone};
+                let modes = [Leader, Follower, Observer, Standalone, ReadOnly];
+                let role = modes.into_iter().find(|role| role.name() == value);
+                server.role = role.unwrap_or(Role::NotServing);
             }
             _ => {}
         }
     }
-    let is_disabled = response.contains("is not in the whitelist");
-    if is_disabled
-        || (server.role == Role::NotServing && !response.contains("not currently serving"))
-    {
-        server.role = Role::Unknown;
-        let note = if is_disabled {
-            "the srvr command is disabled; add it to 4lw.commands.whitelist"
-        } else {
-            "the response is not from a ZooKeeper server"
-        };
-        server.note = Some(note.to_owned());
-    }
+    let note = if response.contains("is not in the whitelist") {
+        "the srvr command is disabled; add it to 4lw.commands.whitelist"
+    } else if server.role == Role::NotServing && !response.contains("not currently serving") {
+        "the response is not from a ZooKeeper server"
+    } else {
+        return;
+    };
+    (server.role, server.note) = (Role::Unknown, Some(note.to_owned()));
 }
 
 /// Rounds a number to one decimal place.
@@ -82,10 +72,7 @@ pub fn short_version(text: &str) -> String {
     let version = text.split(',').next().unwrap_or_default();
     match version.split_once("-keepright-") {
         Some((_, own)) => format!("keepright {own}"),
-        None => {
-            let number = version.split('-').next().unwrap_or_default();
-            format!("ZooKeeper {number}")
-        }
+        None => format!("ZooKeeper {}", version.split('-').next().unwrap_or("")),
     }
 }
 
@@ -128,23 +115,15 @@ pub fn locate_members(
     members: impl IntoIterator<Item = (ServerId, PeerAddress)>,
     default_port: u16,
 ) -> Vec<Member> {
-    let members = members.into_iter();
-    let located = members.map(|(ServerId(id), member)| {
-        let host = member.peer().host.clone();
-        let named = member.client.map(|client| match client.host.as_str() {
-            "" | "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0" => Endpoint {
-                host: host.clone(),
-                port: client.port,
-            },
-            _ => client,
-        });
+    let located = members.into_iter().map(|(ServerId(id), member)| {
+        let port = member.client.as_ref().map_or(default_port, |at| at.port);
+        let is_specific = |at: &&Endpoint| !WILDCARD_HOSTS.contains(&at.host.as_str());
+        let specific = member.client.as_ref().filter(is_specific);
+        let host = specific.unwrap_or(member.peer()).host.clone();
         Member {
             id,
-            is_guessed: named.is_none(),
-            address: named.unwrap_or(Endpoint {
-                host,
-                port: default_port,
-            }),
+            is_guessed: member.client.is_none(),
+            address: Endpoint { host, port },
         }
     });
     located.collect()

@@ -4,11 +4,11 @@ use super::parse::{Member, parse_epoch, parse_problem, parse_server_id, parse_sr
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{send, with_timeout};
+use futures_util::future::join_all;
 use members::Endpoint;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
-use tokio::task::JoinSet;
 
 /// The size at which a response is truncated.
 const MAX_RESPONSE_BYTES: u64 = 1 << 20;
@@ -42,10 +42,8 @@ pub(super) async fn four_letter_command(
         let mut stream = options.connector.connect(address).await?;
         send(&mut stream, command.as_bytes()).await?;
         let mut response = Vec::new();
-        stream
-            .take(MAX_RESPONSE_BYTES)
-            .read_to_end(&mut response)
-            .await?;
+        let mut limited = stream.take(MAX_RESPONSE_BYTES);
+        limited.read_to_end(&mut response).await?;
         Ok(String::from_utf8_lossy(&response).into_owned())
     };
     with_timeout(options.timeout, exchange).await
@@ -88,50 +86,44 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
 async fn is_keepright(server: &ServerStatus, address: &Endpoint, options: &QueryOptions) -> bool {
     match &server.version {
         Some(version) => version.starts_with("keepright"),
-        None => {
-            let conf = four_letter_command(address, "conf", options).await;
-            conf.is_ok_and(|conf| parse_server_id(&conf).is_some())
-        }
+        None => server_id(address, options).await.is_some(),
     }
+}
+
+/// Returns the id that the server at `address` reports in its response to `conf`.
+async fn server_id(address: &Endpoint, options: &QueryOptions) -> Option<u8> {
+    parse_server_id(&four_letter_command(address, "conf", options).await.ok()?)
 }
 
 /// Queries all members concurrently and returns their status, ordered by server id.
 pub async fn query_all(members: Vec<Member>, options: &QueryOptions) -> Vec<ServerStatus> {
-    let addresses: Vec<Endpoint> = members
-        .iter()
-        .map(|member| member.address.clone())
-        .collect();
-    let mut queries = JoinSet::new();
-    for member in members {
-        let sharing = addresses
-            .iter()
-            .filter(|address| **address == member.address);
-        let is_shared = sharing.count() > 1;
-        let options = options.clone();
-        queries.spawn(async move {
-            let has_address =
-                !member.is_guessed || (!is_shared && guess_is_plausible(&member, &options).await);
-            let mut server = if has_address {
-                query(&member.address, &options).await
-            } else {
-                ServerStatus {
-                    note: Some("its server.N line does not specify a client port".to_owned()),
-                    ..ServerStatus::default()
-                }
-            };
-            server.id = Some(member.id);
-            server
-        });
-    }
-    let mut servers = queries.join_all().await;
+    let queries = members.iter().map(async |member| {
+        let mut server = ServerStatus::default();
+        if !member.is_guessed || guess_is_plausible(member, &members, options).await {
+            server = query(&member.address, options).await;
+        } else {
+            server.note = Some("its server.N line does not specify a client port".to_owned());
+        }
+        server.id = Some(member.id);
+        server
+    });
+    let mut servers = join_all(queries).await;
     servers.sort_by_key(|server| server.id);
     servers
 }
 
-/// Returns false if a different server responds at the guessed address of `member`.
-async fn guess_is_plausible(member: &Member, options: &QueryOptions) -> bool {
-    let conf = four_letter_command(&member.address, "conf", options).await;
-    let found = conf.ok().and_then(|conf| parse_server_id(&conf));
+/// Returns false if another member has the guessed address of `member`, or if a different server
+/// responds there.
+async fn guess_is_plausible(member: &Member, all: &[Member], options: &QueryOptions) -> bool {
+    if all
+        .iter()
+        .filter(|one| one.address == member.address)
+        .count()
+        > 1
+    {
+        return false;
+    }
+    let found = server_id(&member.address, options).await;
     found.is_none_or(|found| found == member.id)
 }
 
@@ -143,19 +135,14 @@ pub async fn measure_lag(servers: &mut [ServerStatus], options: &QueryOptions) {
     let Some(leader_zxid) = leader(servers).and_then(|leader| leader.zxid) else {
         return;
     };
-    let mut queries = JoinSet::new();
-    for (index, server) in servers.iter_mut().enumerate() {
+    let queries = servers.iter_mut().map(async |server| {
         server.lag = server.zxid.map(|zxid| lag(leader_zxid, zxid));
         if server.lag > Some(0)
-            && let Some(address) = server.address.clone()
+            && let Some(address) = &server.address
+            && let Some(zxid) = query(address, options).await.zxid
         {
-            let options = options.clone();
-            queries.spawn(async move { (index, query(&address, &options).await.zxid) });
+            server.lag = Some(lag(leader_zxid, zxid));
         }
-    }
-    for (index, zxid) in queries.join_all().await {
-        if let Some(zxid) = zxid {
-            servers[index].lag = Some(lag(leader_zxid, zxid));
-        }
-    }
+    });
+    join_all(queries).await;
 }

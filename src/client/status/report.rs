@@ -2,7 +2,6 @@
 
 use members::Endpoint;
 use serde::{Serialize, Serializer};
-use std::fmt::Write;
 use types::Zxid;
 
 /// The status of one server. A field is `None` if its value is unknown.
@@ -101,10 +100,13 @@ impl Role {
 
     /// Returns whether clients of a server in this role can write.
     fn serves(self) -> bool {
-        matches!(
-            self,
-            Self::Leader | Self::Follower | Self::Observer | Self::Standalone
-        )
+        [
+            Self::Leader,
+            Self::Follower,
+            Self::Observer,
+            Self::Standalone,
+        ]
+        .contains(&self)
     }
 }
 
@@ -115,10 +117,8 @@ impl Serialize for Role {
 }
 
 fn address<S: Serializer>(address: &Option<Endpoint>, serializer: S) -> Result<S::Ok, S::Error> {
-    address
-        .as_ref()
-        .map(Endpoint::to_string)
-        .serialize(serializer)
+    let text = address.as_ref().map(Endpoint::to_string);
+    text.serialize(serializer)
 }
 
 fn hexadecimal<S: Serializer>(zxid: &Option<Zxid>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -152,11 +152,10 @@ impl ServerStatus {
 /// If the learner is in an older epoch, the result is a lower bound: it counts only the
 /// transactions of the leader's epoch.
 pub fn lag(leader: Zxid, learner: Zxid) -> u64 {
-    let counter = |zxid: Zxid| zxid.0 & u64::from(u32::MAX);
-    match (leader.0 >> 32).cmp(&(learner.0 >> 32)) {
+    match leader.epoch().cmp(&learner.epoch()) {
         std::cmp::Ordering::Less => 0,
-        std::cmp::Ordering::Equal => counter(leader).saturating_sub(counter(learner)),
-        std::cmp::Ordering::Greater => counter(leader),
+        std::cmp::Ordering::Equal => leader.0.saturating_sub(learner.0),
+        std::cmp::Ordering::Greater => leader.counter().into(),
     }
 }
 
@@ -184,32 +183,26 @@ impl EnsembleStatus {
         let is_unreachable = |server: &ServerStatus| server.role == Role::NoResponse;
         let mut summary = match (leader(&servers), &servers[..]) {
             (Some(leader), _) => format!("{} is the leader", leader.name()),
-            (None, [ServerStatus { role, .. }]) if *role == Role::Standalone => {
+            (None, [only]) if only.role == Role::Standalone => {
                 "the server runs in standalone mode".to_owned()
             }
             (None, _) if serves => "a leader exists but could not be reached".to_owned(),
             (None, _) if servers.iter().all(is_unreachable) => "no server responded".to_owned(),
             (None, _) => "there is no leader, so writes are not possible".to_owned(),
         };
-        let count = servers.len();
-        match (health, count) {
-            (Health::Healthy, 0 | 1) => {}
-            (Health::Healthy, _) => {
-                // Writing to a string cannot fail.
-                let _ = write!(summary, ", and all {count} servers are healthy");
-            }
-            _ => {
-                if leaders > 1 {
-                    let _ = write!(summary, "; {leaders} servers claim to be the leader");
-                }
-                for server in unhealthy {
-                    let what = match (server.role.serves(), &server.note) {
-                        (true, Some(note)) => note,
-                        _ => server.role.name(),
-                    };
-                    let _ = write!(summary, "; {}: {what}", server.name());
-                }
-            }
+        if health == Health::Healthy && servers.len() > 1 {
+            summary += &format!(", and all {} servers are healthy", servers.len());
+        }
+        if leaders > 1 {
+            summary += &format!("; {leaders} servers claim to be the leader");
+        }
+        for server in unhealthy {
+            let note = server.note.as_deref().filter(|_| server.role.serves());
+            summary += &format!(
+                "; {}: {}",
+                server.name(),
+                note.unwrap_or(server.role.name())
+            );
         }
         Self {
             health,
