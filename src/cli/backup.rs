@@ -1,12 +1,10 @@
 //! `keepright backup` and `keepright restore`.
 
 use crate::data_dir::{Directory, parse_zxid};
-use crate::fail;
 use console::outln;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use storage::Layout;
-use storage::backup::{self, BackupError, RestorePoint};
+use storage::backup::{self, RestorePoint};
 use types::{Epoch, Zxid};
 
 pub const BACKUP_HELP: &str = "\
@@ -61,40 +59,27 @@ pub struct RestoreOptions {
     epoch: Option<u32>,
 }
 
-pub fn backup(options: &BackupOptions) -> ExitCode {
-    let layout = options.directory.layout().map_err(BackupError::from);
-    finish(layout.and_then(|layout| {
-        let extent = backup::backup(&layout, &options.file)?;
-        outln!(
-            "{} covers every state from zxid {:#x} to {:#x}",
-            options.file.display(),
-            extent.first.0,
-            extent.last.0
-        );
-        Ok(())
-    }))
+pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
+    let extent = backup::backup(&options.directory.layout()?, &options.file)?;
+    let (file, Zxid(first), Zxid(last)) = (options.file.display(), extent.first, extent.last);
+    outln!("{file} covers every state from zxid {first:#x} to {last:#x}");
+    Ok(())
 }
 
-pub fn restore(options: &RestoreOptions) -> ExitCode {
+pub fn restore(options: &RestoreOptions) -> anyhow::Result<()> {
     let log_dir = options.log_dir.as_ref().unwrap_or(&options.dir);
     let layout = Layout::new(&options.dir, log_dir);
     let start = RestorePoint {
         to: options.to,
         epoch: options.epoch.map(Epoch),
     };
-    finish(
-        backup::restore(&options.file, &layout, start).map(|restored| {
-            outln!(
-                "{} now holds {} znodes as of zxid {:#x}; the ensemble continues in epoch {}",
-                options.dir.display(),
-                restored.znodes,
-                restored.last.0,
-                restored.epoch
-            );
-        }),
-    )
-}
-
-fn finish(outcome: Result<(), BackupError>) -> ExitCode {
-    outcome.map_or_else(|error| fail(1, error), |()| ExitCode::SUCCESS)
+    let restored = backup::restore(&options.file, &layout, start)?;
+    outln!(
+        "{} now holds {} znodes as of zxid {:#x}; the ensemble continues in epoch {}",
+        options.dir.display(),
+        restored.znodes,
+        restored.last.0,
+        restored.epoch
+    );
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `keepright bench`: measures the throughput and latency of an ensemble.
 
 use crate::tls_options::TlsOptions;
-use crate::{block_on, fail, os_error};
+use anyhow::anyhow;
 use client::ConnectString;
 use client::load::{LoadTest, Results, Workload};
 use console::outln;
@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 use std::io::{self, ErrorKind};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 pub const HELP: &str = "\
 HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The command also works with Apache
@@ -65,21 +64,8 @@ pub struct Options {
 }
 
 /// Runs the load test and prints the results.
-pub fn run(options: &Options) -> ExitCode {
-    let results = match measure(options) {
-        Ok(results) => results,
-        Err(error) => return fail(1, error),
-    };
-    if options.json {
-        outln!("{}", as_json(&results));
-    } else {
-        outln!("{}", as_table(&results));
-    }
-    ExitCode::from(u8::from(results.rejected + results.lost > 0))
-}
-
-fn measure(options: &Options) -> Result<Results, String> {
-    let connector = options.tls.connector().map_err(|error| error.to_string())?;
+pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let connector = options.tls.connector()?;
     let workload = Workload {
         clients: options.clients,
         outstanding: options.outstanding,
@@ -89,35 +75,33 @@ fn measure(options: &Options) -> Result<Results, String> {
         rate: options.rate,
     };
     let test = LoadTest::start(&workload, &options.hosts, &connector).map_err(|error| {
-        let problem = format!("cannot start all clients: {error}");
-        match error.kind() {
+        let hint = match error.kind() {
             ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe => {
-                problem + "; check the server's limit of clients per address (maxClientCnxns)"
+                "; check the server's limit of clients per address (maxClientCnxns)"
             }
-            _ => problem,
-        }
+            _ => "",
+        };
+        anyhow!("cannot start all clients: {error}{hint}")
     })?;
-    let duration = Duration::from_secs(options.seconds.into());
-    block_on(wait(duration))
-        .and_then(|waited| waited)
-        .map_err(os_error)?;
-    test.stop().map_err(|error| error.to_string())
+    wait(Duration::from_secs(options.seconds.into()))?;
+    let results = test.stop()?;
+    if options.json {
+        outln!("{}", as_json(&results));
+    } else {
+        outln!("{}", as_table(&results));
+    }
+    Ok(u8::from(results.rejected + results.lost > 0).into())
 }
 
 /// Waits until `duration` has passed, or until SIGINT or SIGTERM arrives.
+#[tokio::main(flavor = "current_thread")]
 async fn wait(duration: Duration) -> io::Result<()> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        () = sleep(duration) => {}
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
+    let _ = timeout(duration, crate::stop_signal()?).await;
     Ok(())
 }
 
 /// The latency quantiles in the table.
-const QUANTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
+const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
 fn millis(micros: u64) -> f64 {
     micros as f64 / 1000.0
@@ -132,7 +116,7 @@ fn as_table(results: &Results) -> String {
     for (name, _) in QUANTILES {
         text += &format!(" {name:>9}");
     }
-    text += &format!(" {:>9}  (ms)\n", "max");
+    text += "  (ms)\n";
     for (name, latencies) in [("reads", &results.reads), ("writes", &results.writes)] {
         if latencies.is_empty() {
             continue;
@@ -141,7 +125,7 @@ fn as_table(results: &Results) -> String {
         for (_, quantile) in QUANTILES {
             text += &format!(" {:>9.2}", millis(latencies.value_at_quantile(quantile)));
         }
-        text += &format!(" {:>9.2}\n", millis(latencies.max()));
+        text += "\n";
     }
     let pause = results.longest_pause.as_secs_f64();
     text += &format!("longest wait for a reply: {pause:.3} s");

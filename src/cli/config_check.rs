@@ -26,25 +26,23 @@ const EXIT_INVALID: u8 = 2;
 pub enum Command {
     /// Report errors and warnings in a configuration, and the addresses that a server would bind.
     #[command(after_help = HELP)]
-    Check {
-        /// The configuration file (zoo.cfg).
-        file: PathBuf,
-        /// Override a configuration key, as for `keepright server`.
-        #[arg(short = 'D', value_name = "KEY=VALUE")]
-        define: Vec<String>,
-        /// Exit with code 1 if there are warnings.
-        #[arg(long)]
-        strict: bool,
-    },
+    Check(Options),
 }
 
-pub fn run(command: &Command) -> ExitCode {
-    let Command::Check {
-        file,
-        define,
-        strict,
-    } = command;
-    let (config, errors, warnings) = match Config::examine(file, define) {
+#[derive(clap::Args)]
+pub struct Options {
+    /// The configuration file (zoo.cfg).
+    file: PathBuf,
+    /// Override a configuration key, as for `keepright server`.
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    define: Vec<String>,
+    /// Exit with code 1 if there are warnings.
+    #[arg(long)]
+    strict: bool,
+}
+
+pub fn run(options: &Options) -> ExitCode {
+    let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
             let warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
             let errors = config_check::errors(&config);
@@ -74,7 +72,7 @@ pub fn run(command: &Command) -> ExitCode {
         Some(members) => format!("as one of {} servers", members.servers().len()),
     };
     outln!("server {} would start {ensemble}", config.my_id);
-    if *strict && !warnings.is_empty() {
+    if options.strict && !warnings.is_empty() {
         ExitCode::from(EXIT_WARNINGS)
     } else {
         ExitCode::SUCCESS

@@ -1,12 +1,11 @@
 //! The commands that work on a data directory: `fsck`, `dump` and `reset-data`.
 
-use crate::fail;
-use console::outln;
+use console::{errln, outln};
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use storage::dump::{self, DumpError, Selection};
-use storage::inspect::{self, FileState, Report};
+use storage::inspect::{self, FileState};
 use storage::{Layout, StorageError};
 use types::Zxid;
 
@@ -77,79 +76,59 @@ pub struct DumpOptions {
 }
 
 /// Parses a hexadecimal zxid. The prefix `0x` is optional.
-pub fn parse_zxid(text: &str) -> Result<Zxid, String> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
-    u64::from_str_radix(digits, 16)
-        .map(Zxid)
-        .map_err(|_| "expected a hexadecimal number, such as 0x100000002".to_owned())
-}
-
-const EXIT_CORRUPT: u8 = 1;
-const EXIT_UNREADABLE: u8 = 2;
-
-/// Checks a data directory and prints the findings.
-pub fn fsck(directory: &Directory) -> ExitCode {
-    let report = match directory.layout().and_then(|layout| inspect::fsck(&layout)) {
-        Ok(report) => report,
-        Err(error) => return fail(EXIT_UNREADABLE, error),
-    };
-    console::exit_on_write_error(print_report(&report));
-    ExitCode::from(if report.is_valid() { 0 } else { EXIT_CORRUPT })
-}
-
-/// Renames a server's data, so that the server starts with an empty directory.
-pub fn reset_data(directory: &Directory) -> ExitCode {
-    match directory.layout().and_then(|layout| layout.move_aside()) {
-        Ok(moved) => {
-            for (from, to) in moved {
-                outln!("renamed {} to {}", from.display(), to.display());
-            }
-            outln!("at its next start, this server resynchronizes from the leader");
-            ExitCode::SUCCESS
-        }
-        Err(error) => fail(EXIT_UNREADABLE, error),
+pub fn parse_zxid(text: &str) -> anyhow::Result<Zxid> {
+    match u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16) {
+        Ok(zxid) => Ok(Zxid(zxid)),
+        Err(_) => anyhow::bail!("expected a hexadecimal number, such as 0x100000002"),
     }
 }
 
-fn print_report(report: &Report) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+const EXIT_CORRUPT: u8 = 1;
+/// The exit code of these commands after an error.
+pub const EXIT_UNREADABLE: u8 = 2;
+
+/// Checks a data directory and prints the findings.
+pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
+    let report = inspect::fsck(&directory.layout()?)?;
     if report.in_use {
-        writeln!(
-            out,
-            "a server is using this directory; its last file is still being written"
-        )?;
+        outln!("a server is using this directory; its last file is still being written");
     }
     for finding in &report.findings {
         let file = finding.file.display();
         match &finding.state {
-            FileState::Valid(content) => writeln!(out, "{file}: valid, {content}")?,
-            FileState::Repairable(note) => writeln!(out, "{file}: {note}")?,
+            FileState::Valid(content) => outln!("{file}: valid, {content}"),
+            FileState::Repairable(note) => outln!("{file}: {note}"),
             FileState::Corrupt {
                 offset,
                 problem,
                 hint,
             } => {
-                let location = offset.map(|offset| format!(" at offset {offset}"));
-                writeln!(
-                    out,
-                    "{file}: CORRUPT{}: {problem}",
-                    location.unwrap_or_default()
-                )?;
-                writeln!(out, "    to repair: {hint}")?;
+                let location = offset.map_or(String::new(), |at| format!(" at offset {at}"));
+                outln!("{file}: CORRUPT{location}: {problem}\n    to repair: {hint}");
             }
         }
         if let Some(theirs) = &finding.zookeeper {
-            writeln!(out, "    ZooKeeper {theirs}")?;
+            outln!("    ZooKeeper {theirs}");
         }
     }
     match &report.start {
-        Ok(found) => writeln!(out, "a server can start from this directory: {found}"),
-        Err(error) => writeln!(out, "A SERVER CANNOT START FROM THIS DIRECTORY: {error}"),
+        Ok(found) => outln!("a server can start from this directory: {found}"),
+        Err(error) => outln!("A SERVER CANNOT START FROM THIS DIRECTORY: {error}"),
     }
+    Ok(if report.is_valid() { 0 } else { EXIT_CORRUPT }.into())
+}
+
+/// Renames a server's data, so that the server starts with an empty directory.
+pub fn reset_data(directory: &Directory) -> anyhow::Result<()> {
+    for (from, to) in directory.layout()?.move_aside()? {
+        outln!("renamed {} to {}", from.display(), to.display());
+    }
+    outln!("at its next start, this server resynchronizes from the leader");
+    Ok(())
 }
 
 /// Prints the snapshot and the transactions of a data directory.
-pub fn dump(options: &DumpOptions) -> ExitCode {
+pub fn dump(options: &DumpOptions) -> anyhow::Result<ExitCode> {
     let selection = Selection {
         snapshot: options.only != Some(FileKind::Log),
         log: options.only != Some(FileKind::Snapshot),
@@ -158,23 +137,18 @@ pub fn dump(options: &DumpOptions) -> ExitCode {
         json: options.json,
     };
     let mut out = BufWriter::new(io::stdout().lock());
-    let result = match options.directory.layout() {
-        Ok(layout) => dump::dump(&layout, selection, &mut out),
-        Err(error) => return fail(EXIT_UNREADABLE, error),
-    };
-    match result.and_then(|()| Ok(out.flush()?)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(DumpError::Output(error)) => {
-            console::exit_on_write_error(Err(error));
-            ExitCode::SUCCESS
-        }
+    match dump::dump(&options.directory.layout()?, selection, &mut out) {
+        Ok(()) => console::exit_on_write_error(out.flush()),
+        Err(DumpError::Output(error)) => console::exit_on_write_error(Err(error)),
         Err(DumpError::Storage(
             error @ (StorageError::Corrupt { .. } | StorageError::Unreadable { .. }),
         )) => {
             // Print the valid records before the error.
             let _ = out.flush();
-            fail(EXIT_CORRUPT, error)
+            errln!("{error}");
+            return Ok(EXIT_CORRUPT.into());
         }
-        Err(error) => fail(EXIT_UNREADABLE, error),
+        Err(error) => return Err(error.into()),
     }
+    Ok(ExitCode::SUCCESS)
 }

@@ -13,10 +13,10 @@ pub fn print_completions(mut command: Command, shell: Shell) {
 }
 
 /// Writes one man page for the program and one for each subcommand into `dir`.
-pub fn write_man_pages(command: Command, dir: &Path) -> Result<(), String> {
+pub fn write_man_pages(command: Command, dir: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(command, dir))
-        .map_err(|error| format!("cannot write to {}: {error}", dir.display()))
+        .map_err(|error| anyhow::anyhow!("cannot write to {}: {error}", dir.display()))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `keepright keygen`: generates the secret key of an ensemble.
 
+use anyhow::anyhow;
 use console::outln;
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -25,9 +26,9 @@ const FILE_HEADER: &str = "\
 # A server uses the first key and also accepts the others.";
 
 /// Prints a new key, or writes it to a new file.
-pub fn run(file: Option<&Path>) -> Result<(), String> {
+pub fn run(file: Option<&Path>) -> anyhow::Result<()> {
     let key = peer::channel::generate();
-    let key = key.map_err(|error| format!("cannot generate random bytes: {error}"))?;
+    let key = key.map_err(|error| anyhow!("cannot generate random bytes: {error}"))?;
     let Some(path) = file else {
         outln!("{key}");
         return Ok(());
@@ -40,6 +41,6 @@ pub fn run(file: Option<&Path>) -> Result<(), String> {
     });
     written.map_err(|error| {
         let path = path.display();
-        format!("cannot create {path}: {error}; specify a new file in an existing directory")
+        anyhow!("cannot create {path}: {error}; specify a new file in an existing directory")
     })
 }

@@ -16,10 +16,10 @@ mod tls_options;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use console::errln;
-use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// With mimalloc, a write takes a fifth less CPU time than with the system allocator.
 #[cfg(feature = "mimalloc")]
@@ -117,53 +117,60 @@ fn main() -> ExitCode {
         std::process::exit(code.into())
     });
     // The tools log only warnings, so that log lines do not obscure their output.
-    let set_level = match &arguments.command {
+    let log_filter = match &arguments.command {
         Command::Server(options) => log::init(options.log, log::SERVER_LEVEL),
         Command::Cluster(_) => log::init(log::Format::Text, log::SERVER_LEVEL),
         _ => log::init(log::Format::Text, "warn"),
     };
-    let result = match arguments.command {
-        Command::Server(options) => serve::run(&options, &set_level),
-        Command::Cluster(options) => cluster::run(&options),
-        Command::Keygen { file } => keygen::run(file.as_deref()),
-        Command::Man { dir } => docs::write_man_pages(Arguments::command(), &dir),
-        Command::Completions { shell } => {
-            docs::print_completions(Arguments::command(), shell);
-            Ok(())
+    run(&arguments.command, &log_filter).unwrap_or_else(|error| {
+        // Each message already contains its cause, so the chain of sources is not printed.
+        match arguments.command {
+            Command::Server(_) | Command::Cluster(_) => tracing::error!("{error}"),
+            _ => errln!("{error}"),
         }
-        Command::Status(options) => return status::run(&options),
-        Command::Shell(options) => return shell::run(&options),
-        Command::Bench(options) => return bench::run(&options),
-        Command::MoveLeader(options) => return move_leader::run(&options),
-        Command::Config(command) => return config_check::run(&command),
-        Command::ResetData(directory) => return data_dir::reset_data(&directory),
-        Command::Fsck(directory) => return data_dir::fsck(&directory),
-        Command::Backup(options) => return backup::backup(&options),
-        Command::Restore(options) => return backup::restore(&options),
-        Command::Dump(options) => return data_dir::dump(&options),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error}");
-            ExitCode::FAILURE
+        ExitCode::from(match arguments.command {
+            _ if error.is::<shell::UsageError>() => EXIT_USAGE,
+            Command::Status(_) => status::EXIT_UNKNOWN,
+            Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => {
+                data_dir::EXIT_UNREADABLE
+            }
+            _ => 1,
+        })
+    })
+}
+
+/// Runs a command. The commands that report findings choose their own exit code.
+fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Status(options) => return status::run(options),
+        Command::Bench(options) => return bench::run(options),
+        Command::Config(config_check::Command::Check(options)) => {
+            return Ok(config_check::run(options));
         }
+        Command::Fsck(directory) => return data_dir::fsck(directory),
+        Command::Dump(options) => return data_dir::dump(options),
+        Command::Server(options) => serve::run(options, log_filter)?,
+        Command::Cluster(options) => cluster::run(options)?,
+        Command::Shell(options) => shell::run(options)?,
+        Command::MoveLeader(options) => move_leader::run(options)?,
+        Command::ResetData(directory) => data_dir::reset_data(directory)?,
+        Command::Keygen { file } => keygen::run(file.as_deref())?,
+        Command::Backup(options) => backup::backup(options)?,
+        Command::Restore(options) => backup::restore(options)?,
+        Command::Completions { shell } => docs::print_completions(Arguments::command(), *shell),
+        Command::Man { dir } => docs::write_man_pages(Arguments::command(), dir)?,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-/// Prints an error to standard error and returns the exit code `code`.
-fn fail(code: u8, error: impl Display) -> ExitCode {
-    errln!("{error}");
-    ExitCode::from(code)
-}
-
-/// Formats an unexpected failure of the operating system.
-fn os_error(error: io::Error) -> String {
-    format!("operating system error: {error}")
-}
-
-/// Runs a future to completion on a new single-threaded runtime.
-fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    Ok(builder.enable_all().build()?.block_on(future))
+/// Installs handlers for SIGINT and SIGTERM, and returns a future that waits for either signal.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
 }

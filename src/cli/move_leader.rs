@@ -1,14 +1,12 @@
 //! `keepright move-leader`: transfers leadership to another server.
 
 use crate::tls_options::TlsOptions;
-use crate::{fail, os_error};
-use client::status::{self, EnsembleStatus, QueryOptions, Role, ServerStatus};
+use anyhow::{Result, anyhow, bail};
+use client::status::{self, QueryOptions, Role};
 use client::{ConnectString, RequestError, Session};
 use console::outln;
 use jute::Request;
-use members::Endpoint;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 use types::ServerId;
@@ -50,137 +48,119 @@ pub struct Options {
 }
 
 /// Requests the transfer, waits for the new leader, and prints the outcome.
-pub fn run(options: &Options) -> ExitCode {
-    match move_leader(options) {
-        Ok(outcome) => {
-            outln!("{outcome}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => fail(1, error),
-    }
-}
-
-fn move_leader(options: &Options) -> Result<String, String> {
+pub fn run(options: &Options) -> Result<()> {
     let auth = options.auth.as_deref().map(read_auth).transpose()?;
-    let connector = options.tls.connector().map_err(|error| error.to_string())?;
+    let connector = options.tls.connector()?;
     let query = QueryOptions {
         timeout: Duration::from_secs(3),
         connector: connector.clone(),
     };
-    let discover = || status::discover(&options.hosts.servers, &query).map_err(os_error);
+    let discover = || status::discover(&options.hosts.servers, &query);
     let before = discover()?;
-    let old = current_leader(&before)?;
-    if old.id.is_some() && old.id == options.id {
-        return Ok(format!("{} is already the leader", old.name()));
+    let old = status::leader(&before.servers).ok_or_else(|| anyhow!("{}", before.summary))?;
+    let old_name = old.name();
+    if let Some(version) = &old.version
+        && !version.starts_with("keepright")
+    {
+        bail!(
+            "{old_name} runs {version}, which cannot transfer leadership; stop it to force an election"
+        );
     }
-    let timeout = Duration::from_secs(options.timeout.into());
-    let session = Session::open(&serving(&before), connector, timeout, Box::new(drop));
-    let session = session.map_err(os_error)?;
-    if let Some(auth) = auth {
-        session
-            .call(auth)
-            .map_err(|error| explain(&error, options.id))?;
+    if old.id.is_some() && old.id == options.id {
+        outln!("{old_name} is already the leader");
+        return Ok(());
+    }
+    let serving: Vec<_> = before
+        .servers
+        .iter()
+        .filter(|server| matches!(server.role, Role::Leader | Role::Follower | Role::Observer))
+        .filter_map(|server| server.address.clone())
+        .collect();
+    let seconds = options.timeout;
+    let timeout = Duration::from_secs(seconds.into());
+    let session = Session::open(&serving, connector, timeout, Box::new(drop))?;
+    if let Some(Err(error)) = auth.map(|auth| session.call(auth)) {
+        return Err(explain(error, options.id));
     }
     let to = options.id.map(ServerId);
     match session.call(Request::MoveLeader { to }) {
         // The leader may have stepped down even if its reply was lost.
         Ok(_) | Err(RequestError::ConnectionLoss) => {}
-        Err(error) => return Err(explain(&error, options.id)),
+        Err(error) => return Err(explain(error, options.id)),
     }
     let start = Instant::now();
-    let timed_out = || {
-        let seconds = options.timeout;
-        format!("no new leader was elected within {seconds} s; run `keepright status`")
+    let check_timeout = || {
+        if start.elapsed() > timeout {
+            bail!("no new leader was elected within {seconds} s; run `keepright status`");
+        }
+        Ok(())
     };
     // A sync is ordered with the writes but changes nothing, so it shows when writes resume.
     while session.call(Request::Sync { path: None }).is_err() {
-        if start.elapsed() > timeout {
-            return Err(timed_out());
-        }
+        check_timeout()?;
     }
     let pause = start.elapsed().as_secs_f64();
     session.close();
-    let new = loop {
+    let (new_id, new_name) = loop {
         match status::leader(&discover()?.servers) {
-            Some(leader) if leader.epoch > old.epoch => break leader.clone(),
-            _ if start.elapsed() > timeout => return Err(timed_out()),
-            _ => {}
+            Some(leader) if leader.epoch > old.epoch => break (leader.id, leader.name()),
+            _ => check_timeout()?,
         }
     };
-    let (old_name, new_name) = (old.name(), new.name());
     match options.id {
-        Some(id) if new.id != Some(id) => Err(format!(
-            "{new_name} was elected instead of server {id}; try again"
-        )),
-        None if new_name == old_name => Err(format!("{old_name} was elected again; try again")),
-        _ => Ok(format!(
-            "leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s"
-        )),
+        Some(id) if new_id != Some(id) => {
+            bail!("{new_name} was elected instead of server {id}; try again")
+        }
+        None if new_name == old_name => bail!("{old_name} was elected again; try again"),
+        _ => {
+            outln!("leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s")
+        }
     }
+    Ok(())
 }
 
 /// Reads the file of `--auth` and returns the authentication request.
-fn read_auth(file: &Path) -> Result<Request, String> {
+fn read_auth(file: &Path) -> Result<Request> {
     let text = match file.to_str() {
         Some("-") => io::read_to_string(io::stdin()),
         _ => fs::read_to_string(file),
     };
     let name = file.display();
-    let text = text.map_err(|error| format!("cannot read {name}: {error}"))?;
-    let (scheme, auth) = text.trim().split_once(' ').ok_or_else(|| {
-        format!("{name} must contain a scheme and credentials, such as `digest super:secret`")
-    })?;
+    let text = text.map_err(|error| anyhow!("cannot read {name}: {error}"))?;
+    let Some((scheme, auth)) = text.trim().split_once(' ') else {
+        bail!("{name} must contain a scheme and credentials, such as `digest super:secret`");
+    };
     Ok(Request::Auth {
         scheme: scheme.to_owned(),
         auth: auth.trim().as_bytes().to_vec().into(),
     })
 }
 
-/// Returns the leader, or an error if there is no leader or it does not support the transfer.
-fn current_leader(ensemble: &EnsembleStatus) -> Result<&ServerStatus, String> {
-    let leader = status::leader(&ensemble.servers).ok_or_else(|| ensemble.summary.clone())?;
-    match &leader.version {
-        Some(version) if !version.starts_with("keepright") => Err(format!(
-            "{} runs {version}, which cannot transfer leadership; stop it to force an election",
-            leader.name()
-        )),
-        _ => Ok(leader),
-    }
-}
-
-/// Returns the addresses of the members that serve clients.
-fn serving(ensemble: &EnsembleStatus) -> Vec<Endpoint> {
-    let servers = ensemble.servers.iter();
-    servers
-        .filter(|server| matches!(server.role, Role::Leader | Role::Follower | Role::Observer))
-        .filter_map(|server| server.address.clone())
-        .collect()
-}
-
 /// Explains why the transfer to the server `target` failed.
-fn explain(error: &RequestError, target: Option<u8>) -> String {
+fn explain(error: RequestError, target: Option<u8>) -> anyhow::Error {
     let RequestError::Rejected(code) = error else {
-        return error.to_string();
+        return error.into();
     };
     match (code, target) {
-        (ErrorCode::NoAuth, _) => "permission denied; authenticate with --auth or --tls-cert as \
-                                   the superuser, or as a user who may reconfigure the ensemble"
-            .to_owned(),
+        (ErrorCode::NoAuth, _) => anyhow!(
+            "permission denied; authenticate with --auth or --tls-cert as the superuser, or as a \
+     user who may reconfigure the ensemble"
+        ),
         (ErrorCode::NewConfigNoQuorum, Some(id)) => {
-            format!("server {id} is not caught up with the leader; run `keepright status`")
+            anyhow!("server {id} is not caught up with the leader; run `keepright status`")
         }
         (ErrorCode::NewConfigNoQuorum, None) => {
-            "no other voter is caught up with the leader; run `keepright status`".to_owned()
+            anyhow!("no other voter is caught up with the leader; run `keepright status`")
         }
         (ErrorCode::BadArguments, Some(id)) => {
-            format!("server {id} is not one of the other voters")
+            anyhow!("server {id} is not one of the other voters")
         }
         (ErrorCode::ReconfigInProgress, _) => {
-            "a reconfiguration is in progress; try again".to_owned()
+            anyhow!("a reconfiguration is in progress; try again")
         }
         (ErrorCode::BadArguments | ErrorCode::Unimplemented, _) => {
-            "there is no other server that could become the leader".to_owned()
+            anyhow!("there is no other server that could become the leader")
         }
-        _ => error.to_string(),
+        _ => error.into(),
     }
 }

@@ -1,6 +1,6 @@
 //! `keepright server`: loads the configuration and runs one server.
 
-use crate::log::{self, SetLevel};
+use crate::log;
 use config::Config;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -43,7 +43,7 @@ pub struct Options {
 }
 
 /// Runs the server until it is stopped or fails.
-pub fn run(options: &Options, set_level: &SetLevel) -> Result<(), String> {
+pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     if options.until_input_ends {
         std::thread::spawn(|| {
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -51,28 +51,28 @@ pub fn run(options: &Options, set_level: &SetLevel) -> Result<(), String> {
         });
     }
     let load = || Config::load_with(&options.config, &options.define);
-    let config = load().map_err(|error| error.to_string())?;
+    let config = load()?;
     if config.monitoring.log_level.is_some() {
-        apply_log_level(&config, set_level);
+        apply_log_level(&config, log_filter);
     }
     let on_hangup = || match load() {
         Ok(config) => {
-            let log_level = apply_log_level(&config, set_level);
+            let log_level = apply_log_level(&config, log_filter);
             tracing::info!(%log_level, "reloaded log level; other keys require a restart");
         }
         Err(error) => tracing::error!(%error, "cannot reload configuration; nothing changed"),
     };
-    server::run(config, options.journal.as_deref(), on_hangup).map_err(|error| error.to_string())
+    Ok(server::run(config, options.journal.as_deref(), on_hangup)?)
 }
 
 /// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.
-fn apply_log_level(config: &Config, set_level: &SetLevel) -> String {
+fn apply_log_level(config: &Config, log_filter: &log::Filter) -> String {
     let configured = config.monitoring.log_level.clone();
     let log_level = configured
         .or_else(|| std::env::var(EnvFilter::DEFAULT_ENV).ok())
         .filter(|level| !level.is_empty())
         .unwrap_or_else(|| log::SERVER_LEVEL.to_owned());
-    if !matches!(EnvFilter::try_new(&log_level).map(set_level), Ok(Ok(()))) {
+    if !EnvFilter::try_new(&log_level).is_ok_and(|filter| log_filter.reload(filter).is_ok()) {
         tracing::warn!(%log_level, "cannot set log level");
     }
     log_level

@@ -1,9 +1,9 @@
 //! `keepright status`: prints the health of an ensemble as a table or as JSON.
 
 use crate::tls_options::TlsOptions;
-use crate::{fail, os_error};
 use client::ConnectString;
 use client::status::{Health, QueryOptions, Role, ServerStatus, discover};
+use comfy_table::{Table, presets};
 use console::outln;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -42,41 +42,32 @@ pub struct Options {
     tls: TlsOptions,
 }
 
-const EXIT_UNKNOWN: u8 = 4;
+/// The exit code if no server responded, or if the query failed.
+pub const EXIT_UNKNOWN: u8 = 4;
 
 /// Prints the status, and returns an exit code that reflects the health of the ensemble.
-pub fn run(options: &Options) -> ExitCode {
-    let connector = match options.tls.connector() {
-        Ok(connector) => connector,
-        Err(error) => return fail(EXIT_UNKNOWN, error),
-    };
+pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let connector = options.tls.connector()?;
     let timeout = Duration::from_secs(options.timeout.into());
-    let ensemble = match discover(&options.hosts.servers, &QueryOptions { timeout, connector }) {
-        Ok(ensemble) => ensemble,
-        Err(error) => return fail(EXIT_UNKNOWN, os_error(error)),
-    };
+    let ensemble = discover(&options.hosts.servers, &QueryOptions { timeout, connector })?;
     if options.json {
-        outln!(
-            "{}",
-            serde_json::to_string_pretty(&ensemble).unwrap_or_default()
-        );
+        outln!("{}", serde_json::to_string_pretty(&ensemble)?);
     } else {
-        outln!("{}\n{}", table(&ensemble.servers), ensemble.summary);
+        outln!("{}\n\n{}", table(&ensemble.servers), ensemble.summary);
         for server in &ensemble.servers {
             if let Some(note) = &server.note {
                 outln!("{}: {note}", server.name());
             }
         }
     }
-    let mut servers = ensemble.servers.iter();
-    if servers.all(|server| matches!(server.role, Role::NoResponse | Role::Unknown)) {
-        return ExitCode::from(EXIT_UNKNOWN);
-    }
-    ExitCode::from(match ensemble.health {
+    let is_unknown =
+        |server: &ServerStatus| matches!(server.role, Role::NoResponse | Role::Unknown);
+    Ok(ExitCode::from(match ensemble.health {
+        _ if ensemble.servers.iter().all(is_unknown) => EXIT_UNKNOWN,
         Health::Healthy => 0,
         Health::Degraded => 1,
         Health::Down => 2,
-    })
+    }))
 }
 
 fn table(servers: &[ServerStatus]) -> String {
@@ -108,19 +99,11 @@ fn table(servers: &[ServerStatus]) -> String {
             cell(latency.map(|(average, max)| format!("{average}/{max} ms"))),
         ]
     });
-    let rows: Vec<_> = [header.map(str::to_owned)]
-        .into_iter()
-        .chain(rows)
-        .collect();
-    let widths: Vec<usize> = (0..header.len())
-        .map(|column| rows.iter().map(|row| row[column].len()).max().unwrap_or(0))
-        .collect();
-    let line = |row: &[String; 9]| {
-        let cells = row.iter().zip(&widths);
-        let line: String = cells
-            .map(|(cell, width)| format!("{cell:width$}  "))
-            .collect();
-        line.trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING);
+    table.set_header(header).add_rows(rows);
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
+    }
+    table.trim_fmt()
 }

@@ -1,6 +1,9 @@
 //! The commands and arguments of the shell, which follow ZooKeeper's `zkCli.sh`.
 
-use clap::{Parser, Subcommand};
+use super::UsageError;
+use clap::{Args, Parser, Subcommand};
+use jute::CreateMode;
+use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 
 /// The commands of the keepright shell.
 #[derive(Parser)]
@@ -17,19 +20,7 @@ pub struct Line {
 #[command(rename_all = "camelCase")]
 pub enum Command {
     /// List the children of a znode.
-    Ls {
-        /// Also print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Set a watch on the children.
-        #[arg(short)]
-        watch: bool,
-        /// List all descendants.
-        #[arg(short = 'R')]
-        recursive: bool,
-        #[arg(default_value = "/")]
-        path: String,
-    },
+    Ls(Ls),
     /// Print the data of a znode.
     Get {
         /// Also print the stat.
@@ -48,38 +39,9 @@ pub enum Command {
         path: String,
     },
     /// Create a znode.
-    Create {
-        /// Append a sequence number to the name.
-        #[arg(short)]
-        sequential: bool,
-        /// Create an ephemeral znode, which is deleted when this session ends.
-        #[arg(short, conflicts_with_all = ["container", "ttl"])]
-        ephemeral: bool,
-        /// Create a container znode, which is deleted some time after its last child.
-        #[arg(short, conflicts_with_all = ["sequential", "ttl"])]
-        container: bool,
-        /// Create a TTL znode, which is deleted when it has no children and has not changed for
-        /// this long.
-        #[arg(short, value_name = "MILLISECONDS", value_parser = clap::value_parser!(i64).range(1..))]
-        ttl: Option<i64>,
-        path: String,
-        #[arg(allow_hyphen_values = true)]
-        data: Option<String>,
-        /// The ACL, as scheme:id:cdrwa,... By default, every client has all permissions.
-        acl: Option<String>,
-    },
+    Create(Create),
     /// Change the data of a znode.
-    Set {
-        /// Print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Fail unless the znode has this version. -1 matches any version.
-        #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
-        version: i32,
-        path: String,
-        #[arg(allow_hyphen_values = true)]
-        data: String,
-    },
+    Set(Set),
     /// Delete a znode that has no children.
     Delete {
         /// Fail unless the znode has this version. -1 matches any version.
@@ -97,20 +59,7 @@ pub enum Command {
         path: String,
     },
     /// Replace the ACL of a znode.
-    SetAcl {
-        /// Print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Fail unless the ACL has this version. -1 matches any version.
-        #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
-        version: i32,
-        /// Also replace the ACLs of all descendants.
-        #[arg(short = 'R')]
-        recursive: bool,
-        path: String,
-        /// The ACL, as scheme:id:cdrwa,...
-        acl: String,
-    },
+    SetAcl(SetAcl),
     /// Wait until the connected server has applied all earlier commits.
     Sync {
         #[arg(default_value = "/")]
@@ -124,39 +73,9 @@ pub enum Command {
     /// Print the authenticated identities of this connection.
     Whoami,
     /// Print the members of the ensemble.
-    Config {
-        /// Print only the version and the client addresses.
-        #[arg(short)]
-        clients: bool,
-        /// Also print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Set a watch on the configuration.
-        #[arg(short)]
-        watch: bool,
-    },
+    Config(Config),
     /// Change the members of the ensemble.
-    #[command(group(clap::ArgGroup::new("change").args(["members", "file", "add", "remove"]).multiple(true).required(true)))]
-    Reconfig {
-        /// Print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Fail unless the configuration has this version (hexadecimal, as `config` prints it).
-        #[arg(short, value_name = "VERSION")]
-        version: Option<String>,
-        /// The complete new list of members: N=host:port:port;clientPort,...
-        #[arg(long, conflicts_with_all = ["file", "add", "remove"])]
-        members: Option<String>,
-        /// A file with the complete new list of members, as server.N=... lines.
-        #[arg(long, conflicts_with_all = ["add", "remove"])]
-        file: Option<std::path::PathBuf>,
-        /// The members to add: N=host:port:port;clientPort,...
-        #[arg(long)]
-        add: Option<String>,
-        /// The ids of the members to remove: N,...
-        #[arg(long)]
-        remove: Option<String>,
-    },
+    Reconfig(Reconfig),
     /// Set a quota on a subtree.
     Setquota {
         #[command(flatten)]
@@ -166,21 +85,7 @@ pub enum Command {
     /// Print the quota and the current usage of a subtree.
     Listquota { path: String },
     /// Remove the selected limits of a quota, or all of them if none is selected.
-    Delquota {
-        /// Remove the soft limit on the number of znodes.
-        #[arg(short = 'n')]
-        count: bool,
-        /// Remove the soft limit on bytes.
-        #[arg(short = 'b')]
-        bytes: bool,
-        /// Remove the hard limit on the number of znodes.
-        #[arg(short = 'N')]
-        count_hard: bool,
-        /// Remove the hard limit on bytes.
-        #[arg(short = 'B')]
-        bytes_hard: bool,
-        path: String,
-    },
+    Delquota(Delquota),
     /// Count the descendants of a znode.
     GetAllChildrenNumber { path: String },
     /// List the ephemeral znodes of this session.
@@ -196,18 +101,7 @@ pub enum Command {
         path: String,
     },
     /// Remove the watches on a znode.
-    Removewatches {
-        /// Remove only child watches.
-        #[arg(short, group = "kind")]
-        children: bool,
-        /// Remove only data watches.
-        #[arg(short, group = "kind")]
-        data: bool,
-        /// Remove all watches (the default).
-        #[arg(short, group = "kind")]
-        all: bool,
-        path: String,
-    },
+    Removewatches(Removewatches),
     /// Print the version of this program.
     Version,
     /// Close the session, which deletes its ephemeral znodes, and exit.
@@ -215,22 +109,192 @@ pub enum Command {
     Quit,
 }
 
+#[derive(Args)]
+pub struct Ls {
+    /// Also print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Set a watch on the children.
+    #[arg(short)]
+    pub watch: bool,
+    /// List all descendants.
+    #[arg(short = 'R')]
+    pub recursive: bool,
+    #[arg(default_value = "/")]
+    pub path: String,
+}
+
+#[derive(Args)]
+pub struct Create {
+    /// Append a sequence number to the name.
+    #[arg(short)]
+    sequential: bool,
+    /// Create an ephemeral znode, which is deleted when this session ends.
+    #[arg(short, conflicts_with_all = ["container", "ttl"])]
+    ephemeral: bool,
+    /// Create a container znode, which is deleted some time after its last child.
+    #[arg(short, conflicts_with_all = ["sequential", "ttl"])]
+    container: bool,
+    /// Create a TTL znode, which is deleted when it has no children and has not changed for this long.
+    #[arg(short, value_name = "MILLISECONDS", value_parser = clap::value_parser!(i64).range(1..))]
+    ttl: Option<i64>,
+    pub path: String,
+    #[arg(allow_hyphen_values = true)]
+    pub data: Option<String>,
+    /// The ACL, as scheme:id:cdrwa,... By default, every client has all permissions.
+    pub acl: Option<String>,
+}
+
+impl Create {
+    /// Returns the kind of znode that the options select.
+    pub fn mode(&self) -> CreateMode {
+        match (self.sequential, self.ephemeral, self.ttl) {
+            _ if self.container => CreateMode::Container,
+            (false, _, Some(ttl)) => CreateMode::Ttl(ttl),
+            (true, _, Some(ttl)) => CreateMode::SequentialTtl(ttl),
+            (false, false, None) => CreateMode::Persistent,
+            (true, false, None) => CreateMode::PersistentSequential,
+            (false, true, None) => CreateMode::Ephemeral,
+            (true, true, None) => CreateMode::EphemeralSequential,
+        }
+    }
+}
+
+#[derive(Args)]
+pub struct Set {
+    /// Print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Fail unless the znode has this version. -1 matches any version.
+    #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
+    pub version: i32,
+    pub path: String,
+    #[arg(allow_hyphen_values = true)]
+    pub data: String,
+}
+
+#[derive(Args)]
+pub struct SetAcl {
+    /// Print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Fail unless the ACL has this version. -1 matches any version.
+    #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
+    pub version: i32,
+    /// Also replace the ACLs of all descendants.
+    #[arg(short = 'R')]
+    pub recursive: bool,
+    pub path: String,
+    /// The ACL, as scheme:id:cdrwa,...
+    pub acl: String,
+}
+
+#[derive(Args)]
+pub struct Config {
+    /// Print only the version and the client addresses.
+    #[arg(short)]
+    pub clients: bool,
+    /// Also print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Set a watch on the configuration.
+    #[arg(short)]
+    pub watch: bool,
+}
+
+#[derive(Args)]
+#[command(group(clap::ArgGroup::new("change").args(["members", "file", "add", "remove"]).multiple(true).required(true)))]
+pub struct Reconfig {
+    /// Print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Fail unless the configuration has this version (hexadecimal, as `config` prints it).
+    #[arg(short, value_name = "VERSION")]
+    pub version: Option<String>,
+    /// The complete new list of members: N=host:port:port;clientPort,...
+    #[arg(long, conflicts_with_all = ["file", "add", "remove"])]
+    pub members: Option<String>,
+    /// A file with the complete new list of members, as server.N=... lines.
+    #[arg(long, conflicts_with_all = ["add", "remove"])]
+    pub file: Option<std::path::PathBuf>,
+    /// The members to add: N=host:port:port;clientPort,...
+    #[arg(long)]
+    pub add: Option<String>,
+    /// The ids of the members to remove: N,...
+    #[arg(long)]
+    pub remove: Option<String>,
+}
+
+#[derive(Args)]
+pub struct Delquota {
+    /// Remove the soft limit on the number of znodes.
+    #[arg(short = 'n')]
+    count: bool,
+    /// Remove the soft limit on bytes.
+    #[arg(short = 'b')]
+    bytes: bool,
+    /// Remove the hard limit on the number of znodes.
+    #[arg(short = 'N')]
+    count_hard: bool,
+    /// Remove the hard limit on bytes.
+    #[arg(short = 'B')]
+    bytes_hard: bool,
+    pub path: String,
+}
+
+impl Delquota {
+    /// Returns the names of the selected limits.
+    pub fn selected(&self) -> Vec<&'static str> {
+        let flags = [self.count, self.bytes, self.count_hard, self.bytes_hard];
+        let names = flags.into_iter().zip(LIMIT_NAMES);
+        names
+            .filter_map(|(is_selected, name)| is_selected.then_some(name))
+            .collect()
+    }
+}
+
+#[derive(Args)]
+pub struct Removewatches {
+    /// Remove only child watches.
+    #[arg(short, group = "kind")]
+    pub children: bool,
+    /// Remove only data watches.
+    #[arg(short, group = "kind")]
+    pub data: bool,
+    /// Remove all watches (the default).
+    #[arg(short, group = "kind")]
+    all: bool,
+    pub path: String,
+}
+
+/// The names under which a quota stores its limits, in the order of the options.
+const LIMIT_NAMES: [&str; 4] = [COUNT, BYTES, COUNT_HARD, BYTES_HARD];
+
 /// The limits of a quota. Servers enforce hard limits only if `enforceQuota=true`.
-#[derive(clap::Args)]
+#[derive(Args)]
 #[group(required = true, multiple = true)]
 pub struct Limits {
     /// The soft limit on the number of znodes. Servers log a warning when it is exceeded.
     #[arg(short = 'n', value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(0..))]
-    pub count: Option<i64>,
+    count: Option<i64>,
     /// The soft limit on bytes of data.
     #[arg(short = 'b', value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
-    pub bytes: Option<i64>,
+    bytes: Option<i64>,
     /// The hard limit on the number of znodes.
     #[arg(short = 'N', value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(0..))]
-    pub count_hard: Option<i64>,
+    count_hard: Option<i64>,
     /// The hard limit on bytes of data.
     #[arg(short = 'B', value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
-    pub bytes_hard: Option<i64>,
+    bytes_hard: Option<i64>,
+}
+
+impl Limits {
+    /// Returns the name and the value of each limit that was given.
+    pub fn given(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        let values = [self.count, self.bytes, self.count_hard, self.bytes_hard];
+        let limits = LIMIT_NAMES.into_iter().zip(values);
+        limits.filter_map(|(name, value)| Some((name, value?)))
+    }
 }
 
 /// Converts the long options that `zkCli.sh` writes with one dash to the form that clap expects.
@@ -286,15 +350,15 @@ pub fn tokens(line: &str) -> Vec<Token<'_>> {
 }
 
 /// Returns the text of each token, or an error if a quote is not closed.
-pub fn split(line: &str) -> Result<Vec<String>, String> {
-    let tokens = tokens(line).into_iter();
-    let texts = tokens.map(|token| match token.quote {
-        Some(quote) if !token.is_closed => {
-            let text = token.text;
-            Err(format!("missing closing {quote} after {quote}{text}"))
-        }
-        _ => Ok(token.text.to_owned()),
-    });
+pub fn split(line: &str) -> Result<Vec<String>, UsageError> {
+    let texts = tokens(line)
+        .into_iter()
+        .map(|token| match (token.quote, token.text) {
+            (Some(quote), text) if !token.is_closed => Err(UsageError(format!(
+                "missing closing {quote} after {quote}{text}"
+            ))),
+            (_, text) => Ok(text.to_owned()),
+        });
     texts.collect()
 }
 
@@ -309,7 +373,7 @@ mod tests {
         let line = " set '/a b'  {\"c\":1} \"\" it's ";
         assert_eq!(split(line).unwrap(), expected);
         assert_eq!(split("  ").unwrap(), [""; 0]);
-        let error = split("get \"/a b").unwrap_err();
+        let error = split("get \"/a b").unwrap_err().to_string();
         assert_eq!(error, "missing closing \" after \"/a b");
     }
 
@@ -317,7 +381,7 @@ mod tests {
     fn parses_negative_data_and_rejects_conflicting_options() {
         Line::command().debug_assert();
         let line = Line::try_parse_from(split("set -v 3 /a -5").unwrap()).unwrap();
-        let Command::Set { version, data, .. } = line.command else {
+        let Command::Set(Set { version, data, .. }) = line.command else {
             panic!("expected a set command");
         };
         assert_eq!((version, data.as_str()), (3, "-5"));

@@ -1,252 +1,85 @@
 //! The implementation of the shell's commands.
 
-use super::arguments::Command;
-use super::output::{self, Output};
-use super::{CommandError, Shell, failed};
+use super::arguments::{self, Command};
+use super::output::{self, Output, failure};
+use super::{NO_NODE, Shell, UsageError};
+use anyhow::{Result, anyhow, bail};
+use client::requests;
 use jute::{CreateMode, Reconfiguration, Request, Response};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use storage::dump::{acl_names, insert_data};
-use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
-use znode::{Acl, Data, Stat};
+use znode::Data;
 
 /// The number of requests that recursive commands pipeline before they wait for the replies.
 const BATCH_SIZE: usize = 256;
 
 impl Shell {
     /// Runs one command and returns its output.
-    pub(super) fn run(&self, command: &Command) -> Result<Output, CommandError> {
+    pub(super) fn run(&self, command: Command) -> Result<Output> {
         match command {
-            Command::Ls {
-                recursive: true,
+            Command::Ls(ls) if ls.recursive => self.list_all(&ls.path),
+            Command::Ls(ls) => self.send(&ls.path, ls.stat, |path| Request::GetChildren {
                 path,
-                ..
-            } => self.list_all(path),
-            Command::Ls {
-                stat, watch, path, ..
-            } => self.list(path, *stat, *watch),
-            Command::Get { stat, watch, path } => self.get(path, *stat, *watch),
+                watch: ls.watch,
+                with_stat: true,
+            }),
+            Command::Get { stat, watch, path } => {
+                self.send(&path, stat, |path| Request::GetData { path, watch })
+            }
             Command::Stat { watch, path } => {
-                let (full_path, watch) = (self.path(path)?, *watch);
-                match self.call(
-                    path,
-                    Request::Exists {
-                        path: full_path,
-                        watch,
-                    },
-                )? {
-                    Response::Stat(stat) => Ok(with_stat(path, &stat, true)),
-                    other => Err(unexpected(&other)),
-                }
+                self.send(&path, true, |path| Request::Exists { path, watch })
             }
-            Command::Create {
-                sequential,
-                ephemeral,
-                container,
-                ttl,
+            Command::Create(create) => self.create(create),
+            Command::Set(set) => self.send(&set.path, set.stat, |path| Request::SetData {
                 path,
-                data,
-                acl,
-            } => {
-                let mode = match (sequential, ephemeral, container, ttl) {
-                    (false, _, _, Some(ttl)) => CreateMode::Ttl(*ttl),
-                    (true, _, _, Some(ttl)) => CreateMode::SequentialTtl(*ttl),
-                    (_, _, true, None) => CreateMode::Container,
-                    (false, false, false, None) => CreateMode::Persistent,
-                    (true, false, false, None) => CreateMode::PersistentSequential,
-                    (false, true, false, None) => CreateMode::Ephemeral,
-                    (true, true, false, None) => CreateMode::EphemeralSequential,
-                };
-                self.create(path, data.as_deref(), acl.as_deref(), mode)
-            }
-            Command::Set {
-                stat,
-                version,
-                path,
-                data,
-            } => {
-                let request = Request::SetData {
-                    path: self.path(path)?,
-                    data: data.clone().into_bytes().into(),
-                    version: *version,
-                };
-                match self.call(path, request)? {
-                    Response::Stat(changed) => Ok(with_stat(path, &changed, *stat)),
-                    other => Err(unexpected(&other)),
-                }
-            }
+                data: set.data.into_bytes().into(),
+                version: set.version,
+            }),
             Command::Delete { version, path } => {
-                let (full_path, version) = (self.path(path)?, *version);
-                self.call(
-                    path,
-                    Request::Delete {
-                        path: full_path,
-                        version,
-                    },
-                )?;
-                Ok(Output::new("", json!({"path": path})))
+                self.send(&path, false, |path| Request::Delete { path, version })
             }
-            Command::Deleteall { path } => self.delete_all(path),
+            Command::Deleteall { path } => self.delete_all(&path),
             Command::GetAcl { stat, path } => {
-                let full_path = self.path(path)?;
-                match self.call(path, Request::GetAcl { path: full_path })? {
-                    Response::Acl(acl, node_stat) => {
-                        let mut text = output::acl(&acl);
-                        if *stat {
-                            text = format!("{text}\n{}", output::stat(&node_stat));
-                        }
-                        Ok(Output::new(
-                            text,
-                            json!({"path": path, "acl": acl_names(&acl)}),
-                        ))
-                    }
-                    other => Err(unexpected(&other)),
-                }
+                self.send(&path, stat, |path| Request::GetAcl { path })
             }
-            Command::SetAcl {
-                stat,
-                version,
-                recursive,
-                path,
-                acl,
-            } => self.set_acl(path, acl, *version, *recursive, *stat),
+            Command::SetAcl(set) => self.set_acl(&set),
             Command::Sync { path } => {
-                let full_path = Some(self.path(path)?);
-                self.call(path, Request::Sync { path: full_path })?;
+                let full_path = Some(self.path(&path)?);
+                self.call(&path, Request::Sync { path: full_path })?;
                 Ok(Output::new("Sync is OK", json!({"path": path})))
             }
             Command::Addauth { scheme, auth } => {
-                let request = Request::Auth {
-                    scheme: scheme.clone(),
-                    auth: auth.clone().unwrap_or_default().into_bytes().into(),
-                };
-                self.call(scheme, request)?;
-                Ok(Output::new("", json!({"scheme": scheme})))
+                let (name, auth) = (scheme.clone(), auth.unwrap_or_default().into_bytes().into());
+                self.call(&name, Request::Auth { scheme, auth })?;
+                Ok(Output::new("", json!({"scheme": name})))
             }
-            Command::Whoami => match self.call("/", Request::WhoAmI)? {
-                Response::WhoAmI(clients) => {
-                    let lines = clients.iter();
-                    let lines = lines.map(|client| format!("\n{}: {}", client.scheme, client.user));
-                    let json = clients.iter();
-                    let json =
-                        json.map(|client| json!({"scheme": client.scheme, "user": client.user}));
-                    let text = "Auth scheme: User".to_owned() + &lines.collect::<String>();
-                    Ok(Output::new(text, json.collect()))
-                }
-                other => Err(unexpected(&other)),
-            },
-            Command::Config {
-                clients,
-                stat,
-                watch,
-            } => self.config(*clients, *stat, *watch),
-            Command::Reconfig {
-                stat,
-                version,
-                members,
-                file,
-                add,
-                remove,
-            } => {
-                let members = match (members, file) {
-                    (Some(members), _) => with_server_prefix(members),
-                    (None, Some(file)) => std::fs::read_to_string(file).map_err(|error| {
-                        CommandError::Failed(format!("{}: {error}", file.display()))
-                    })?,
-                    (None, None) => String::new(),
-                };
-                let version = version.as_deref().map(|text| {
-                    let digits = text.trim_start_matches("0x");
-                    let known = i64::from_str_radix(digits, 16);
-                    known.map_err(|_| CommandError::Usage(format!("invalid version `{text}`")))
-                });
-                let change = Reconfiguration {
-                    joining: add.as_deref().map(with_server_prefix).unwrap_or_default(),
-                    leaving: remove.clone().unwrap_or_default(),
-                    members,
-                    version: version.transpose()?.unwrap_or(-1),
-                };
-                match self.call(znode::CONFIG, Request::Reconfig(change))? {
-                    Response::Data(config, changed) => {
-                        let config = String::from_utf8_lossy(&config);
-                        let mut text = format!("Committed new configuration:\n{config}");
-                        if *stat {
-                            text = format!("{text}\n{}", output::stat(&changed));
-                        }
-                        Ok(Output::new(text, json!({"config": config})))
-                    }
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Command::Setquota { limits, path } => self.set_quota(path, limits),
-            Command::Listquota { path } => self.list_quota(path),
-            Command::Delquota {
-                count,
-                bytes,
-                count_hard,
-                bytes_hard,
-                path,
-            } => {
-                let all = [
-                    (*count, COUNT),
-                    (*bytes, BYTES),
-                    (*count_hard, COUNT_HARD),
-                    (*bytes_hard, BYTES_HARD),
-                ];
-                let selected = all.iter().filter(|(is_selected, _)| *is_selected);
-                let selected: Vec<&str> = selected.map(|(_, name)| *name).collect();
-                self.delete_quota(path, &selected)
-            }
+            Command::Whoami => self.send("/", false, |_| Request::WhoAmI),
+            Command::Config(config) => self.config(&config),
+            Command::Reconfig(reconfig) => self.reconfig(reconfig),
+            Command::Setquota { limits, path } => self.set_quota(&path, &limits),
+            Command::Listquota { path } => self.list_quota(&path),
+            Command::Delquota(delete) => self.delete_quota(&delete.path, &delete.selected()),
             Command::GetAllChildrenNumber { path } => {
-                let full_path = self.path(path)?;
-                match self.call(path, Request::GetAllChildrenNumber { path: full_path })? {
-                    Response::Count(count) => Ok(Output::new(
-                        count.to_string(),
-                        json!({"path": path, "count": count}),
-                    )),
-                    other => Err(unexpected(&other)),
-                }
+                self.send(&path, false, |path| Request::GetAllChildrenNumber { path })
             }
             Command::GetEphemerals { path } => {
-                let prefix = self.path(path)?;
-                match self.call(path, Request::GetEphemerals { prefix })? {
-                    Response::Ephemerals(paths) => {
-                        let paths: Vec<&str> =
-                            paths.iter().map(|path| self.client_path(path)).collect();
-                        Ok(Output::new(paths.join("\n"), json!({"ephemerals": paths})))
-                    }
-                    other => Err(unexpected(&other)),
-                }
+                self.send(&path, false, |prefix| Request::GetEphemerals { prefix })
             }
-            Command::AddWatch { mode, path } => {
-                let full_path = self.path(path)?;
-                let recursive = mode == "PERSISTENT_RECURSIVE";
-                let request = Request::AddWatch {
-                    path: full_path,
-                    mode: recursive.into(),
-                };
-                self.call(path, request)?;
-                Ok(Output::new("", json!({"path": path, "mode": mode})))
+            Command::AddWatch { mode: name, path } => {
+                let mode = i32::from(name == "PERSISTENT_RECURSIVE");
+                self.send(&path, false, |path| Request::AddWatch { path, mode })?;
+                Ok(Output::new("", json!({"path": path, "mode": name})))
             }
-            Command::Removewatches {
-                children,
-                data,
-                path,
-                ..
-            } => {
-                let kind = match (children, data) {
+            Command::Removewatches(remove) => {
+                let kind = match (remove.children, remove.data) {
                     (true, _) => 1,
                     (_, true) => 2,
                     _ => 3,
                 };
-                let full_path = self.path(path)?;
-                self.call(
+                self.send(&remove.path, false, |path| Request::RemoveWatches {
                     path,
-                    Request::RemoveWatches {
-                        path: full_path,
-                        kind,
-                    },
-                )?;
-                Ok(Output::new("", json!({"path": path})))
+                    kind,
+                })
             }
             // The interactive and the piped mode handle `quit` before they get here.
             Command::Quit => Ok(Output::new("", json!({}))),
@@ -257,29 +90,83 @@ impl Shell {
         }
     }
 
-    /// Sends a request and returns its response. An error message refers to `path`.
-    pub(super) fn call(&self, path: &str, request: Request) -> Result<Response, CommandError> {
-        self.session
-            .call(request)
-            .map_err(|failure| failed(&failure, path))
+    /// Sends one request for a path from the user, and formats the response. `request` receives the
+    /// path with the chroot. The text contains the znode's stat if `show_stat` is set.
+    fn send(
+        &self,
+        path: &str,
+        show_stat: bool,
+        request: impl FnOnce(String) -> Request,
+    ) -> Result<Output> {
+        let response = self.call(path, request(self.path(path)?))?;
+        Ok(self.format(path, show_stat, response))
     }
 
-    /// Prepends the chroot to an absolute path.
-    pub(super) fn server_path(&self, path: &str) -> String {
-        match (self.chroot.as_str(), path) {
-            ("", path) => path.to_owned(),
-            (chroot, "/") => chroot.to_owned(),
-            (chroot, path) => format!("{chroot}{path}"),
+    fn format(&self, path: &str, show_stat: bool, response: Response) -> Output {
+        match response {
+            Response::Stat(stat) => {
+                let text = show_stat.then(|| output::stat(&stat));
+                Output::new(text.unwrap_or_default(), output::stat_fields(path, &stat))
+            }
+            Response::Data(data, stat) => {
+                let mut json = output::stat_fields(path, &stat);
+                insert_data(&mut json, &data);
+                let text: &[u8] = if data.is_null() { b"null" } else { &data };
+                Output::new(text, json).with_stat(show_stat, &stat)
+            }
+            Response::ChildrenAndStat(mut children, stat) => {
+                children.sort();
+                let mut json = json!({"path": path, "children": children});
+                if show_stat {
+                    let mut fields = output::stat_fields(path, &stat);
+                    fields.remove("path");
+                    json["stat"] = fields.into();
+                }
+                Output::new(format!("[{}]", children.join(", ")), json).with_stat(show_stat, &stat)
+            }
+            Response::Acl(acl, stat) => {
+                let json = json!({"path": path, "acl": acl_names(&acl)});
+                Output::new(output::acl(&acl), json).with_stat(show_stat, &stat)
+            }
+            Response::Path(created) | Response::PathAndStat(created, _) => {
+                let created = self.client_path(&created);
+                Output::new(format!("Created {created}"), json!({"path": created}))
+            }
+            Response::Count(count) => {
+                Output::new(count.to_string(), json!({"path": path, "count": count}))
+            }
+            Response::Ephemerals(paths) => {
+                let paths: Vec<&str> = paths.iter().map(|path| self.client_path(path)).collect();
+                Output::new(paths.join("\n"), json!({"ephemerals": paths}))
+            }
+            Response::WhoAmI(clients) => {
+                let mut text = "Auth scheme: User".to_owned();
+                for client in &clients {
+                    text += &format!("\n{}: {}", client.scheme, client.user);
+                }
+                Output::new(text, json!(clients))
+            }
+            _ => Output::new("", json!({"path": path})),
         }
+    }
+
+    /// Sends a request and returns its response. An error message refers to `path`.
+    pub(super) fn call(&self, path: &str, request: Request) -> Result<Response> {
+        let result = self.session.call(request);
+        result.map_err(|error| failure(&error, path))
     }
 
     /// Checks that a path from the user is absolute, and prepends the chroot.
-    pub(super) fn path(&self, path: &str) -> Result<String, CommandError> {
+    pub(super) fn path(&self, path: &str) -> Result<String> {
         if !path.starts_with('/') {
-            let problem = format!("Path must start with / character: {path}");
-            return Err(CommandError::Usage(problem));
+            bail!(UsageError(format!(
+                "Path must start with / character: {path}"
+            )));
         }
-        Ok(self.server_path(path))
+        Ok(match (self.chroot.as_str(), path) {
+            (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
+            (chroot, path) => format!("{chroot}{path}"),
+        })
     }
 
     /// Removes the chroot from a path that a server returned.
@@ -291,240 +178,144 @@ impl Shell {
         }
     }
 
-    fn list(&self, path: &str, stat: bool, watch: bool) -> Result<Output, CommandError> {
-        let request = Request::GetChildren {
-            path: self.path(path)?,
-            watch,
-            with_stat: true,
-        };
-        let (mut children, node_stat) = match self.call(path, request)? {
-            Response::ChildrenAndStat(children, node_stat) => (children, node_stat),
-            other => return Err(unexpected(&other)),
-        };
-        children.sort();
-        let mut text = format!("[{}]", children.join(", "));
-        let mut json = json!({"path": path, "children": children});
-        if stat {
-            text = format!("{text}\n{}", output::stat(&node_stat));
-            json["stat"] = output::stat_fields(&node_stat).into();
-        }
-        Ok(Output::new(text, json))
-    }
-
-    fn list_all(&self, path: &str) -> Result<Output, CommandError> {
-        let full_path = self.path(path)?;
-        let descendants = self.descendants(&full_path)?;
-        if descendants.is_empty() {
+    fn list_all(&self, path: &str) -> Result<Output> {
+        let subtree = self.subtree(self.path(path)?)?;
+        if let [root] = &subtree[..] {
             // Report an error if the znode does not exist.
-            self.call(path, client::requests::exists(&full_path))?;
+            self.call(path, requests::exists(root))?;
         }
-        let mut all: Vec<&str> = [&full_path]
-            .into_iter()
-            .chain(&descendants)
-            .map(|path| self.client_path(path))
-            .collect();
+        let mut all: Vec<&str> = subtree.iter().map(|path| self.client_path(path)).collect();
         all.sort_by(|one, other| one.split('/').cmp(other.split('/')));
-        Ok(Output::new(
-            all.join("\n"),
-            json!({"path": path, "paths": all}),
-        ))
+        let json = json!({"path": path, "paths": all});
+        Ok(Output::new(all.join("\n"), json))
     }
 
-    /// Returns all descendants of a znode, parents before children. Ignores znodes that are deleted
-    /// during the traversal.
-    pub(super) fn descendants(&self, full_path: &str) -> Result<Vec<String>, CommandError> {
-        let mut all = vec![full_path.to_owned()];
-        let mut begin = 0;
-        while begin < all.len() {
-            let end = all.len().min(begin + BATCH_SIZE);
-            let requests = all[begin..end].iter().map(client::requests::get_children);
-            let results = self.session.call_all(requests);
-            for (index, result) in (begin..end).zip(results) {
+    /// Returns `root` and all its descendants, parents before children. Ignores znodes that are
+    /// deleted during the traversal.
+    pub(super) fn subtree(&self, root: String) -> Result<Vec<String>> {
+        let (mut all, mut listed) = (vec![root], 0);
+        while listed < all.len() {
+            let batch = all[listed..].iter().take(BATCH_SIZE);
+            for result in self.session.call_all(batch.map(requests::get_children)) {
+                let parent = all[listed].clone();
+                listed += 1;
                 match result {
-                    Ok(Response::Children(children)) => {
-                        let parent = all[index].clone();
-                        all.extend(
-                            children
-                                .iter()
-                                .map(|child| znode::path::join(&parent, child)),
-                        );
+                    Ok(Response::Children(names)) => {
+                        all.extend(names.iter().map(|name| znode::path::join(&parent, name)));
                     }
-                    Err(failure) if failure != super::NO_NODE => {
-                        return Err(failed(&failure, self.client_path(&all[index])));
-                    }
-                    _ => {}
+                    Ok(_) | Err(NO_NODE) => {}
+                    Err(error) => return Err(failure(&error, self.client_path(&parent))),
                 }
             }
-            begin = end;
         }
-        all.remove(0);
         Ok(all)
     }
 
-    fn get(&self, path: &str, stat: bool, watch: bool) -> Result<Output, CommandError> {
-        let full_path = self.path(path)?;
-        match self.call(
+    fn create(&self, create: arguments::Create) -> Result<Output> {
+        use CreateMode::{Container, SequentialTtl, Ttl};
+        let mode = create.mode();
+        let acl = create.acl.as_deref().map(output::parse_acl).transpose()?;
+        self.send(&create.path, false, |path| Request::Create {
             path,
-            Request::GetData {
-                path: full_path,
-                watch,
-            },
-        )? {
-            Response::Data(data, node_stat) => {
-                let mut text = if data.is_null() {
-                    b"null".to_vec()
-                } else {
-                    data.to_vec()
-                };
-                if stat {
-                    text.push(b'\n');
-                    text.extend(output::stat(&node_stat).into_bytes());
-                }
-                let mut json = Map::new();
-                json.insert("path".to_owned(), path.into());
-                insert_data(&mut json, &data);
-                json.extend(output::stat_fields(&node_stat));
-                Ok(Output::new(text, json.into()))
-            }
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    fn create(
-        &self,
-        path: &str,
-        data: Option<&str>,
-        acl: Option<&str>,
-        mode: CreateMode,
-    ) -> Result<Output, CommandError> {
-        let request = Request::Create {
-            path: self.path(path)?,
-            data: data.map_or(Data::NULL, |data| data.as_bytes().to_vec().into()),
-            acl: match acl {
-                Some(acl) => output::parse_acl(acl).map_err(CommandError::Usage)?,
-                None => znode::acl::open_unsafe().to_vec(),
-            },
+            data: create
+                .data
+                .map_or(Data::NULL, |data| data.into_bytes().into()),
+            acl: acl.unwrap_or_else(|| znode::acl::open_unsafe().to_vec()),
             mode,
-            with_stat: matches!(
-                mode,
-                CreateMode::Container | CreateMode::Ttl(_) | CreateMode::SequentialTtl(_)
-            ),
-        };
-        match self.call(path, request)? {
-            Response::Path(created) | Response::PathAndStat(created, _) => {
-                let created = self.client_path(&created);
-                Ok(Output::new(
-                    format!("Created {created}"),
-                    json!({"path": created}),
-                ))
-            }
-            other => Err(unexpected(&other)),
-        }
+            with_stat: matches!(mode, Container | Ttl(_) | SequentialTtl(_)),
+        })
     }
 
-    fn delete_all(&self, path: &str) -> Result<Output, CommandError> {
+    fn delete_all(&self, path: &str) -> Result<Output> {
         let full_path = self.path(path)?;
         if full_path == "/" {
-            let why = "cannot delete the root; specify a path below it";
-            return Err(CommandError::Usage(why.to_owned()));
+            let problem = "cannot delete the root; specify a path below it";
+            bail!(UsageError(problem.to_owned()));
         }
-        let mut all = self.descendants(&full_path)?;
-        all.insert(0, full_path);
+        let mut all = self.subtree(full_path)?;
         // Delete children before their parents.
         all.reverse();
         for batch in all.chunks(BATCH_SIZE) {
-            let requests = batch.iter().map(client::requests::delete);
-            for (target, result) in batch.iter().zip(self.session.call_all(requests)) {
-                match result {
-                    Err(failure) if failure != super::NO_NODE || all.len() == 1 => {
-                        return Err(failed(&failure, self.client_path(target)));
-                    }
-                    _ => {}
+            let results = self.session.call_all(batch.iter().map(requests::delete));
+            for (target, result) in batch.iter().zip(results) {
+                if let Err(error) = result
+                    && (error != NO_NODE || all.len() == 1)
+                {
+                    return Err(failure(&error, self.client_path(target)));
                 }
             }
         }
         Ok(Output::new("", json!({"path": path, "deleted": all.len()})))
     }
 
-    fn set_acl(
-        &self,
-        path: &str,
-        acl: &str,
-        version: i32,
-        recursive: bool,
-        stat: bool,
-    ) -> Result<Output, CommandError> {
-        let acl: Vec<Acl> = output::parse_acl(acl).map_err(CommandError::Usage)?;
-        let full_path = self.path(path)?;
-        let descendants = if recursive {
-            self.descendants(&full_path)?
-        } else {
-            Vec::new()
+    fn set_acl(&self, set: &arguments::SetAcl) -> Result<Output> {
+        let (acl, version) = (output::parse_acl(&set.acl)?, set.version);
+        let request = |path| {
+            let acl = acl.clone();
+            Request::SetAcl { path, acl, version }
         };
-        let mut last = None;
-        for full_path in descendants.into_iter().chain([full_path]) {
-            let request = Request::SetAcl {
-                path: full_path.clone(),
-                acl: acl.clone(),
-                version,
-            };
-            last = Some(self.call(self.client_path(&full_path), request)?);
+        if set.recursive {
+            for descendant in &self.subtree(self.path(&set.path)?)?[1..] {
+                self.call(self.client_path(descendant), request(descendant.clone()))?;
+            }
         }
-        match last {
-            Some(Response::Stat(changed)) => Ok(with_stat(path, &changed, stat)),
-            _ => Ok(Output::new("", json!({"path": path}))),
-        }
+        self.send(&set.path, set.stat, request)
     }
 
-    fn config(&self, clients: bool, stat: bool, watch: bool) -> Result<Output, CommandError> {
-        let path = znode::CONFIG.to_owned();
-        let (config, node_stat) =
-            match self.call(znode::CONFIG, Request::GetData { path, watch })? {
-                Response::Data(config, node_stat) => (config, node_stat),
-                other => return Err(unexpected(&other)),
-            };
-        let config = String::from_utf8_lossy(&config).into_owned();
-        let mut text = if clients {
+    fn config(&self, options: &arguments::Config) -> Result<Output> {
+        let (path, watch) = (znode::CONFIG.to_owned(), options.watch);
+        self.call_config(Request::GetData { path, watch }, options.stat, |config| {
+            if !options.clients {
+                return config.to_owned();
+            }
             let version = config
                 .lines()
                 .find_map(|line| line.strip_prefix("version="));
             let servers = config.lines().filter(|line| line.starts_with("server."));
-            let addresses: Vec<&str> = servers
-                .filter_map(|line| Some(line.split_once(';')?.1))
-                .collect();
+            let addresses = servers.filter_map(|line| Some(line.split_once(';')?.1));
+            let addresses: Vec<&str> = addresses.collect();
             format!("{} {}", version.unwrap_or_default(), addresses.join(","))
-        } else {
-            config.clone()
+        })
+    }
+
+    fn reconfig(&self, options: arguments::Reconfig) -> Result<Output> {
+        let members = match options.file {
+            Some(file) => std::fs::read_to_string(&file)
+                .map_err(|error| anyhow!("{}: {error}", file.display()))?,
+            None => options.members.map(with_server_prefix).unwrap_or_default(),
         };
-        if stat {
-            text = format!("{text}\n{}", output::stat(&node_stat));
-        }
-        Ok(Output::new(text, json!({"config": config})))
+        let version = options.version.map_or(Ok(-1), |text| {
+            i64::from_str_radix(text.trim_start_matches("0x"), 16)
+                .map_err(|_| UsageError(format!("invalid version `{text}`")))
+        })?;
+        let request = Request::Reconfig(Reconfiguration {
+            joining: options.add.map(with_server_prefix).unwrap_or_default(),
+            leaving: options.remove.unwrap_or_default(),
+            members,
+            version,
+        });
+        let text = |config: &str| format!("Committed new configuration:\n{config}");
+        self.call_config(request, options.stat, text)
+    }
+
+    /// Sends a request whose response is the ensemble's configuration. `text` formats it.
+    fn call_config(
+        &self,
+        request: Request,
+        show_stat: bool,
+        text: impl FnOnce(&str) -> String,
+    ) -> Result<Output> {
+        let Response::Data(config, stat) = self.call(znode::CONFIG, request)? else {
+            bail!("the server's response contains no configuration");
+        };
+        let config = String::from_utf8_lossy(&config);
+        Ok(Output::new(text(&config), json!({"config": config})).with_stat(show_stat, &stat))
     }
 }
 
-/// Returns the output of a command that yields a stat. The text contains the stat only on request.
-fn with_stat(path: &str, stat: &Stat, is_requested: bool) -> Output {
-    let mut json = Map::new();
-    json.insert("path".to_owned(), Value::from(path));
-    json.extend(output::stat_fields(stat));
-    let text = if is_requested {
-        output::stat(stat)
-    } else {
-        String::new()
-    };
-    Output::new(text, json.into())
-}
-
 /// Adds the prefix `server.` to each entry of a comma-separated list of members that lacks it.
-fn with_server_prefix(members: &str) -> String {
-    let lines = members
-        .split(',')
-        .map(|member| member.strip_prefix("server.").unwrap_or(member));
-    let lines = lines.map(|member| format!("server.{member}"));
-    lines.collect::<Vec<_>>().join(",")
-}
-
-fn unexpected(response: &Response) -> CommandError {
-    CommandError::Failed(format!("unexpected response from the server: {response:?}"))
+fn with_server_prefix(members: String) -> String {
+    let prefixed = |line: &str| format!("server.{}", line.strip_prefix("server.").unwrap_or(line));
+    let lines: Vec<String> = members.split(',').map(prefixed).collect();
+    lines.join(",")
 }

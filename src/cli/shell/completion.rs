@@ -9,12 +9,11 @@ use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
-use std::rc::Rc;
 
 /// Completes command names, and completes paths by listing children on the server.
-pub struct Completion(pub Rc<Shell>);
+pub struct Completion<'a>(pub &'a Shell);
 
-impl Completer for Completion {
+impl Completer for Completion<'_> {
     type Candidate = String;
 
     fn complete(
@@ -23,36 +22,29 @@ impl Completer for Completion {
         position: usize,
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
-        let before = &line[..position];
-        let tokens = tokens(before);
-        let nothing = Ok((position, Vec::new()));
-        let (is_first, token) = match tokens.split_last() {
-            None => return Ok((position, commands(""))),
-            Some((last, others)) => (others.is_empty(), *last),
-        };
-        if token.is_closed {
-            return nothing;
-        }
-        if is_first {
-            return Ok((token.start, commands(token.text)));
-        }
-        let Some((parent, name)) = token.text.rsplit_once('/') else {
-            return nothing;
-        };
-        if !token.text.starts_with('/') {
-            return nothing;
-        }
-        let parent_path = self
-            .0
-            .server_path(if parent.is_empty() { "/" } else { parent });
-        let request = client::requests::get_children(parent_path);
+        let tokens = tokens(&line[..position]);
+        Ok(match tokens[..] {
+            [] => (position, commands("")),
+            [.., token] if token.is_closed => (position, Vec::new()),
+            [token] => (token.start, commands(token.text)),
+            [.., token] => (token.start, self.paths(token).unwrap_or_default()),
+        })
+    }
+}
+
+impl Completion<'_> {
+    /// Returns the paths that begin with `token`, or `None` if its parent cannot be listed.
+    fn paths(&self, token: Token<'_>) -> Option<Vec<String>> {
+        let (parent, name) = token.text.rsplit_once('/')?;
+        let parent_path = self.0.path(if parent.is_empty() { "/" } else { parent });
+        let request = client::requests::get_children(parent_path.ok()?);
         let Ok(Response::Children(mut children)) = self.0.session.call(request) else {
-            return nothing;
+            return None;
         };
         children.retain(|child| child.starts_with(name));
         children.sort();
         let paths = children.iter().map(|child| quoted(token, parent, child));
-        Ok((token.start, paths.collect()))
+        Some(paths.collect())
     }
 }
 
@@ -78,13 +70,13 @@ fn quoted(token: Token<'_>, parent: &str, child: &str) -> String {
     }
 }
 
-impl Hinter for Completion {
+impl Hinter for Completion<'_> {
     type Hint = String;
 }
 
-impl Highlighter for Completion {}
-impl Validator for Completion {}
-impl Helper for Completion {}
+impl Highlighter for Completion<'_> {}
+impl Validator for Completion<'_> {}
+impl Helper for Completion<'_> {}
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ mod output;
 mod quota;
 
 use crate::tls_options::TlsOptions;
-use crate::{EXIT_USAGE, fail, os_error};
+use anyhow::{Result, anyhow, bail};
 pub use arguments::Line;
 use clap::{CommandFactory, Parser};
 use client::{ConnectString, Listener, RequestError, Session, SessionEvent};
@@ -16,11 +16,8 @@ use console::errln;
 use output::Output;
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
-use rustyline::{Config, Editor, ExternalPrinter};
+use rustyline::{Editor, ExternalPrinter};
 use std::io::{self, BufRead, IsTerminal, Write};
-use std::ops::ControlFlow;
-use std::process::ExitCode;
-use std::rc::Rc;
 use std::time::Duration;
 use znode::ErrorCode;
 
@@ -49,7 +46,6 @@ Examples:
   printf 'addauth digest ann:secret\\nget /private\\n' | keepright shell one";
 
 const NO_NODE: RequestError = RequestError::Rejected(ErrorCode::NoNode);
-const NODE_EXISTS: RequestError = RequestError::Rejected(ErrorCode::NodeExists);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -71,117 +67,61 @@ pub struct Options {
 }
 
 /// A session and the settings that the commands need.
-pub(super) struct Shell {
+struct Shell {
     session: Session,
     /// The chroot, or an empty string.
     chroot: String,
     json: bool,
 }
 
-/// The reason why a command failed.
-pub(super) enum CommandError {
-    /// The command was valid but could not be carried out.
-    Failed(String),
-    /// The command or one of its arguments was invalid.
-    Usage(String),
-}
-
-impl CommandError {
-    fn code(&self) -> u8 {
-        match self {
-            Self::Failed(_) => 1,
-            Self::Usage(_) => EXIT_USAGE,
-        }
-    }
-}
+/// An invalid command or argument, as opposed to a valid command that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.trim_end())]
+pub struct UsageError(String);
 
 /// Runs the command from the arguments, the commands from a pipe, or an interactive session.
-pub fn run(options: &Options) -> ExitCode {
+pub fn run(options: &Options) -> Result<()> {
     let (hosts, command) = match options.rest.split_first() {
         Some((first, more)) if !is_command(first) => (first.parse(), more),
         _ => (Ok(ConnectString::default()), &options.rest[..]),
     };
-    let hosts = match hosts {
-        Ok(hosts) => hosts,
-        Err(error) => return fail(EXIT_USAGE, error),
-    };
+    let hosts = hosts.map_err(|error| UsageError(error.to_string()))?;
     // `--json` may also follow the servers.
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
     let (json, command) = (options.json || json_flags > 0, &command[json_flags..]);
-    let connector = match options.tls.connector() {
-        Ok(connector) => connector,
-        Err(error) => return fail(1, error),
-    };
-    let is_interactive = command.is_empty() && io::stdin().is_terminal();
-    let mut editor = None;
-    if is_interactive {
-        match Editor::with_config(Config::builder().auto_add_history(false).build()) {
-            Ok(created) => editor = Some(created),
-            Err(error) => return fail(1, format!("cannot use this terminal: {error}")),
-        }
-    }
+    let connector = options.tls.connector()?;
     // Help and usage errors do not need a connection.
-    if !command.is_empty() {
-        match parse(command) {
-            Ok(Some(_)) => {}
-            Ok(None) => return ExitCode::SUCCESS,
-            Err(error) => return finish(Err(error)),
-        }
+    if !command.is_empty() && parse(command)?.is_none() {
+        return Ok(());
     }
+    let is_interactive = command.is_empty() && io::stdin().is_terminal();
+    let editor = is_interactive.then(Prompt::new).transpose();
+    let mut editor = editor.map_err(|error| anyhow!("cannot use this terminal: {error}"))?;
     let listener = listener(editor.as_mut());
     let timeout = Duration::from_secs(options.timeout.into());
-    let session = match Session::open(&hosts.servers, connector, timeout, listener) {
-        Ok(session) => session,
-        Err(error) => return fail(1, os_error(error)),
-    };
-    let shell = Rc::new(Shell {
-        session,
+    let shell = Shell {
+        session: Session::open(&hosts.servers, connector, timeout, listener)?,
         chroot: hosts.chroot.clone(),
         json,
-    });
+    };
     let outcome = match (editor, command) {
-        (Some(mut editor), _) => {
-            run_interactive(&mut editor, &hosts, &shell);
+        (Some(editor), _) => {
+            run_interactive(editor, &hosts, &shell);
             Ok(())
         }
         (None, []) => run_script(&shell),
         (None, words) => shell.execute(words),
     };
-    if let Ok(Shell { session, .. }) = Rc::try_unwrap(shell).map_err(drop) {
-        session.close();
-    }
-    finish(outcome)
-}
-
-fn finish(outcome: Result<(), CommandError>) -> ExitCode {
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            print_error(&error);
-            ExitCode::from(error.code())
-        }
-    }
-}
-
-fn print_error(error: &CommandError) {
-    let (CommandError::Failed(problem) | CommandError::Usage(problem)) = error;
-    errln!("{}", problem.trim_end());
-}
-
-fn failed(failure: &RequestError, path: &str) -> CommandError {
-    CommandError::Failed(output::failure(failure, path))
+    shell.session.close();
+    outcome
 }
 
 fn is_command(word: &str) -> bool {
-    is_help(word) || Line::command().find_subcommand(word).is_some()
-}
-
-fn is_help(word: &str) -> bool {
-    ["help", "--help", "-h"].contains(&word)
+    ["help", "--help", "-h"].contains(&word) || Line::command().find_subcommand(word).is_some()
 }
 
 /// Parses a command. If the command asks for help, prints the help and returns `None`.
-fn parse(words: &[String]) -> Result<Option<Line>, CommandError> {
+fn parse(words: &[String]) -> Result<Option<Line>> {
     let words = words.iter().map(|word| arguments::with_two_dashes(word));
     match Line::try_parse_from(words) {
         Ok(line) => Ok(Some(line)),
@@ -189,17 +129,17 @@ fn parse(words: &[String]) -> Result<Option<Line>, CommandError> {
             console::exit_on_write_error(error.print());
             Ok(None)
         }
-        Err(error) => Err(CommandError::Usage(error.to_string())),
+        Err(error) => bail!(UsageError(error.to_string())),
     }
 }
 
 impl Shell {
     /// Parses and runs one command, and prints its output.
-    fn execute(&self, words: &[String]) -> Result<(), CommandError> {
+    fn execute(&self, words: &[String]) -> Result<()> {
         let Some(line) = parse(words)? else {
             return Ok(());
         };
-        let Output { text, json } = self.run(&line.command)?;
+        let Output { text, json } = self.run(line.command)?;
         let mut out = io::stdout().lock();
         let written = if self.json || line.json {
             writeln!(out, "{json}")
@@ -211,49 +151,61 @@ impl Shell {
         console::exit_on_write_error(written.and_then(|()| out.flush()));
         Ok(())
     }
+
+    /// Runs the command in a line of input, if there is one. Returns false if the command is
+    /// `quit`.
+    fn execute_line(&self, line: &str) -> Result<bool> {
+        let words = arguments::split(line)?;
+        match words.first().map(String::as_str) {
+            None => {}
+            Some("quit" | "exit" | "close") => return Ok(false),
+            Some(_) => self.execute(&words)?,
+        }
+        Ok(true)
+    }
 }
 
 /// Runs the commands from standard input, and stops at the first failure.
-fn run_script(shell: &Shell) -> Result<(), CommandError> {
+fn run_script(shell: &Shell) -> Result<()> {
     for line in io::stdin().lock().lines() {
-        let line =
-            line.map_err(|error| CommandError::Failed(format!("cannot read input: {error}")))?;
-        if line.trim_start().starts_with('#') {
-            continue;
-        }
-        let words = arguments::split(&line).map_err(CommandError::Usage)?;
-        match words.first().map(String::as_str) {
-            None => {}
-            Some("quit" | "exit" | "close") => break,
-            Some(_) => shell.execute(&words)?,
+        let line = line.map_err(|error| anyhow!("cannot read input: {error}"))?;
+        if !line.trim_start().starts_with('#') && !shell.execute_line(&line)? {
+            break;
         }
     }
     Ok(())
 }
 
-type Prompt = Editor<Completion, DefaultHistory>;
+type Prompt<'a> = Editor<Completion<'a>, DefaultHistory>;
 
 /// Prompts for commands and runs them until the user quits.
-fn run_interactive(editor: &mut Prompt, hosts: &ConnectString, shell: &Rc<Shell>) {
-    editor.set_helper(Some(Completion(Rc::clone(shell))));
+fn run_interactive<'a>(mut editor: Prompt<'a>, hosts: &ConnectString, shell: &'a Shell) {
+    editor.set_helper(Some(Completion(shell)));
     let history = std::env::home_dir().map(|home| home.join(".keepright_history"));
     // The history file does not exist on first use.
     let _ = history.as_ref().map(|file| editor.load_history(file));
     let prompt = format!("{hosts}> ");
-    loop {
+    'session: loop {
         let text = match editor.readline(&prompt) {
             Ok(text) => text,
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => break,
-            Err(error) => {
-                errln!("{error}");
-                break;
-            }
+            Err(error) => break errln!("{error}"),
         };
         // Pasted text may contain several commands.
-        let mut lines = text.lines();
-        if lines.any(|line| run_line(editor, shell, line).is_break()) {
-            break;
+        for line in text.lines() {
+            match shell.execute_line(line) {
+                Ok(true) => {}
+                Ok(false) => break 'session,
+                Err(error) => errln!("{error}"),
+            }
+            // Keep passwords out of the history.
+            if arguments::tokens(line)
+                .first()
+                .is_some_and(|command| command.text != "addauth")
+            {
+                let _ = editor.add_history_entry(line);
+            }
         }
     }
     if let Some(file) = history
@@ -261,35 +213,11 @@ fn run_interactive(editor: &mut Prompt, hosts: &ConnectString, shell: &Rc<Shell>
     {
         errln!("cannot save the history to {}: {error}", file.display());
     }
-    editor.set_helper(None);
-}
-
-/// Runs one interactive command and adds it to the history.
-fn run_line(editor: &mut Prompt, shell: &Shell, line: &str) -> ControlFlow<()> {
-    let words = match arguments::split(line) {
-        Ok(words) => words,
-        Err(problem) => {
-            let _ = editor.add_history_entry(line);
-            errln!("{problem}");
-            return ControlFlow::Continue(());
-        }
-    };
-    match words.first().map(String::as_str) {
-        None => return ControlFlow::Continue(()),
-        Some("quit" | "exit" | "close") => return ControlFlow::Break(()),
-        // Keep passwords out of the history.
-        Some("addauth") => {}
-        Some(_) => drop(editor.add_history_entry(line)),
-    }
-    if let Err(error) = shell.execute(&words) {
-        print_error(&error);
-    }
-    ControlFlow::Continue(())
 }
 
 /// Returns a listener that prints session events above the prompt, or to standard error if the
 /// shell is not interactive.
-fn listener(editor: Option<&mut Prompt>) -> Listener {
+fn listener(editor: Option<&mut Prompt<'_>>) -> Listener {
     let is_interactive = editor.is_some();
     let mut printer = editor.and_then(|editor| editor.create_external_printer().ok());
     Box::new(move |event| {

@@ -1,5 +1,7 @@
 //! Formats results and errors. The wording follows `zkCli.sh`, because scripts depend on it.
 
+use super::UsageError;
+use anyhow::anyhow;
 use client::RequestError;
 use jute::{EventType, WatchEvent};
 use serde_json::{Map, Value};
@@ -13,9 +15,17 @@ pub struct Output {
 }
 
 impl Output {
-    pub fn new(text: impl Into<Vec<u8>>, json: Value) -> Self {
-        let text = text.into();
+    pub fn new(text: impl Into<Vec<u8>>, json: impl Into<Value>) -> Self {
+        let (text, json) = (text.into(), json.into());
         Self { text, json }
+    }
+
+    /// Appends a stat to the text if `is_shown` is set.
+    pub fn with_stat(mut self, is_shown: bool, shown: &Stat) -> Self {
+        if is_shown {
+            self.text.extend(format!("\n{}", stat(shown)).bytes());
+        }
+        self
     }
 }
 
@@ -37,9 +47,9 @@ pub fn stat(stat: &Stat) -> String {
     )
 }
 
-/// Returns a stat as JSON fields, with the names that `keepright dump` uses.
-pub fn stat_fields(stat: &Stat) -> Map<String, Value> {
-    let mut fields = Map::new();
+/// Returns a path and a stat as JSON fields, with the names that `keepright dump` uses.
+pub fn stat_fields(path: &str, stat: &Stat) -> Map<String, Value> {
+    let mut fields = Map::from_iter([("path".to_owned(), path.into())]);
     insert_stat(&mut fields, stat);
     fields
 }
@@ -52,79 +62,65 @@ pub fn event(event: &WatchEvent) -> String {
         EventType::DataChanged => "NodeDataChanged",
         EventType::ChildrenChanged => "NodeChildrenChanged",
     };
-    format!(
-        "WATCHER::\nWatchedEvent state:SyncConnected type:{kind} path:{}",
-        event.path
-    )
+    let path = &event.path;
+    format!("WATCHER::\nWatchedEvent state:SyncConnected type:{kind} path:{path}")
 }
 
 /// Describes why a request for `path` failed.
-pub fn failure(failure: &RequestError, path: &str) -> String {
+pub fn failure(failure: &RequestError, path: &str) -> anyhow::Error {
     let code = match failure {
         RequestError::Rejected(code) => *code,
         RequestError::ConnectionLoss => {
-            return format!("KeeperErrorCode = ConnectionLoss for {path}: the outcome is unknown");
+            return anyhow!("KeeperErrorCode = ConnectionLoss for {path}: the outcome is unknown");
         }
-        RequestError::NotConnected(problem) => {
-            return format!("not connected: {problem}");
-        }
+        RequestError::NotConnected(_) => return failure.clone().into(),
     };
     match code {
-        ErrorCode::NoNode => format!("Node does not exist: {path}"),
-        ErrorCode::NoChildrenForEphemerals => format!("Ephemerals cannot have children: {path}"),
-        ErrorCode::NodeExists => format!("Node already exists: {path}"),
-        ErrorCode::NotEmpty => format!("Node not empty: {path}"),
-        ErrorCode::NotReadOnly => format!("Not a read-only call: {path}"),
-        ErrorCode::InvalidAcl => format!("Acl is not valid : {path}"),
-        ErrorCode::NoAuth => format!("Insufficient permission : {path}"),
-        ErrorCode::BadArguments => format!("Arguments are not valid : {path}"),
-        ErrorCode::BadVersion => format!("version No is not valid : {path}"),
-        ErrorCode::ReconfigInProgress => {
-            "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)".to_owned()
-        }
-        ErrorCode::NewConfigNoQuorum => {
-            "No quorum of new config is connected and up-to-date with the leader of last commmitted config - try invoking \
-             reconfiguration after new servers are connected and synced"
-                .to_owned()
-        }
-        ErrorCode::Unimplemented => format!("operation unsupported or disabled: {path}"),
-        ErrorCode::ReconfigDisabled => "KeeperErrorCode = Reconfig is disabled".to_owned(),
-        ErrorCode::QuotaExceeded => format!("KeeperErrorCode = Quota has exceeded for {path}"),
-        code => format!("KeeperErrorCode = {code:?} for {path}"),
+        ErrorCode::NoNode => anyhow!("Node does not exist: {path}"),
+        ErrorCode::NoChildrenForEphemerals => anyhow!("Ephemerals cannot have children: {path}"),
+        ErrorCode::NodeExists => anyhow!("Node already exists: {path}"),
+        ErrorCode::NotEmpty => anyhow!("Node not empty: {path}"),
+        ErrorCode::NotReadOnly => anyhow!("Not a read-only call: {path}"),
+        ErrorCode::InvalidAcl => anyhow!("Acl is not valid : {path}"),
+        ErrorCode::NoAuth => anyhow!("Insufficient permission : {path}"),
+        ErrorCode::BadArguments => anyhow!("Arguments are not valid : {path}"),
+        ErrorCode::BadVersion => anyhow!("version No is not valid : {path}"),
+        ErrorCode::ReconfigInProgress => anyhow!(
+            "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)"
+        ),
+        ErrorCode::NewConfigNoQuorum => anyhow!(
+            "No quorum of new config is connected and up-to-date with the leader of last \
+     commmitted config - try invoking reconfiguration after new servers are connected and \
+     synced"
+        ),
+        ErrorCode::Unimplemented => anyhow!("operation unsupported or disabled: {path}"),
+        ErrorCode::ReconfigDisabled => anyhow!("KeeperErrorCode = Reconfig is disabled"),
+        ErrorCode::QuotaExceeded => anyhow!("KeeperErrorCode = Quota has exceeded for {path}"),
+        code => anyhow!("KeeperErrorCode = {code:?} for {path}"),
     }
 }
 
-const LETTERS: [(char, Perms); 5] = [
-    ('c', Perms::CREATE),
-    ('d', Perms::DELETE),
-    ('r', Perms::READ),
-    ('w', Perms::WRITE),
-    ('a', Perms::ADMIN),
-];
-
 /// Formats an ACL as `zkCli.sh` does.
 pub fn acl(acl: &[Acl]) -> String {
-    let entries = acl.iter().map(|Acl { perms, who }| {
-        let letters = LETTERS.iter().filter(|(_, one)| perms.intersects(*one));
-        let letters: String = letters.map(|(letter, _)| *letter).collect();
-        format!("'{},'{}\n: {letters}", who.scheme, who.id)
-    });
+    let entries = acl
+        .iter()
+        .map(|Acl { perms, who }| format!("'{},'{}\n: {}", who.scheme, who.id, perms.letters()));
     entries.collect::<Vec<_>>().join("\n")
 }
 
 /// Parses an ACL of the form `scheme:id:cdrwa,...`.
-pub fn parse_acl(text: &str) -> Result<Vec<Acl>, String> {
+pub fn parse_acl(text: &str) -> Result<Vec<Acl>, UsageError> {
     let entries = text.split(',').map(|entry| {
         let parts = entry.split_once(':');
         let parts = parts.and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
-        let (scheme, (id, letters)) =
-            parts.ok_or_else(|| format!("{entry} does not have the form scheme:id:perm"))?;
+        let malformed = || UsageError(format!("{entry} does not have the form scheme:id:perm"));
+        let (scheme, (id, letters)) = parts.ok_or_else(malformed)?;
         let mut perms = Perms::default();
         for letter in letters.chars() {
-            let known = LETTERS.iter().find(|(known, _)| *known == letter);
-            let (_, one) = known
-                .ok_or_else(|| format!("Unknown perm type: {letter}; expected one of cdrwa"))?;
-            perms = Perms(perms.0 | one.0);
+            let known = Perms::LETTERS.iter().find(|(known, _)| *known == letter);
+            let unknown = || format!("Unknown perm type: {letter}; expected one of cdrwa");
+            let (_, one) = known.ok_or_else(|| UsageError(unknown()))?;
+            perms.0 |= one.0;
         }
         let who = AuthId::new(scheme, id);
         Ok(Acl { perms, who })
@@ -143,15 +139,8 @@ mod tests {
             acl(&read),
             "'world,'anyone\n: r\n'digest,'ann:c2VjcmV0=\n: cdrwa"
         );
-        assert!(
-            parse_acl("world:anyone")
-                .unwrap_err()
-                .contains("scheme:id:perm")
-        );
-        assert!(
-            parse_acl("world:anyone:rx")
-                .unwrap_err()
-                .contains("type: x")
-        );
+        let problem = |text| parse_acl(text).unwrap_err().to_string();
+        assert!(problem("world:anyone").contains("scheme:id:perm"));
+        assert!(problem("world:anyone:rx").contains("type: x"));
     }
 }

@@ -2,68 +2,49 @@
 //! `/zookeeper/quota`.
 
 use super::arguments::Limits;
-use super::output::Output;
-use super::{CommandError, Shell};
-use client::requests;
+use super::output::{Output, failure};
+use super::{NO_NODE, Shell};
+use anyhow::{Result, anyhow, bail};
+use client::{RequestError, requests};
 use jute::Response;
 use serde_json::json;
-use znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD, LIMITS, QUOTAS, STATS, StatsTrack};
-use znode::{Data, path};
+use znode::quota::{LIMITS, QUOTAS, STATS, StatsTrack};
+use znode::{Data, ErrorCode, path};
 
 impl Shell {
-    pub(super) fn set_quota(&self, path: &str, limits: &Limits) -> Result<Output, CommandError> {
+    pub(super) fn set_quota(&self, path: &str, limits: &Limits) -> Result<Output> {
         let full_path = self.path(path)?;
         self.call(path, requests::exists(&full_path))?;
         let quota_path = format!("{QUOTAS}{full_path}");
         let limits_path = path::join(&quota_path, LIMITS);
         let existing = self.read(&limits_path)?;
-        if existing.is_none() {
-            self.check_not_nested(&full_path, &quota_path)?;
-        }
         let is_new = existing.is_none();
-        let mut track = existing
-            .map(|data| StatsTrack::of(&data))
-            .unwrap_or_default();
-        for (name, limit) in [
-            (COUNT, limits.count),
-            (BYTES, limits.bytes),
-            (COUNT_HARD, limits.count_hard),
-            (BYTES_HARD, limits.bytes_hard),
-        ] {
-            if let Some(limit) = limit {
-                track.set(name, limit);
-            }
+        let mut track = existing.unwrap_or_default();
+        for (name, limit) in limits.given() {
+            track.set(name, limit);
         }
         let data = Data::from(track.to_string().into_bytes());
         if is_new {
+            self.check_not_nested(&full_path, &quota_path)?;
             let ends = quota_path.match_indices('/').map(|(at, _)| at).skip(1);
             for end in ends.chain([quota_path.len()]) {
                 self.create_if_missing(&quota_path[..end], Data::default())?;
             }
             self.create_if_missing(&limits_path, data)?;
             // The servers start to track usage when the stats znode exists.
-            self.create_if_missing(
-                &path::join(&quota_path, STATS),
-                b"count=0,bytes=0"[..].into(),
-            )?;
+            let stats_path = path::join(&quota_path, STATS);
+            self.create_if_missing(&stats_path, b"count=0,bytes=0"[..].into())?;
         } else {
             self.call(&limits_path, requests::set_data(&limits_path, data))?;
         }
-        Ok(Output::new(
-            "",
-            json!({"path": path, "limits": track.to_string()}),
-        ))
+        let json = json!({"path": path, "limits": track.to_string()});
+        Ok(Output::new("", json))
     }
 
-    pub(super) fn list_quota(&self, path: &str) -> Result<Output, CommandError> {
-        let quota_path = format!("{QUOTAS}{}", self.path(path)?);
-        let [limits, stats] = [LIMITS, STATS].map(|name| self.read(&path::join(&quota_path, name)));
-        let Some(limits) = limits? else {
-            let problem = format!("quota for {path} does not exist.");
-            return Err(CommandError::Failed(problem));
-        };
-        let limits = StatsTrack::of(&limits).to_string();
-        let stats = stats?.map(|data| StatsTrack::of(&data).to_string());
+    pub(super) fn list_quota(&self, path: &str) -> Result<Output> {
+        let (quota_path, limits) = self.existing_quota(path)?;
+        let stats = self.read(&path::join(&quota_path, STATS))?;
+        let (limits, stats) = (limits.to_string(), stats.map(|stats| stats.to_string()));
         let mut text = format!("Output quota for {path} {limits}");
         if let Some(stats) = &stats {
             text += &format!("\nOutput stat for {path} {stats}");
@@ -73,22 +54,15 @@ impl Shell {
     }
 
     /// Removes the limits in `names`, or all limits if `names` is empty.
-    pub(super) fn delete_quota(&self, path: &str, names: &[&str]) -> Result<Output, CommandError> {
-        let quota_path = format!("{QUOTAS}{}", self.path(path)?);
-        let limits_path = path::join(&quota_path, LIMITS);
-        let Some(data) = self.read(&limits_path)? else {
-            let problem = format!("quota for {path} does not exist.");
-            return Err(CommandError::Failed(problem));
-        };
-        let mut track = StatsTrack::of(&data);
+    pub(super) fn delete_quota(&self, path: &str, names: &[&str]) -> Result<Output> {
+        let (quota_path, mut track) = self.existing_quota(path)?;
+        let [limits_path, stats_path] = [LIMITS, STATS].map(|name| path::join(&quota_path, name));
         for name in names {
             track.set(name, -1);
         }
         if names.is_empty() || track.is_unlimited() {
-            for name in [LIMITS, STATS] {
-                let path = path::join(&quota_path, name);
-                self.call(&path, requests::delete(&path))?;
-            }
+            self.call(&limits_path, requests::delete(&limits_path))?;
+            self.call(&stats_path, requests::delete(&stats_path))?;
             // Delete the ancestors, up to the first one that another quota still uses.
             let mut ancestor = &quota_path[..];
             while ancestor != QUOTAS && self.call(ancestor, requests::delete(ancestor)).is_ok() {
@@ -101,43 +75,47 @@ impl Shell {
         Ok(Output::new("", json!({"path": path})))
     }
 
+    /// Returns the znode that holds the quota of `path`, and the limits of that quota.
+    fn existing_quota(&self, path: &str) -> Result<(String, StatsTrack)> {
+        let quota_path = format!("{QUOTAS}{}", self.path(path)?);
+        let limits = self.read(&path::join(&quota_path, LIMITS))?;
+        let limits = limits.ok_or_else(|| anyhow!("quota for {path} does not exist."))?;
+        Ok((quota_path, limits))
+    }
+
     /// Returns an error if an ancestor or a descendant already has a quota. ZooKeeper does not
     /// allow nested quotas either.
-    fn check_not_nested(&self, full_path: &str, quota_path: &str) -> Result<(), CommandError> {
+    fn check_not_nested(&self, full_path: &str, quota_path: &str) -> Result<()> {
         let mut ancestor = path::parent(full_path);
         while let Some(parent) = ancestor.filter(|parent| *parent != "/") {
             if self.read(&format!("{QUOTAS}{parent}/{LIMITS}"))?.is_some() {
-                let problem = format!("{full_path} has a parent {parent} which has a quota");
-                return Err(CommandError::Failed(problem));
+                bail!("{full_path} has a parent {parent} which has a quota");
             }
             ancestor = path::parent(parent);
         }
-        let descendants = self.descendants(quota_path)?;
-        if let Some(limits) = descendants.iter().find(|path| path.ends_with(LIMITS)) {
+        let subtree = self.subtree(quota_path.to_owned())?;
+        if let Some(limits) = subtree[1..].iter().find(|path| path.ends_with(LIMITS)) {
             let child = path::parent(limits).and_then(|path| path.strip_prefix(QUOTAS));
-            let problem = format!(
-                "{full_path} has child {} which has a quota",
-                child.unwrap_or_default()
-            );
-            return Err(CommandError::Failed(problem));
+            let child = child.unwrap_or_default();
+            bail!("{full_path} has child {child} which has a quota");
         }
         Ok(())
     }
 
     /// Creates a znode unless it already exists.
-    fn create_if_missing(&self, path: &str, data: Data) -> Result<(), CommandError> {
+    fn create_if_missing(&self, path: &str, data: Data) -> Result<()> {
         match self.session.call(requests::create(path, data)) {
-            Err(failure) if failure != super::NODE_EXISTS => Err(super::failed(&failure, path)),
-            _ => Ok(()),
+            Ok(_) | Err(RequestError::Rejected(ErrorCode::NodeExists)) => Ok(()),
+            Err(error) => Err(failure(&error, path)),
         }
     }
 
-    /// Returns the data of a znode, or `None` if the znode does not exist.
-    fn read(&self, path: &str) -> Result<Option<Data>, CommandError> {
+    /// Returns the limits or the usage in a znode, or `None` if the znode does not exist.
+    fn read(&self, path: &str) -> Result<Option<StatsTrack>> {
         match self.session.call(requests::get_data(path)) {
-            Ok(Response::Data(data, _)) => Ok(Some(data)),
-            Err(failure) if failure != super::NO_NODE => Err(super::failed(&failure, path)),
-            _ => Ok(None),
+            Ok(Response::Data(data, _)) => Ok(Some(StatsTrack::of(&data))),
+            Ok(_) | Err(NO_NODE) => Ok(None),
+            Err(error) => Err(failure(&error, path)),
         }
     }
 }
