@@ -46,6 +46,10 @@ impl Service {
             let own = self.tree.digest();
             self.digests.log(zxid, own);
             self.digests.compare(zxid, txn, own);
+            // A learner that lags can be in read-only mode while it applies transactions.
+            if self.is_read_only() && self.mismatch().is_some() {
+                self.end(env);
+            }
         }
         mutant!(
             env.config.hooks,

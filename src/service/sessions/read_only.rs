@@ -24,9 +24,10 @@ impl Service {
         self.leaderless == READ_ONLY_DELAY_TICKS
     }
 
-    /// Counts a session tick outside a serving period.
+    /// Counts a session tick outside a serving period. A server whose tree has diverged must not
+    /// serve it, so it never reaches read-only mode.
     pub(crate) fn on_leaderless_tick(&mut self, config: &Config) {
-        if config.read_only_mode && self.periods > 0 {
+        if config.read_only_mode && self.periods > 0 && self.mismatch().is_none() {
             self.leaderless = (self.leaderless + 1).min(READ_ONLY_DELAY_TICKS);
         }
     }

@@ -127,3 +127,43 @@ fn read_only_mode_needs_the_option_and_an_earlier_serving_period() {
     }
     assert!(!harness.service(1).is_read_only(), "the mode is disabled");
 }
+
+/// Applies a transaction whose digest does not match the server's tree.
+fn detect_mismatch(harness: &mut Harness) {
+    let txn = Txn {
+        digest: Some(!harness.service(1).tree().digest()),
+        ..payload::internal_txn(0, znode::TxnBody::Error(None))
+    };
+    let zxid = Zxid(harness.service(1).applied().0 + 1);
+    harness.at(1, |service, env| service.apply(env, zxid, &txn));
+    assert!(harness.service(1).mismatch().is_some());
+}
+
+#[test]
+fn server_with_a_diverged_tree_does_not_enter_read_only_mode() {
+    let mut harness = partitioned();
+    detect_mismatch(&mut harness);
+    for _ in 0..9 {
+        tick(&mut harness);
+    }
+    let id = harness.handshake(1, 2, read_only_request());
+    assert_eq!(harness.receive(id), [ClientOutput::Close]);
+    assert!(!harness.service(1).is_read_only());
+}
+
+/// A learner that lags is in read-only mode and still applies transactions.
+#[test]
+fn digest_mismatch_ends_read_only_mode() {
+    let mut harness = partitioned();
+    for _ in 0..9 {
+        tick(&mut harness);
+    }
+    let id = harness.handshake(1, 2, read_only_request());
+    assert!(matches!(
+        harness.receive(id)[..],
+        [ClientOutput::Connected(_)]
+    ));
+    detect_mismatch(&mut harness);
+    assert_eq!(harness.receive(id), [ClientOutput::Close]);
+    assert!(!harness.service(1).is_read_only());
+}
