@@ -4,20 +4,18 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use jute::Response;
+use jute::{Request, Response};
 use service::hooks::{Condition, Hooks, watches_mut};
-use service::leader::{LeaderState, Receipt};
+use service::leader::LeaderState;
 use service::requests::classify::{Disposition, Read, ResponseKind, Write};
 use service::requests::forward::Forward;
 use service::watches::{WatchKind, Watches};
-use service::{Env, Service};
+use service::{Env, PeerMsg, Service};
 use stateright::actor::Id;
 use std::sync::LazyLock;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
-use znode::{
-    AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody,
-};
+use znode::{Applied, AuthId, ErrorCode, Identities, Node, Outcome, SessionId, Tree, Txn, TxnBody};
 
 /// A deliberate bug in the service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -143,14 +141,14 @@ impl Hooks for Mutant {
                 if *self == Self::SyncIsLocal =>
             {
                 let response = path.map_or(Response::NoPath, Response::Path);
-                Disposition::Read(Read::Authenticated(response))
+                Disposition::Read(Read::Decided(Ok(response)))
             }
             disposition => disposition,
         }
     }
 
     fn before_read(&self, mut read: Read, service: &Service) -> Read {
-        if let Read::SetWatches(watches) = &mut read {
+        if let Read::Request(Request::SetWatches(watches)) = &mut read {
             match self {
                 Self::SetWatchesFromNow => watches.relative_zxid = service.applied(),
                 Self::SetWatchesFromZero => watches.relative_zxid = Zxid::ZERO,
@@ -160,9 +158,8 @@ impl Hooks for Mutant {
                 }
                 Self::MissedDeletionUnreported => {
                     // Treat the watch as if the client were waiting for the znode's creation.
-                    let deleted = watches
-                        .data
-                        .extract_if(.., |path| !service.tree().contains(path));
+                    let is_deleted = |path: &mut String| !service.tree().contains(path);
+                    let deleted = watches.data.extract_if(.., is_deleted);
                     watches.exists.extend(deleted);
                 }
                 _ => {}
@@ -174,14 +171,14 @@ impl Hooks for Mutant {
     fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities {
         static SUPERUSER: LazyLock<Identities> = LazyLock::new(|| [AuthId::superuser()].into());
         match (self, read) {
-            (Self::WatchIgnoresAcl, Read::SetWatches(_)) => &SUPERUSER,
+            (Self::WatchIgnoresAcl, Read::Request(Request::SetWatches(_))) => &SUPERUSER,
             _ => auth,
         }
     }
 
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32) {
         if *self == Self::ReplyWhenForwarded {
-            service.reply_to_write(env, id, service.applied(), cxid, Ok(Outcome::Deleted));
+            service.reply_to_write(env, id, cxid, Ok(Outcome::Deleted));
         }
     }
 
@@ -190,13 +187,13 @@ impl Hooks for Mutant {
         leader: &mut LeaderState,
         origin: ServerId,
         message: &Forward,
-    ) -> Option<Receipt> {
+    ) -> Option<PeerMsg> {
         (*self == Self::ForwardsUnnumbered).then(|| {
             for write in &message.writes {
                 leader.submit(origin, message.stream.incarnation, write.clone());
             }
-            let through = message.first;
-            Receipt::Accepted { through }
+            let (stream, through) = (message.stream, message.first);
+            PeerMsg::Accepted { stream, through }
         })
     }
 
@@ -233,10 +230,8 @@ impl Hooks for Mutant {
             let is_leaf = |path: &&String| tree.node(path).is_some_and(|n| n.num_children == 0);
             let leaves = paths.iter().rev().filter(is_leaf).cloned();
             let deletions = leaves.map(|path| TxnBody::Delete { path });
-            let end = TxnBody::Check {
-                path: "/".to_owned(),
-                version: -1,
-            };
+            let (path, version) = ("/".to_owned(), -1);
+            let end = TxnBody::Check { path, version };
             Ok(TxnBody::Multi(deletions.chain([end]).collect()))
         })
     }
@@ -256,12 +251,9 @@ impl Hooks for Mutant {
         zxid: Zxid,
         txn: &Txn,
     ) -> Option<()> {
-        let is_origin = || {
-            service
-                .connections()
-                .any(|c| c.session == Some(txn.session))
-        };
-        (*self == Self::OriginSkipsWrite && is_origin()).then(|| {
+        let session = Some(txn.session);
+        let is_origin = service.connections().any(|c| c.session == session);
+        (*self == Self::OriginSkipsWrite && is_origin).then(|| {
             let applied = service.tree().clone().apply(zxid, txn);
             service.on_applied(env, zxid, txn, applied);
         })
@@ -271,21 +263,19 @@ impl Hooks for Mutant {
         &self,
         service: &mut Service,
         env: &mut Env,
-        zxid: Zxid,
         txn: &Txn,
-        outcome: &Result<Outcome, ErrorCode>,
-        events: &[TreeEvent],
+        applied: &Applied,
     ) -> Option<()> {
         match self {
             Self::ReplyBeforeEvents => {
-                service.complete(env, zxid, txn, outcome.clone());
-                service.fire_watches(env, zxid, events);
+                service.complete(env, txn, applied.outcome.clone());
+                service.fire_watches(env, &applied.events);
             }
             Self::WatchKept => {
                 let kept = service.watches().clone();
-                service.fire_watches(env, zxid, events);
+                service.fire_watches(env, &applied.events);
                 *watches_mut(service) = kept;
-                service.complete(env, zxid, txn, outcome.clone());
+                service.complete(env, txn, applied.outcome.clone());
             }
             _ => return None,
         }

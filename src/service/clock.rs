@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Zxid;
 use types::persistent::OrdMap;
-use znode::{Lifetime, Node, Tree, Txn, TxnBody};
+use znode::{Lifetime, Node, Tree, TxnBody};
 
 /// Maximum wall-clock error that is tolerated when two timestamps are compared.
 const TOLERANCE_MS: i64 = 24 * 60 * 60 * 1000;
@@ -96,9 +96,28 @@ impl Clock {
         }
     }
 
-    /// Updates the idle times after `txn` has been applied. `tree` includes the transaction.
-    pub fn on_applied(&mut self, txn: &Txn, tree: &Tree) {
-        self.track_changes(&txn.body, tree);
+    /// Updates the idle times after a transaction has been applied. `tree` includes the
+    /// transaction.
+    pub fn on_applied(&mut self, body: &TxnBody, tree: &Tree) {
+        match body {
+            TxnBody::Create { path, .. }
+            | TxnBody::SetData { path, .. }
+            | TxnBody::Delete { path } => {
+                let creates_expiring = matches!(body, TxnBody::Create { lifetime, .. } if is_deleted_when_unused(*lifetime));
+                // Most trees have no container or TTL znodes. Skip the lookup for them.
+                if !creates_expiring && self.unchanged.is_empty() {
+                    return;
+                }
+                match tree.node(path) {
+                    Some(node) if is_deleted_when_unused(node.lifetime()) => {
+                        self.record_change(path, &node, self.before_start(&node));
+                    }
+                    Some(_) | None => drop(self.unchanged.remove(&**path)),
+                }
+            }
+            TxnBody::Multi(bodies) => bodies.iter().for_each(|body| self.on_applied(body, tree)),
+            _ => {}
+        }
     }
 
     /// Returns a lower bound on the milliseconds since the znode at `path` last changed.
@@ -117,31 +136,6 @@ impl Clock {
         };
         let stamped = last.saturating_sub(node.mtime);
         stamped.saturating_sub(TOLERANCE_MS).max(0)
-    }
-
-    fn track_changes(&mut self, body: &TxnBody, tree: &Tree) {
-        match body {
-            TxnBody::Create { path, .. }
-            | TxnBody::SetData { path, .. }
-            | TxnBody::Delete { path } => {
-                let creates_expiring = matches!(body, TxnBody::Create { lifetime, .. } if is_deleted_when_unused(*lifetime));
-                // Most trees have no container or TTL znodes. Skip the lookup for them.
-                if !creates_expiring && self.unchanged.is_empty() {
-                    return;
-                }
-                match tree
-                    .node(path)
-                    .filter(|node| is_deleted_when_unused(node.lifetime()))
-                {
-                    Some(node) => self.record_change(path, &node, self.before_start(&node)),
-                    None => drop(self.unchanged.remove(&**path)),
-                }
-            }
-            TxnBody::Multi(bodies) => bodies
-                .iter()
-                .for_each(|body| self.track_changes(body, tree)),
-            _ => {}
-        }
     }
 
     fn record_change(&mut self, path: &str, node: &Node<'_>, before_ms: i64) {

@@ -16,7 +16,7 @@
 
 use crate::reconfig::EnsembleStatus;
 use crate::replication::Replication;
-use crate::{Effect, Env, PeerMsg, Service, ServingRole};
+use crate::{Env, PeerMsg, Service};
 use types::persistent::Vector;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
@@ -104,7 +104,7 @@ impl Service {
     /// Returns whether this server must decline leadership. That is the case during a leadership
     /// transfer, and while it has a tree that most servers rejected when it led.
     pub fn must_not_lead(&self) -> bool {
-        self.digests.outvoted || self.is_declining()
+        self.digests.outvoted || self.declining.is_some()
     }
 
     /// Returns the mismatch if this server's tree currently differs from that of other servers.
@@ -125,18 +125,10 @@ impl Service {
     /// Reports a mismatch to the leader. This repeats at each session tick, because messages can be
     /// lost.
     pub(crate) fn report_mismatch(&self, env: &mut Env) {
-        if let (Some(Mismatch { zxid, .. }), Some(leader)) =
-            (self.digests.differs, self.digests.leader)
+        if let Some(Mismatch { zxid, .. }) = self.digests.differs
+            && let Some(leader) = self.digests.leader
         {
-            let message = PeerMsg::DigestMismatch { zxid };
-            env.out.push(Effect::ToPeer(leader, message));
-        }
-    }
-
-    /// Handles a learner's report that its tree differs from the leader's.
-    pub(crate) fn on_digest_mismatch(&mut self, from: ServerId, zxid: Zxid) {
-        if let Some(leading) = self.leader_state_mut() {
-            leading.on_digest_mismatch(from, zxid);
+            env.send_to_peer(leader, PeerMsg::DigestMismatch { zxid });
         }
     }
 
@@ -148,8 +140,8 @@ impl Service {
         replication: &impl Replication,
     ) -> Option<ServerId> {
         let leader = replication.leader()?;
-        if let Some(ServingRole::Leader(leading)) = self.period.as_ref().map(|period| &period.role)
-            && leading.is_outvoted(|| replication.ensemble())
+        if let Some(leading) = self.leader_state()
+            && leading.differing.are_most(|| replication.ensemble())
         {
             self.digests.mismatches += 1;
             self.digests.outvoted = true;
@@ -178,7 +170,7 @@ pub(crate) struct Differing(ServerSet);
 
 impl Differing {
     pub(crate) fn insert(&mut self, server: ServerId) {
-        self.0 = self.0.union(&ServerSet::of(server));
+        self.0.insert(server);
     }
 
     /// Returns whether more than half of the synchronized servers have reported a mismatch.

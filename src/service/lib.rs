@@ -48,18 +48,21 @@ pub use watches;
 
 use crate::clock::{Clock, Time};
 use crate::digest::Digests;
-use crate::hooks::{Condition, Hooks};
+use crate::hooks::Condition::OutboxIsEmpty;
+use crate::hooks::Hooks;
+use crate::leader::LeaderState;
 use crate::leader::transfer::Declining;
-use crate::leader::{LeaderState, Receipt};
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{Forward, Outbox, StreamId};
+use crate::requests::forward::{Outbox, StreamId};
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
 use crate::sessions::secret;
+use jute::Reply;
 use members::Members;
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
@@ -213,20 +216,29 @@ impl<'a> Env<'a> {
         self.out.push(Effect::ToClient(connection, output));
     }
 
+    fn reply(&mut self, connection: Id, session: SessionId, reply: Reply) {
+        self.send_to_client(connection, ClientOutput::Reply { session, reply });
+    }
+
     fn send_to_peer(&mut self, peer: ServerId, message: PeerMsg) {
         self.out.push(Effect::ToPeer(peer, message));
+    }
+
+    fn warn(&mut self, message: &'static str, detail: impl Display) {
+        let detail = detail.to_string();
+        self.out.push(Effect::Warn(Warning { message, detail }));
     }
 }
 
 /// The state of the service on one server.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Service {
     tree: Tree,
     /// The last transaction that the tree includes.
     applied: Zxid,
-    /// The number of serving periods since startup.
-    periods: u64,
-    period: Option<ServingPeriod>,
+    role: ServingRole,
+    /// The stream of the latest serving period. Its period is 0 until the server first serves.
+    stream: StreamId,
     connections: OrdMap<Id, Connection>,
     /// The connection of each session that is open here.
     sessions: OrdMap<SessionId, Id>,
@@ -252,16 +264,16 @@ pub struct Service {
     declining: Option<Declining>,
 }
 
-/// An uninterrupted period in which a server serves clients under one leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct ServingPeriod {
-    stream: StreamId,
-    role: ServingRole,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+/// The role in which a server serves clients. A *serving period* is an uninterrupted time in which
+/// it serves them under one leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 enum ServingRole {
-    Learner { leader: ServerId, outbox: Outbox },
+    #[default]
+    NotServing,
+    Learner {
+        leader: ServerId,
+        outbox: Outbox,
+    },
     Leader(Box<LeaderState>),
 }
 
@@ -271,21 +283,7 @@ impl Service {
         Self {
             tree,
             applied,
-            periods: 0,
-            period: None,
-            connections: OrdMap::new(),
-            sessions: OrdMap::new(),
-            local: LocalSessions::default(),
-            pending_connects: OrdMap::new(),
-            watches: Watches::default(),
-            session_counter: 0,
-            handshakes: 0,
-            clock: Clock::default(),
-            digests: Digests::default(),
-            touched: OrdSet::new(),
-            touched_before: OrdSet::new(),
-            leaderless: 0,
-            declining: None,
+            ..Self::default()
         }
     }
 
@@ -319,66 +317,51 @@ impl Service {
     /// Returns the leader of the current serving period, or `None` if the server is not serving.
     /// `me` is this server's id.
     pub fn leader(&self, me: ServerId) -> Option<ServerId> {
-        self.period.as_ref().map(|period| match &period.role {
-            ServingRole::Learner { leader, .. } => *leader,
-            ServingRole::Leader(_) => me,
-        })
+        match self.role {
+            ServingRole::NotServing => None,
+            ServingRole::Learner { leader, .. } => Some(leader),
+            ServingRole::Leader(_) => Some(me),
+        }
     }
 
-    /// Returns the stream that carries this server's writes to the leader, or `None` if the server
-    /// is not serving.
+    /// Returns whether the server is in a serving period.
+    pub fn is_serving(&self) -> bool {
+        !matches!(self.role, ServingRole::NotServing)
+    }
+
+    /// Returns the stream that carries this server's writes to the leader, or `None` if the
+    /// server is not serving.
     pub fn stream(&self) -> Option<StreamId> {
-        self.period.as_ref().map(|period| period.stream)
+        self.is_serving().then_some(self.stream)
     }
 
     /// On a learner, returns its stream and the half-open range of sequence numbers that it has
     /// forwarded without an acknowledgement.
     pub fn forwarded_in_flight(&self) -> Option<(StreamId, u64, u64)> {
-        match &self.period.as_ref()?.role {
-            ServingRole::Learner { outbox, .. } => {
-                let (first, end) = outbox.in_flight();
-                Some((outbox.stream(), first, end))
-            }
-            ServingRole::Leader(_) => None,
-        }
+        let ServingRole::Learner { outbox, .. } = &self.role else {
+            return None;
+        };
+        let (first, end) = outbox.in_flight();
+        Some((self.stream, first, end))
     }
 
     /// On the leader, returns the zxid of the last proposed transaction.
     pub fn proposed(&self) -> Option<Zxid> {
-        self.leader_state().map(LeaderState::proposed)
+        Some(self.leader_state()?.proposed)
     }
 
     fn leader_state(&self) -> Option<&LeaderState> {
-        match &self.period.as_ref()?.role {
+        match &self.role {
             ServingRole::Leader(leading) => Some(leading),
-            ServingRole::Learner { .. } => None,
-        }
-    }
-
-    fn leader_state_mut(&mut self) -> Option<&mut LeaderState> {
-        match &mut self.period.as_mut()?.role {
-            ServingRole::Leader(leading) => Some(leading),
-            ServingRole::Learner { .. } => None,
-        }
-    }
-
-    /// Returns whether new clients are rejected, because the server is not serving or because it
-    /// leads and `leaderServes` is off.
-    fn rejects_clients(&self, config: &Config) -> bool {
-        match &self.period {
-            None => true,
-            Some(period) => !config.leader_serves && matches!(period.role, ServingRole::Leader(_)),
+            ServingRole::Learner { .. } | ServingRole::NotServing => None,
         }
     }
 
     /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
     pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
-        self.end(env);
-        self.stop_declining_before(epoch);
-        let stream = self.next_stream(env.config);
-        let outbox = Outbox::new(stream, epoch);
-        let role = ServingRole::Learner { leader, outbox };
-        self.period = Some(ServingPeriod { stream, role });
+        self.begin_period(env, epoch);
+        let outbox = Outbox::new(self.stream, epoch);
+        self.role = ServingRole::Learner { leader, outbox };
     }
 
     /// Starts a serving period as the leader. `epoch` is the current epoch, and `in_flight` holds
@@ -389,8 +372,7 @@ impl Service {
         epoch: Epoch,
         in_flight: impl Iterator<Item = (Zxid, &'a Txn)>,
     ) {
-        self.end(env);
-        self.stop_declining_before(epoch);
+        self.begin_period(env, epoch);
         let mut tree = self.tree.clone();
         let mut proposed = self.applied;
         for (zxid, txn) in in_flight {
@@ -398,18 +380,20 @@ impl Service {
             let _ = tree.apply(zxid, txn);
             proposed = zxid;
         }
-        let mut leading = LeaderState::new(epoch, tree, proposed, &self.clock);
-        if env.config.members.is_some() {
-            leading.publish_members();
-        }
-        leading.delete_orphaned_ephemerals();
+        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, &self.clock);
         for (&session, &timeout_ms) in self.tree.sessions() {
             leading.track_session(env.config, session, timeout_ms);
         }
         mutant!(env.config.hooks, leader_started(&mut leading));
-        let stream = self.next_stream(env.config);
-        let role = ServingRole::Leader(Box::new(leading));
-        self.period = Some(ServingPeriod { stream, role });
+        self.role = ServingRole::Leader(Box::new(leading));
+    }
+
+    /// Ends the previous serving period and starts a new stream.
+    fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
+        self.end(env);
+        self.stop_declining_before(epoch);
+        self.stream.incarnation = env.config.incarnation;
+        self.stream.period += 1;
     }
 
     /// Ends the serving period and closes every client connection. Global sessions stay open, but
@@ -417,7 +401,7 @@ impl Service {
     pub fn end(&mut self, env: &mut Env) {
         // Pending writes get no response, because they may or may not be committed later.
         mutant!(env.config.hooks, period_ending(self, env));
-        self.period = None;
+        self.role = ServingRole::NotServing;
         self.leaderless = 0;
         for &connection in self.connections.keys() {
             env.send_to_client(connection, ClientOutput::Close);
@@ -444,14 +428,6 @@ impl Service {
         self.end(env);
     }
 
-    fn next_stream(&mut self, config: &Config) -> StreamId {
-        self.periods += 1;
-        StreamId {
-            incarnation: config.incarnation,
-            period: self.periods,
-        }
-    }
-
     /// On the leader, returns the next transaction if a write is ready. The caller must propose it
     /// with `zxid`.
     pub fn next_proposal(
@@ -460,38 +436,27 @@ impl Service {
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
     ) -> Option<Txn> {
-        let ServingRole::Leader(leading) = &mut self.period.as_mut()?.role else {
+        let ServingRole::Leader(leading) = &mut self.role else {
             return None;
         };
-        mutant!(
-            env.config.hooks,
-            before_prepare(&mut leading.tree, &self.tree)
-        );
-        leading.on_committed(self.applied);
-        let (txn, warnings) =
-            leading.next_proposal(env.config, zxid, ensemble, &self.tree, &self.clock)?;
-        env.out.extend(warnings.into_iter().map(Effect::Warn));
+        let config = env.config;
+        mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
+        leading.waiting.on_committed(self.applied);
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.tree, &self.clock)?;
         self.announce_transfer(env, zxid);
         Some(txn)
     }
 
-    /// Records that all transactions up to `saved` are durable on this server.
-    pub fn on_saved(&mut self, saved: Zxid) {
-        if let Some(leading) = self.leader_state_mut() {
-            leading.on_saved(saved);
-        }
-    }
-
     /// On the leader, records a transaction that Zab proposed by itself.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
-        if let Some(leading) = self.leader_state_mut() {
+        if let ServingRole::Leader(leading) = &mut self.role {
             leading.record_proposal(zxid, txn);
         }
     }
 
     /// Queues a write on the leader, or forwards it to the leader.
     fn submit(&mut self, env: &mut Env, id: Id, cxid: i32, write: Write) {
-        let (Some(period), Some(connection)) = (&mut self.period, self.connections.get(&id)) else {
+        let Some(connection) = self.connections.get(&id) else {
             return; // The connection has been closed.
         };
         let submission = Arc::new(Submission {
@@ -502,16 +467,14 @@ impl Service {
             auth: connection.auth.clone(),
             write,
         });
-        match &mut period.role {
+        match &mut self.role {
+            ServingRole::NotServing => {}
             ServingRole::Leader(leading) => {
                 leading.submit(env.config.sid, env.config.incarnation, submission);
             }
             ServingRole::Learner { leader, outbox } => {
                 let is_first = outbox.is_empty();
-                mutant!(
-                    env.config.hooks,
-                    is_first = condition(Condition::OutboxIsEmpty)
-                );
+                mutant!(env.config.hooks, is_first = condition(OutboxIsEmpty));
                 if is_first {
                     env.out.push(Effect::SetRetransmitTimer);
                 }
@@ -525,60 +488,50 @@ impl Service {
 
     /// Handles a message from the service on another server. Zab's messages are ignored.
     pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
-        match message {
-            PeerMsg::Forward(message) => self.on_forward(env, from, message),
-            PeerMsg::Accepted { stream, through } => self.on_accepted(env, from, stream, through),
-            PeerMsg::StreamRejected { stream } => self.on_stream_rejected(env, from, stream),
-            PeerMsg::Touch {
-                sessions,
-                ticks_ago,
-            } => self.on_touch(sessions, ticks_ago),
-            PeerMsg::DigestMismatch { zxid } => self.on_digest_mismatch(from, zxid),
-            PeerMsg::DeclineLeadership { epoch } => self.on_decline_leadership(from, epoch),
-            PeerMsg::Zab(_) => {}
+        match (&mut self.role, message) {
+            (ServingRole::Leader(leading), PeerMsg::Forward(message)) => {
+                let response = leading.on_forward(env.config, from, message);
+                env.send_to_peer(from, response);
+            }
+            (ServingRole::Leader(leading), PeerMsg::DigestMismatch { zxid }) => {
+                leading.on_digest_mismatch(from, zxid);
+            }
+            (
+                _,
+                PeerMsg::Touch {
+                    sessions,
+                    ticks_ago,
+                },
+            ) => self.on_touch(sessions, ticks_ago),
+            (ServingRole::Learner { leader, .. }, _) if *leader != from => {}
+            (ServingRole::Learner { outbox, .. }, PeerMsg::Accepted { stream, through }) => {
+                if stream == self.stream
+                    && let Some(message) = outbox.on_accepted(through)
+                {
+                    env.send_to_peer(from, PeerMsg::Forward(message));
+                }
+            }
+            // Either the leader has lost its state for the stream, or it mistook a stream from an
+            // earlier incarnation for a newer one. The outcome of the forwarded writes is unknown, so
+            // the serving period ends and the clients reconnect.
+            (ServingRole::Learner { .. }, PeerMsg::StreamRejected { stream })
+                if stream == self.stream =>
+            {
+                self.end(env)
+            }
+            (ServingRole::Learner { .. }, PeerMsg::DeclineLeadership { epoch }) => {
+                self.declining = Some(Declining::since(epoch));
+            }
+            // The message is for another role or an earlier stream. Its sender will learn about the
+            // current leader through Zab.
+            _ => {}
         }
     }
 
-    /// Handles writes that another server has forwarded.
-    fn on_forward(&mut self, env: &mut Env, from: ServerId, message: Forward) {
-        let Some(leading) = self.leader_state_mut() else {
-            return; // The sender will learn about the current leader through Zab.
-        };
-        let stream = message.stream;
-        let response = match leading.on_forward(env.config, from, message) {
-            Receipt::Accepted { through } => PeerMsg::Accepted { stream, through },
-            Receipt::Rejected => PeerMsg::StreamRejected { stream },
-        };
-        env.send_to_peer(from, response);
-    }
-
-    /// Handles the leader's acknowledgement of the stream's writes up to `through`.
-    fn on_accepted(&mut self, env: &mut Env, from: ServerId, stream: StreamId, through: u64) {
-        if let Some(ServingRole::Learner { leader, outbox }) =
-            self.period.as_mut().map(|period| &mut period.role)
-            && (*leader, outbox.stream()) == (from, stream)
-            && let Some(message) = outbox.on_accepted(through)
-        {
-            env.send_to_peer(from, PeerMsg::Forward(message));
-        }
-    }
-
-    /// Handles the leader's rejection of a stream. Either the leader has lost its state for the
-    /// stream, or it mistook a stream from an earlier incarnation for a newer one. The outcome of
-    /// the forwarded writes is unknown, so the serving period ends and the clients reconnect.
-    fn on_stream_rejected(&mut self, env: &mut Env, from: ServerId, stream: StreamId) {
-        if let Some(ServingRole::Learner { leader, outbox }) =
-            self.period.as_ref().map(|period| &period.role)
-            && (*leader, outbox.stream()) == (from, stream)
-        {
-            self.end(env);
-        }
-    }
-
-    /// On the leader, records that these sessions were active on another server `ticks_ago` session
-    /// ticks ago.
+    /// On the leader, records that these sessions were active on another server `ticks_ago`
+    /// session ticks ago.
     pub fn on_touch(&mut self, sessions: Vec<SessionId>, ticks_ago: u32) {
-        if let Some(leading) = self.leader_state_mut() {
+        if let ServingRole::Leader(leading) = &mut self.role {
             for session in sessions {
                 leading.expiry.touch(session, ticks_ago);
             }
@@ -587,8 +540,7 @@ impl Service {
 
     /// Retransmits forwarded writes that the leader has not acknowledged.
     pub fn on_retransmit_timeout(&mut self, env: &mut Env) {
-        if let Some(ServingRole::Learner { leader, outbox }) =
-            self.period.as_ref().map(|period| &period.role)
+        if let ServingRole::Learner { leader, outbox } = &self.role
             && let Some(message) = outbox.retransmission()
         {
             env.send_to_peer(*leader, PeerMsg::Forward(message));
@@ -603,9 +555,7 @@ impl Service {
 
     /// On the leader, queues the deletion of unused container and TTL znodes.
     pub fn sweep(&mut self, config: &Config) {
-        if let Some(ServingRole::Leader(leading)) =
-            self.period.as_mut().map(|period| &mut period.role)
-        {
+        if let ServingRole::Leader(leading) = &mut self.role {
             leading.sweep(config, &self.clock, &self.tree);
         }
     }
@@ -618,11 +568,9 @@ impl Service {
         self.report_mismatch(env);
         let touched = std::mem::take(&mut self.touched);
         let before = std::mem::replace(&mut self.touched_before, touched.clone());
-        match self.period.as_mut().map(|period| &mut period.role) {
-            Some(ServingRole::Leader(leading)) => {
-                leading.on_tick(env.config, &self.clock, &self.tree)
-            }
-            Some(ServingRole::Learner { leader, .. }) => {
+        match &mut self.role {
+            ServingRole::Leader(leading) => leading.on_tick(env.config, &self.clock, &self.tree),
+            ServingRole::Learner { leader, .. } => {
                 let again = before.into_iter().filter(|s| !touched.contains(s));
                 let again: Vec<SessionId> = again.collect();
                 for (ticks_ago, sessions) in [(0, touched.into_iter().collect()), (1, again)] {
@@ -636,7 +584,7 @@ impl Service {
                     }
                 }
             }
-            None => self.on_leaderless_tick(env.config),
+            ServingRole::NotServing => self.on_leaderless_tick(env.config),
         }
     }
 }

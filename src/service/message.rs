@@ -47,13 +47,6 @@ pub struct Warning {
     pub detail: String,
 }
 
-impl Warning {
-    pub(crate) fn new(message: &'static str, detail: impl Display) -> Self {
-        let detail = detail.to_string();
-        Self { message, detail }
-    }
-}
-
 impl Display for Warning {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.message, self.detail)

@@ -9,15 +9,20 @@ use znode::{SessionId, Tree, Txn, TxnBody};
 /// The cxid of transactions that no connection waits for.
 pub const NO_CXID: i32 = i32::MIN;
 
-/// Returns a transaction that no client has requested.
-pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
+/// Returns a transaction without a digest.
+pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -> Txn {
     Txn {
-        session: SessionId::default(),
-        cxid: NO_CXID,
+        session,
+        cxid,
         time,
         body,
         digest: None,
     }
+}
+
+/// Returns a transaction that no client has requested.
+pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
+    new_txn(SessionId::default(), NO_CXID, time, body)
 }
 
 /// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.

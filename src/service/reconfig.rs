@@ -6,6 +6,7 @@
 //! Spec: `spec/9-reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
+use crate::Env;
 use crate::payload::ZooKeeper;
 use crate::requests::prepare::{self, Requester};
 use jute::Reconfiguration;
@@ -25,55 +26,32 @@ pub struct EnsembleStatus {
     pub synchronized: ServerSet,
 }
 
-/// The reason why a reconfiguration was rejected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rejection {
-    pub code: ErrorCode,
-    /// Details for the log, if the error code is not specific enough.
-    pub problem: Option<MembersError>,
-}
-
-impl From<ErrorCode> for Rejection {
-    fn from(code: ErrorCode) -> Self {
-        let problem = None;
-        Self { code, problem }
-    }
-}
-
-impl From<MembersError> for Rejection {
-    fn from(problem: MembersError) -> Self {
-        Self {
-            code: ErrorCode::BadArguments,
-            problem: Some(problem),
-        }
-    }
-}
-
 /// Validates a reconfiguration and returns the transaction that proposes it at `zxid`. `tree`
 /// includes all earlier proposals.
 pub(crate) fn prepare(
+    env: &mut Env,
     tree: &Tree,
     zxid: Zxid,
     requester: Requester,
     ensemble: EnsembleStatus,
     requested: &Reconfiguration,
-) -> Result<TxnBody, Rejection> {
+) -> Result<TxnBody, ErrorCode> {
     if !requester.config.reconfig {
-        return Err(ErrorCode::ReconfigDisabled.into());
+        return Err(ErrorCode::ReconfigDisabled);
     }
     let Some(configured) = &requester.config.members else {
-        return Err(ErrorCode::Unimplemented.into()); // The server is standalone.
+        return Err(ErrorCode::Unimplemented); // The server is standalone.
     };
     if ensemble.is_changing {
-        return Err(ErrorCode::ReconfigInProgress.into());
+        return Err(ErrorCode::ReconfigInProgress);
     }
     let now = agreed(tree).unwrap_or_else(|| configured.clone());
     let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    // A membership from the configuration file has no version. It uses the zxid of the transaction
-    // that wrote it to the znode.
+    // A membership from the configuration file has no version. It uses the zxid of the transaction that
+    // wrote it to the znode.
     let version = now.version().unwrap_or(node.mzxid);
     if requested.version != -1 && Zxid(requested.version as u64) != version {
-        return Err(ErrorCode::BadVersion.into());
+        return Err(ErrorCode::BadVersion);
     }
     let next = if requested.members.is_empty() {
         now.change(&list(&requested.leaving), &list(&requested.joining))
@@ -84,15 +62,20 @@ pub(crate) fn prepare(
         // ZooKeeper would accept this membership, so its next check is the permission.
         prepare::permit(&node, Perms::WRITE, requester)?;
     }
-    let next = next?;
+    // The error code does not tell the operator what is wrong, so the details are logged.
+    let mut reject = |problem: MembersError| {
+        env.warn("rejected reconfiguration", problem);
+        ErrorCode::BadArguments
+    };
+    let next = next.map_err(&mut reject)?;
     let voters = next.membership().voters;
     if requester.config.standalone && voters.len() < 2 {
         let problem = "fewer than two servers would vote".to_owned();
         let hint = "keep two participants, or set standaloneEnabled=false";
-        return Err(MembersError::new(problem, hint).into());
+        return Err(reject(MembersError::new(problem, hint)));
     }
     if !next.membership().is_quorum(&ensemble.synchronized) {
-        return Err(ErrorCode::NewConfigNoQuorum.into());
+        return Err(ErrorCode::NewConfigNoQuorum);
     }
     prepare::permit(&node, Perms::WRITE, requester)?;
     let data = next.proposed_at(zxid).to_string().into_bytes().into();

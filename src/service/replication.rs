@@ -7,7 +7,7 @@
 
 use crate::payload::ZooKeeper;
 use crate::reconfig::EnsembleStatus;
-use crate::{Config, Env, Service};
+use crate::{Config, Env, Service, ServingRole};
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn, TxnBody};
@@ -91,7 +91,7 @@ pub fn skip_to_recovered(
     let digest = entries().filter_map(|entry| entry.txn.digest).last();
     let is_its_end = history.contains(end.zxid) && digest == Some(end.state.digest());
     let continues = history.start() <= service.applied() && committed >= end.zxid;
-    if is_its_end && continues && service.is_unused() {
+    if is_its_end && continues && !service.is_serving() && service.connections.is_empty() {
         let size = size_of_tree(history);
         let shares = entries().map(|entry| snapshot_progress(env.config, size, &entry.txn));
         *since_snapshot = shares.fold(*since_snapshot, u64::saturating_add);
@@ -204,15 +204,13 @@ fn is_proposed_by_zab(body: &TxnBody) -> bool {
 /// service.
 fn record_proposal(service: &mut Service, history: &History<ZooKeeper>) {
     // Usually there are none.
-    let Some(proposed) = service
-        .proposed()
-        .filter(|zxid| *zxid != history.last_zxid())
-    else {
-        return;
-    };
-    let entries = history.after(proposed);
-    for Entry { zxid, txn } in entries.take_while(|entry| is_proposed_by_zab(&entry.txn.body)) {
-        service.record_proposal(*zxid, txn);
+    if let Some(proposed) = service.proposed()
+        && proposed != history.last_zxid()
+    {
+        let entries = history.after(proposed);
+        for Entry { zxid, txn } in entries.take_while(|entry| is_proposed_by_zab(&entry.txn.body)) {
+            service.record_proposal(*zxid, txn);
+        }
     }
 }
 
@@ -221,7 +219,9 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
     let Some(zxid) = replication.next_zxid() else {
         return false; // The writes stay queued.
     };
-    service.on_saved(replication.saved());
+    if let ServingRole::Leader(leading) = &mut service.role {
+        leading.waiting.on_saved(replication.saved());
+    }
     let Some(txn) = service.next_proposal(env, zxid, &|| replication.ensemble()) else {
         return false;
     };

@@ -1,5 +1,6 @@
 //! Statistics that a server reports through four-letter commands and metrics.
 
+use crate::leader::LeaderState;
 use crate::sessions::connection::SessionStage;
 use crate::{Service, ServingRole};
 use stateright::actor::Id;
@@ -88,9 +89,9 @@ pub struct ConnectionStats {
 impl Service {
     /// Returns the number of forwarded writes that the leader has not acknowledged.
     pub fn unaccepted(&self) -> usize {
-        match self.period.as_ref().map(|period| &period.role) {
-            Some(ServingRole::Learner { outbox, .. }) => outbox.len(),
-            Some(ServingRole::Leader(_)) | None => 0,
+        match &self.role {
+            ServingRole::Learner { outbox, .. } => outbox.len(),
+            ServingRole::Leader(_) | ServingRole::NotServing => 0,
         }
     }
 
@@ -102,8 +103,7 @@ impl Service {
     /// Returns the number of sessions whose owner or timeout this leader tracks, or 0 on other
     /// servers.
     pub fn tracked_sessions(&self) -> usize {
-        self.leader_state()
-            .map_or(0, |leading| leading.tracked_sessions())
+        self.leader_state().map_or(0, LeaderState::tracked_sessions)
     }
 
     /// Returns the number of watches on this server.
@@ -123,7 +123,7 @@ impl Service {
         synced_learners: Vec<ServerId>,
         synced_followers: usize,
     ) -> Stats {
-        let waiting_proposals = self.leader_state().map_or(0, |leading| leading.waiting());
+        let waiting_proposals = self.leader_state().map_or(0, |state| state.waiting.len());
         Stats {
             mode,
             applied: self.applied,

@@ -11,16 +11,16 @@ pub(crate) mod condition;
 
 pub use condition::Condition;
 
-use crate::leader::{LeaderState, Receipt};
+use crate::leader::LeaderState;
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::forward::Forward;
-use crate::{Env, Service};
+use crate::{Env, PeerMsg, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
 use types::persistent::OrdMap;
 use types::{ServerId, Zxid};
 use watches::Watches;
-use znode::{ErrorCode, Identities, Node, Outcome, SessionId, Tree, TreeEvent, Txn, TxnBody};
+use znode::{Applied, ErrorCode, Identities, Node, SessionId, Tree, Txn, TxnBody};
 
 /// The points at which a mutant can change the behaviour of the service.
 pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
@@ -42,13 +42,13 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
     fn read_identities<'a>(&self, auth: &'a Identities, read: &Read) -> &'a Identities;
     /// Runs after a write has been forwarded to the leader.
     fn write_forwarded(&self, service: &mut Service, env: &mut Env, id: Id, cxid: i32);
-    /// Runs on the leader before forwarded writes are put in sequence.
+    /// Runs on the leader before forwarded writes are put in sequence. The result is the response.
     fn forward_received(
         &self,
         leader: &mut LeaderState,
         origin: ServerId,
         message: &Forward,
-    ) -> Option<Receipt>;
+    ) -> Option<PeerMsg>;
     /// Runs after a new leader has started to track the open sessions.
     fn leader_started(&self, leader: &mut LeaderState);
     /// Runs before the leader validates a write against `proposed`.
@@ -78,10 +78,8 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
         &self,
         service: &mut Service,
         env: &mut Env,
-        zxid: Zxid,
         txn: &Txn,
-        outcome: &Result<Outcome, ErrorCode>,
-        events: &[TreeEvent],
+        applied: &Applied,
     ) -> Option<()>;
     /// Runs after a change to `path` has fired a watch of the connection `id`.
     fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id);

@@ -7,9 +7,8 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::Config;
-use crate::requests::classify::Read;
-use jute::Response;
-use znode::{Data, ErrorCode, Stat};
+use jute::{Request, Response};
+use znode::{Data, Stat};
 
 /// The parent of the generated znodes.
 const PARENT: &str = "/keeper";
@@ -49,10 +48,10 @@ impl Features {
     }
 
     /// Returns the response if `read` targets a generated znode, and `None` otherwise.
-    pub fn respond(&self, read: &Read) -> Option<Result<Response, ErrorCode>> {
-        let (Read::Exists { path, .. }
-        | Read::GetData { path, .. }
-        | Read::GetChildren { path, .. }) = read
+    pub fn respond(&self, read: &Request) -> Option<Response> {
+        let (Request::Exists { path, .. }
+        | Request::GetData { path, .. }
+        | Request::GetChildren { path, .. }) = read
         else {
             return None;
         };
@@ -68,13 +67,11 @@ impl Features {
             num_children: names.len() as i32,
             ..Stat::default()
         };
-        Some(Ok(match read {
-            Read::Exists { .. } => Response::Stat(stat),
-            Read::GetChildren {
-                with_stat: false, ..
-            } => Response::Children(names),
-            Read::GetChildren { .. } => Response::ChildrenAndStat(names, stat),
+        Some(match read {
+            Request::Exists { .. } => Response::Stat(stat),
+            Request::GetChildren { with_stat, .. } if !with_stat => Response::Children(names),
+            Request::GetChildren { .. } => Response::ChildrenAndStat(names, stat),
             _ => Response::Data(Data::from(data.to_vec()), stat),
-        }))
+        })
     }
 }

@@ -4,10 +4,10 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::requests::response::{MAX_RESPONSE_BYTES, permit};
+use crate::requests::response::MAX_RESPONSE_BYTES;
 use crate::requests::visible;
 use jute::{KeeperList, Kinds, Listed, Response};
-use znode::{ErrorCode, Identities, Node, Perms, Tree, acl, path};
+use znode::{ErrorCode, Identities, Node, Tree, path};
 
 /// Returns the response to a listing of `path`.
 pub(crate) fn list(
@@ -16,8 +16,7 @@ pub(crate) fn list(
     path: &str,
     list: KeeperList,
 ) -> Result<Response, ErrorCode> {
-    let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
-    permit(node.acl, Perms::READ, auth)?;
+    let node = visible::readable(tree, auth, path)?;
     let (kinds, with_stats, with_data) = match list {
         KeeperList::Recursive { limit } => return below(tree, auth, path, limit as usize),
         KeeperList::Filtered(kinds) => (kinds, false, false),
@@ -33,9 +32,8 @@ pub(crate) fn list(
         let mut remaining_bytes = MAX_RESPONSE_BYTES;
         for name in std::mem::take(&mut listed.names) {
             let path = path::join(path, &name);
-            let child = visible::node(tree, &path).ok_or(ErrorCode::NoNode)?;
             // The parent's ACL allows the client to see the child's name, but not its kind.
-            permit(child.acl, Perms::READ, auth)?;
+            let child = visible::readable(tree, auth, &path)?;
             if !is_one_of(kinds, &child) {
                 continue;
             }
@@ -75,8 +73,7 @@ fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Resp
     loop {
         for name in visible::children(tree, &above).unwrap_or_default() {
             let path = path::join(&above, &name);
-            let may_read = |node: Node<'_>| acl::permits(node.acl, Perms::READ, auth);
-            if !visible::node(tree, &path).is_some_and(may_read) {
+            if visible::readable(tree, auth, &path).is_err() {
                 continue;
             }
             if paths.len() == limit {

@@ -29,14 +29,14 @@ impl KeeperResultKind {
 
     /// Consumes this operation's outcomes and returns its result.
     pub fn result(self, outcomes: &mut impl Iterator<Item = Outcome>) -> Option<MultiResult> {
-        Some(match self {
-            Self::Done(opcode) => outcomes.next().map(|_| MultiResult::Done(opcode))?,
-            Self::Created(path) => outcomes
-                .next()
-                .map(|_| MultiResult::CreateIfNotExists(path))?,
-            Self::Removed(opcode) => outcomes
-                .find(|outcome| *outcome == Outcome::Checked)
-                .map(|_| MultiResult::Done(opcode))?,
-        })
+        let (last, result) = match self {
+            Self::Done(opcode) => (outcomes.next(), MultiResult::Done(opcode)),
+            Self::Created(path) => (outcomes.next(), MultiResult::CreateIfNotExists(path)),
+            Self::Removed(opcode) => {
+                let end = outcomes.find(|outcome| *outcome == Outcome::Checked);
+                (end, MultiResult::Done(opcode))
+            }
+        };
+        last.map(|_| result)
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D61 in `spec/deviations.toml`.
 
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::RemovalHasChildren;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
 use jute::{CreateMode, KeeperWrite};
@@ -55,19 +55,19 @@ pub fn operation(
             if !matches!(mode, CreateMode::Persistent | CreateMode::Ephemeral) {
                 return Err(ErrorCode::BadArguments);
             }
-            ignore_errors(
-                &[ErrorCode::NodeExists],
-                prepare::create(tree, requester, path, data, &acl, mode),
-            )
+            match prepare::create(tree, requester, path, data, &acl, mode) {
+                Err(ErrorCode::NodeExists) => Ok(nothing()),
+                result => result,
+            }
         }
-        KeeperWrite::TryRemove { path, version } => ignore_errors(
-            &[
-                ErrorCode::NoNode,
-                ErrorCode::BadVersion,
-                ErrorCode::NotEmpty,
-            ],
-            prepare::delete(tree, requester, path, version),
-        ),
+        KeeperWrite::TryRemove { path, version } => {
+            match prepare::delete(tree, requester, path, version) {
+                Err(ErrorCode::NoNode | ErrorCode::BadVersion | ErrorCode::NotEmpty) => {
+                    Ok(nothing())
+                }
+                result => result,
+            }
+        }
         KeeperWrite::RemoveRecursive { path, limit } => removal(tree, requester, path, limit),
     }
 }
@@ -77,17 +77,6 @@ fn nothing() -> TxnBody {
     let path = "/".to_owned();
     let version = ANY_VERSION;
     TxnBody::Check { path, version }
-}
-
-/// Turns the listed errors into a successful no-op.
-fn ignore_errors(
-    errors: &[ErrorCode],
-    result: Result<TxnBody, ErrorCode>,
-) -> Result<TxnBody, ErrorCode> {
-    match result {
-        Err(error) if errors.contains(&error) => Ok(nothing()),
-        result => result,
-    }
 }
 
 /// Returns whether `stat` matches `expected`, in which -1 matches any value.
@@ -133,10 +122,7 @@ fn removal(
         bytes += above.len() + DELETION_BYTES;
         let node = visible::node(tree, &above).ok_or(ErrorCode::NoNode)?;
         let has_children = node.num_children > 0;
-        mutant!(
-            hooks,
-            has_children = condition(Condition::RemovalHasChildren)
-        );
+        mutant!(hooks, has_children = condition(RemovalHasChildren));
         if has_children {
             prepare::permit(&node, Perms::DELETE, requester)?;
         }

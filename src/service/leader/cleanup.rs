@@ -6,43 +6,35 @@
 
 use crate::Config;
 use crate::clock::Clock;
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::ContainerWasUsed;
 use zab::mutant;
-use znode::{Lifetime, Node, Tree};
+use znode::{Lifetime, Tree};
 
 /// Returns whether the leader should delete the znode at `path`.
-pub fn is_unused(config: &Config, clock: &Clock, path: &str, node: &Node<'_>) -> bool {
-    let unchanged_ms = clock.unchanged_ms(path, node);
+pub fn is_unused(config: &Config, clock: &Clock, tree: &Tree, path: &str) -> bool {
+    let Some(node) = tree.node(path).filter(|node| node.num_children == 0) else {
+        return false;
+    };
+    let unchanged_ms = clock.unchanged_ms(path, &node);
     let never_used_ms = config.container_never_used_ms;
-    node.num_children == 0
-        && match node.lifetime() {
-            Lifetime::Persistent | Lifetime::Ephemeral => false,
-            // A new container is kept until it has had a child, or until the configured time has
-            // passed.
-            Lifetime::Container => {
-                let was_used = node.cversion > 0;
-                mutant!(
-                    config.hooks,
-                    was_used = condition(Condition::ContainerWasUsed)
-                );
-                was_used || never_used_ms > 0 && unchanged_ms > never_used_ms
-            }
-            Lifetime::Ttl(ttl) => unchanged_ms > ttl.ms(),
+    match node.lifetime() {
+        Lifetime::Persistent | Lifetime::Ephemeral => false,
+        // A new container is kept until it has had a child, or until the configured time has passed.
+        Lifetime::Container => {
+            let was_used = node.cversion > 0;
+            mutant!(config.hooks, was_used = condition(ContainerWasUsed));
+            was_used || never_used_ms > 0 && unchanged_ms > never_used_ms
         }
+        Lifetime::Ttl(ttl) => unchanged_ms > ttl.ms(),
+    }
 }
 
 /// Returns the paths of unused znodes, up to the number that one sweep may delete.
 pub fn unused(config: &Config, clock: &Clock, tree: &Tree) -> Vec<String> {
     let interval_ms = u64::try_from(config.container_check_ms).unwrap_or_default();
     let most = u64::from(config.containers_per_minute).saturating_mul(interval_ms) / 60_000;
-    let is_unused = |path: &&str| {
-        let node = tree.node(path);
-        node.is_some_and(|node| is_unused(config, clock, path, &node))
-    };
-    let all = tree
-        .containers_and_ttl_znodes()
-        .filter(is_unused)
-        .map(str::to_owned);
-    all.take(usize::try_from(most.max(1)).unwrap_or(usize::MAX))
-        .collect()
+    let most = usize::try_from(most.max(1)).unwrap_or(usize::MAX);
+    let candidates = tree.containers_and_ttl_znodes();
+    let unused = candidates.filter(|path| is_unused(config, clock, tree, path));
+    unused.take(most).map(str::to_owned).collect()
 }

@@ -12,28 +12,27 @@ mod cleanup;
 mod queue;
 pub(crate) mod transfer;
 
-use crate::Config;
 pub use crate::payload::NO_CXID;
 
 use crate::clock::Clock;
 use crate::digest::Differing;
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::{ConnectionOwnsSession, SessionIsOpen, StreamIsStale};
 use crate::leader::queue::Queue;
 use crate::leader::transfer::Transfer;
-use crate::message::Warning;
-use crate::payload::internal_txn;
+use crate::payload::{internal_txn, new_txn};
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{Forward, Inbox, StreamId};
+use crate::requests::forward::{Forward, Inbox};
 use crate::requests::prepare::{self, Requester};
 use crate::sessions::secret::{self, Secret};
 use crate::sessions::tracker::{self, Expiry};
+use crate::{Config, Env, PeerMsg};
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
 use zab::mutant;
-use znode::quota::{Growth, QuotaViolation};
+use znode::quota::Growth;
 use znode::{CONFIG, Data, ErrorCode, SessionId, Tree, Txn, TxnBody};
 
 /// The state that the service has only while it leads.
@@ -46,9 +45,10 @@ pub struct LeaderState {
     /// Whether that tree contains the ensemble's secret.
     has_secret: bool,
     /// The last transaction that has been proposed.
-    proposed: Zxid,
+    pub(crate) proposed: Zxid,
     inboxes: OrdMap<ServerId, Inbox>,
-    waiting: Queue<Queued>,
+    /// The writes and other items that wait for a zxid.
+    pub(crate) waiting: Queue<Queued>,
     /// The connection that owns each session that was created or resumed under this leader.
     owners: OrdMap<SessionId, Owner>,
     /// The time that each session has left.
@@ -56,21 +56,22 @@ pub struct LeaderState {
     /// The time of the last sweep for unused znodes, according to [`Clock::now_ms`].
     swept_ms: i64,
     /// The servers whose trees differ from this leader's.
-    differing: Differing,
+    pub(crate) differing: Differing,
     /// The leadership transfer that has been proposed, if any.
     pub(crate) pending_transfer: Option<Transfer>,
 }
 
 /// Identifies a client connection across the whole ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Owner {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Owner {
     origin: ServerId,
     incarnation: u64,
     connection: Id,
 }
 
+/// An item that may become a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Queued {
+pub(crate) enum Queued {
     /// A client's write.
     Submitted {
         owner: Owner,
@@ -86,73 +87,31 @@ enum Queued {
     Unused { path: String },
 }
 
-/// The inputs, other than the tree, from which a transaction is prepared.
-#[derive(Clone, Copy)]
-struct ProposalContext<'a> {
-    zxid: Zxid,
-    /// Computes the status of the ensemble on demand, because few writes need it.
-    ensemble: &'a dyn Fn() -> EnsembleStatus,
-    /// The timestamp of the transaction.
-    time: i64,
-}
-
-/// The leader's response to forwarded writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receipt {
-    /// The leader has queued the stream's writes up to a sequence number.
-    Accepted {
-        /// The sequence number of the last queued write.
-        through: u64,
-    },
-    /// The stream began before this leadership, or a newer stream has replaced it.
-    Rejected,
-}
-
-/// The result of preparing the next queued write.
-enum Next {
-    /// No write is ready.
-    NothingWaits,
-    /// The queued item needs no transaction, or it is a write whose connection has lost its
-    /// session.
-    NoEffect,
-    Txn(Txn),
-}
-
 impl LeaderState {
     /// Starts a leadership in epoch `began`. `tree` includes the whole history, up to `proposed`.
-    pub fn new(began: Epoch, tree: Tree, proposed: Zxid, clock: &Clock) -> Self {
+    pub fn new(config: &Config, began: Epoch, tree: Tree, proposed: Zxid, clock: &Clock) -> Self {
+        let mut waiting = Queue::new();
+        if config.members.is_some() {
+            waiting.push(Queued::Members);
+        }
+        // A data directory from ZooKeeper can contain ephemerals whose session does not exist. Nothing else
+        // would ever delete them.
+        for session in tree.owners_without_session() {
+            waiting.push(Queued::Expired { session });
+        }
         Self {
             began,
             has_secret: Secret::of(&tree).is_some(),
             tree,
             proposed,
             inboxes: OrdMap::new(),
-            waiting: Queue::new(),
+            waiting,
             owners: OrdMap::new(),
             expiry: Expiry::default(),
             swept_ms: clock.now_ms(),
             differing: Differing::default(),
             pending_transfer: None,
         }
-    }
-
-    /// Queues an update of `/zookeeper/config`, from which clients read the membership.
-    pub fn publish_members(&mut self) {
-        self.waiting.push(Queued::Members);
-    }
-
-    /// Queues the deletion of ephemerals whose session does not exist. Nothing else would ever
-    /// delete them. A data directory from ZooKeeper can contain such ephemerals.
-    pub fn delete_orphaned_ephemerals(&mut self) {
-        let owners: Vec<SessionId> = self.tree.owners_without_session().collect();
-        for session in owners {
-            self.waiting.push(Queued::Expired { session });
-        }
-    }
-
-    /// Returns the zxid of the last proposed transaction.
-    pub fn proposed(&self) -> Zxid {
-        self.proposed
     }
 
     /// Records that the tree of `from` has differed from its leader's since `zxid`.
@@ -166,29 +125,9 @@ impl LeaderState {
         }
     }
 
-    /// Returns whether most synchronized servers have a different tree than this leader.
-    pub fn is_outvoted(&self, ensemble: impl FnOnce() -> EnsembleStatus) -> bool {
-        self.differing.are_most(ensemble)
-    }
-
-    /// Records that all transactions up to `saved` are durable on this server.
-    pub fn on_saved(&mut self, saved: Zxid) {
-        self.waiting.on_saved(saved);
-    }
-
-    /// Records that all transactions up to `committed` are committed.
-    pub fn on_committed(&mut self, committed: Zxid) {
-        self.waiting.on_committed(committed);
-    }
-
     /// Returns the number of sessions whose owner or timeout is tracked.
     pub fn tracked_sessions(&self) -> usize {
         self.owners.len().max(self.expiry.len())
-    }
-
-    /// Returns the number of writes that wait for a zxid.
-    pub fn waiting(&self) -> usize {
-        self.waiting.len()
     }
 
     /// Starts tracking a session with its full timeout. One tick is added, because a learner
@@ -211,27 +150,24 @@ impl LeaderState {
         self.waiting.push_write(session, weight, write);
     }
 
-    /// Handles writes that the server `origin` has forwarded.
-    pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> Receipt {
+    /// Handles writes that the server `origin` has forwarded, and returns the response.
+    pub fn on_forward(&mut self, config: &Config, origin: ServerId, message: Forward) -> PeerMsg {
+        let (stream, hooks) = (message.stream, config.hooks);
         let is_stale = message.began < self.began;
-        mutant!(config.hooks, is_stale = condition(Condition::StreamIsStale));
+        mutant!(hooks, is_stale = condition(StreamIsStale));
         if is_stale {
-            return Receipt::Rejected;
+            return PeerMsg::StreamRejected { stream };
         }
-        let StreamId { incarnation, .. } = message.stream;
-        mutant!(
-            config.hooks,
-            return forward_received(self, origin, &message)
-        );
+        mutant!(hooks, return forward_received(self, origin, &message));
         let inbox = self.inboxes.entry(origin).or_default();
         let Some(writes) = inbox.on_forward(message) else {
-            return Receipt::Rejected;
+            return PeerMsg::StreamRejected { stream };
         };
         let through = inbox.taken();
         for write in writes {
-            self.submit(origin, incarnation, write);
+            self.submit(origin, stream.incarnation, write);
         }
-        Receipt::Accepted { through }
+        PeerMsg::Accepted { stream, through }
     }
 
     /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
@@ -261,40 +197,51 @@ impl LeaderState {
         tree
     }
 
-    /// Prepares the next transaction, which will get `zxid`, and returns it with any warnings to
-    /// log. Only mutants read `committed`, the tree without uncommitted proposals.
+    /// Prepares the next transaction, which will get `zxid`. Returns `None` if nothing is ready.
+    ///
+    /// `ensemble` computes the status of the ensemble on demand, because few writes need it. Only
+    /// mutants read `committed`, the tree without uncommitted proposals.
     pub fn next_proposal(
         &mut self,
-        config: &Config,
+        env: &mut Env,
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
         committed: &Tree,
         clock: &Clock,
-    ) -> Option<(Txn, Vec<Warning>)> {
-        let mut warnings = Vec::new();
-        let time = clock.stamp_ms();
-        let context = ProposalContext {
-            zxid,
-            ensemble,
-            time,
-        };
-        loop {
-            let next = match self.secret(config) {
-                Some(secret) => Next::Txn(secret),
-                None => self.next_write(config, context, committed, clock, &mut warnings),
+    ) -> Option<Txn> {
+        let (config, time) = (env.config, clock.stamp_ms());
+        let internal = |body| internal_txn(time, body);
+        let mut next = self.secret(config);
+        // Skip the items that need no transaction, and the writes that must be dropped.
+        while next.is_none() {
+            next = match self.waiting.next()? {
+                Queued::Submitted { owner, write } => {
+                    let (session, cxid) = (write.session, write.cxid);
+                    let body =
+                        self.prepare(env, zxid, ensemble, owner, Arc::unwrap_or_clone(write));
+                    body.map(|body| new_txn(session, cxid, time, body))
+                }
+                Queued::Expired { session } => {
+                    let body = self.close(session);
+                    body.map(|body| new_txn(session, NO_CXID, time, body))
+                }
+                // An earlier write in the queue may have used the znode since the sweep.
+                Queued::Unused { path } => {
+                    cleanup::is_unused(config, clock, self.in_use(config, committed), &path)
+                        .then(|| internal(TxnBody::Delete { path }))
+                }
+                Queued::Members => self.members(config, zxid).map(internal),
+                Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
             };
-            let mut txn = match next {
-                Next::NothingWaits => return None,
-                Next::NoEffect => continue,
-                Next::Txn(txn) => txn,
-            };
-            let excess = self.excess(config, &txn.body);
-            warnings.extend(excess.iter().map(|e| Warning::new("quota exceeded", e)));
-            self.waiting.on_proposed(zxid, txn.body.weight());
-            self.record_proposal(zxid, &txn);
-            txn.digest = config.digests.then_some(self.tree.digest());
-            return Some((txn, warnings));
         }
+        let mut txn = next?;
+        if config.enforce_quota {
+            self.warn_about_quotas(env, &txn.body);
+        }
+        self.waiting.on_proposed(zxid, txn.body.weight());
+        self.record_proposal(zxid, &txn);
+        txn.digest = config.digests.then_some(self.tree.digest());
+        Some(txn)
     }
 
     /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
@@ -313,37 +260,6 @@ impl LeaderState {
         Some(internal_txn(0, secret::creation(&self.tree, config)?))
     }
 
-    /// Prepares the next queued write.
-    fn next_write(
-        &mut self,
-        config: &Config,
-        context: ProposalContext<'_>,
-        committed: &Tree,
-        clock: &Clock,
-        warnings: &mut Vec<Warning>,
-    ) -> Next {
-        let time = context.time;
-        let Some(first) = self.waiting.next() else {
-            return Next::NothingWaits;
-        };
-        let txn = match first {
-            Queued::Submitted { owner, write } => {
-                let write = Arc::unwrap_or_clone(write);
-                self.prepare(config, context, owner, write, warnings)
-            }
-            Queued::Expired { session } => self.close(session, NO_CXID, time),
-            Queued::Unused { path } => {
-                let tree = self.in_use(config, committed);
-                delete_unused(config, clock, tree, path)
-            }
-            Queued::Members => self.members(config, context),
-            Queued::Comparison => config
-                .digests
-                .then(|| internal_txn(time, TxnBody::Error(None))),
-        };
-        txn.map_or(Next::NoEffect, Next::Txn)
-    }
-
     /// Stops tracking a session that has been closed.
     pub fn forget(&mut self, session: SessionId) {
         self.owners.remove(&session);
@@ -353,161 +269,108 @@ impl LeaderState {
     /// Returns the transaction for a client's write, or `None` if the write must be dropped.
     fn prepare(
         &mut self,
-        config: &Config,
-        ProposalContext {
-            zxid,
-            ensemble,
-            time,
-        }: ProposalContext<'_>,
+        env: &mut Env,
+        zxid: Zxid,
+        ensemble: &dyn Fn() -> EnsembleStatus,
         owner: Owner,
-        write: Submission,
-        warnings: &mut Vec<Warning>,
-    ) -> Option<Txn> {
-        let Submission {
-            session,
-            is_local,
-            cxid,
-            auth,
-            write,
-            ..
-        } = write;
+        submission: Submission,
+    ) -> Option<TxnBody> {
+        let (config, session, is_local) = (env.config, submission.session, submission.is_local);
         let requester = Requester {
             session,
-            auth: &auth,
+            auth: &submission.auth,
             is_local,
             config,
         };
         let is_open = is_local || self.tree.sessions().contains_key(&session);
-        mutant!(config.hooks, is_open = condition(Condition::SessionIsOpen));
+        mutant!(config.hooks, is_open = condition(SessionIsOpen));
         let is_owner = is_local || self.owners.get(&session) == Some(&owner);
-        mutant!(
-            config.hooks,
-            is_owner = condition(Condition::ConnectionOwnsSession)
-        );
-        let body = match write {
+        mutant!(config.hooks, is_owner = condition(ConnectionOwnsSession));
+        let prepared = match submission.write {
             // The same id was generated twice. The new client must not get the existing session.
             Write::CreateSession { .. } if self.tree.sessions().contains_key(&session) => {
-                TxnBody::Error(Some(ErrorCode::SessionExpired))
+                Err(ErrorCode::SessionExpired)
             }
             Write::CreateSession { timeout_ms } => {
                 self.owners.insert(session, owner);
-                TxnBody::CreateSession { timeout_ms }
+                Ok(TxnBody::CreateSession { timeout_ms })
             }
-            Write::Resume { .. } if is_local => TxnBody::Error(None),
+            Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
             Write::Resume { timeout_ms } if is_open => {
                 self.owners.insert(session, owner);
                 let before = self.tree.sessions().get(&session);
                 if before.is_some_and(|before| *before != timeout_ms) {
                     // D60: the session keeps the newly negotiated timeout.
-                    TxnBody::CreateSession { timeout_ms }
+                    Ok(TxnBody::CreateSession { timeout_ms })
                 } else {
-                    TxnBody::Error(None)
+                    Ok(TxnBody::Error(None))
                 }
             }
-            Write::Resume { .. } => TxnBody::Error(Some(ErrorCode::SessionExpired)),
+            Write::Resume { .. } => Err(ErrorCode::SessionExpired),
             // The session has ended or moved to another connection. The transaction that caused
             // this comes first in the log, and makes the origin fail this request and close the
             // connection.
             _ if !is_open || !is_owner => return None,
-            Write::CloseSession => return self.close(session, cxid, time),
-            Write::Sync => TxnBody::Error(None),
-            Write::Operation(operation) => prepare::operation(&self.tree, requester, operation)
-                .unwrap_or_else(|error| TxnBody::Error(Some(error))),
-            Write::Multi(operations) => prepare::multi(&self.tree, zxid, requester, operations),
-            Write::MoveLeader { to } => {
-                match transfer::validate(&self.tree, requester, ensemble(), to) {
-                    Ok(others) => {
-                        self.pending_transfer = Some(Transfer { at: zxid, others });
-                        TxnBody::Error(None)
-                    }
-                    Err(error) => TxnBody::Error(Some(error)),
-                }
-            }
+            Write::CloseSession => return self.close(session),
+            Write::Sync => Ok(TxnBody::Error(None)),
+            Write::Operation(operation) => prepare::operation(&self.tree, requester, operation),
+            Write::Multi(operations) => Ok(prepare::multi(&self.tree, zxid, requester, operations)),
+            Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)
+                .map(|others| {
+                    self.pending_transfer = Some(Transfer { at: zxid, others });
+                    TxnBody::Error(None)
+                }),
             Write::Reconfigure(requested) => {
-                let prepared =
-                    reconfig::prepare(&self.tree, zxid, requester, ensemble(), &requested);
-                prepared.unwrap_or_else(|rejection| {
-                    let problem = rejection.problem;
-                    warnings.extend(problem.map(|p| Warning::new("rejected reconfiguration", p)));
-                    TxnBody::Error(Some(rejection.code))
-                })
+                reconfig::prepare(env, &self.tree, zxid, requester, ensemble(), &requested)
             }
         };
-        Some(Txn {
-            session,
-            cxid,
-            time,
-            body,
-            digest: None,
-        })
+        Some(prepared.unwrap_or_else(|error| TxnBody::Error(Some(error))))
     }
 
-    /// Returns the quotas that a transaction exceeds. These are soft quotas, because a hard quota
-    /// would have rejected the write.
-    fn excess(&self, config: &Config, body: &TxnBody) -> Vec<QuotaViolation> {
-        match body {
-            _ if !config.enforce_quota => Vec::new(),
-            TxnBody::Create { path, data, .. } => {
-                let bytes = data.len() as i64;
-                self.tree.excess(path, Growth { count: 1, bytes })
-            }
+    /// Logs the quotas that a transaction exceeds. These are soft quotas, because a
+    /// hard quota would have rejected the write.
+    fn warn_about_quotas(&self, env: &mut Env, body: &TxnBody) {
+        let (path, count, bytes) = match body {
+            TxnBody::Create { path, data, .. } => (path, 1, data.len() as i64),
             TxnBody::SetData { path, data, .. } => {
                 let before = self.tree.node(path).map_or(0, |node| node.data.len());
-                let bytes = data.len() as i64 - before as i64;
-                self.tree.excess(path, Growth { count: 0, bytes })
+                (path, 0, data.len() as i64 - before as i64)
             }
             TxnBody::Multi(bodies) => {
-                let all = bodies.iter().map(|body| self.excess(config, body));
-                all.flatten().collect()
+                return bodies
+                    .iter()
+                    .for_each(|body| self.warn_about_quotas(env, body));
             }
-            _ => Vec::new(),
+            _ => return,
+        };
+        for violation in self.tree.excess(path, Growth { count, bytes }) {
+            env.warn("quota exceeded", violation);
         }
     }
 
-    /// Returns the transaction that writes the configured membership to `/zookeeper/config`.
-    /// Returns `None` if the znode is up to date or a reconfiguration has replaced that membership.
-    fn members(
-        &self,
-        config: &Config,
-        ProposalContext { zxid, time, .. }: ProposalContext,
-    ) -> Option<Txn> {
+    /// Returns the transaction that writes the configured membership to
+    /// `/zookeeper/config`, from which clients read it. Returns `None` if the znode is
+    /// up to date or a reconfiguration has replaced that membership.
+    fn members(&self, config: &Config, zxid: Zxid) -> Option<TxnBody> {
         if reconfig::agreed(&self.tree).is_some() {
             return None;
         }
         let members = config.members.as_ref()?;
         let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());
         let shown = self.tree.node(CONFIG)?;
-        (shown.data != (&text(shown.mzxid)).into()).then(|| {
-            internal_txn(
-                time,
-                TxnBody::SetData {
-                    path: CONFIG.to_owned(),
-                    data: text(zxid),
-                    // ZooKeeper gives this znode the version -1.
-                    version: -1,
-                },
-            )
+        (shown.data != (&text(shown.mzxid)).into()).then(|| TxnBody::SetData {
+            path: CONFIG.to_owned(),
+            data: text(zxid),
+            // ZooKeeper gives this znode the version -1.
+            version: -1,
         })
     }
 
-    fn close(&self, session: SessionId, cxid: i32, time: i64) -> Option<Txn> {
+    /// Returns the transaction that closes a session, or `None` if nothing of it is
+    /// left.
+    fn close(&self, session: SessionId) -> Option<TxnBody> {
         let ephemerals = self.tree.ephemerals(session);
         let is_there = self.tree.sessions().contains_key(&session) || !ephemerals.is_empty();
-        is_there.then_some(Txn {
-            session,
-            cxid,
-            time,
-            body: TxnBody::CloseSession { ephemerals },
-            digest: None,
-        })
+        is_there.then_some(TxnBody::CloseSession { ephemerals })
     }
-}
-
-/// Returns the transaction that deletes an unused znode. The znode is checked again, because an
-/// earlier write in the queue may have used it since the sweep.
-fn delete_unused(config: &Config, clock: &Clock, tree: &Tree, path: String) -> Option<Txn> {
-    let is_unused = tree
-        .node(&path)
-        .is_some_and(|node| cleanup::is_unused(config, clock, &path, &node));
-    is_unused.then(|| internal_txn(clock.stamp_ms(), TxnBody::Delete { path }))
 }

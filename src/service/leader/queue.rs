@@ -28,17 +28,19 @@ const THROTTLED_WRITES: u8 = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Queue<T> {
     /// Small writes, in arrival order.
-    small: Vector<T>,
-    /// Large writes and all later writes of the same sessions, in arrival order, with their sizes.
-    large: Vector<(SessionId, usize, T)>,
+    small: Vector<Item<T>>,
+    /// Large writes and all later writes of the same sessions, in arrival order.
+    large: Vector<Item<T>>,
     /// The large transactions that are proposed but not known to be committed, with their sizes.
-    in_flight: Vector<(Zxid, usize)>,
+    in_flight: Vector<(Zxid, u64)>,
     /// The last transaction that is durable on this server.
     saved: Zxid,
     /// The number of large writes that will still be throttled.
     throttled: u8,
 }
 
+/// A write with its session and its size in bytes.
+type Item<T> = (SessionId, usize, T);
 impl<T: Clone> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {
@@ -52,7 +54,7 @@ impl<T: Clone> Queue<T> {
 
     /// Adds an item that belongs to no session.
     pub(crate) fn push(&mut self, item: T) {
-        self.small.push_back(item);
+        self.small.push_back((SessionId::default(), 0, item));
     }
 
     /// Adds a write of `weight` bytes behind all earlier writes of its session.
@@ -63,13 +65,13 @@ impl<T: Clone> Queue<T> {
         if !(self.large.is_empty() && self.in_flight.is_empty()) {
             self.throttled = THROTTLED_WRITES;
         }
-        self.small.push_back(write);
+        self.small.push_back((session, weight, write));
     }
 
     /// Removes the next write that may be proposed now. A large write is returned only when no
     /// small write is queued, so it cannot overtake an earlier write of its session.
     pub(crate) fn next(&mut self) -> Option<T> {
-        if let Some(small) = self.small.pop_front() {
+        if let Some((.., small)) = self.small.pop_front() {
             return Some(small);
         }
         let (_, weight, _) = self.large.front()?;
@@ -92,7 +94,7 @@ impl<T: Clone> Queue<T> {
     /// Records that a transaction of `weight` bytes has been proposed.
     pub(crate) fn on_proposed(&mut self, zxid: Zxid, weight: usize) {
         if weight > LARGE_WRITE_BYTES {
-            self.in_flight.push_back((zxid, weight));
+            self.in_flight.push_back((zxid, weight as u64));
         }
     }
 
@@ -118,7 +120,7 @@ impl<T: Clone> Queue<T> {
     /// Returns the total size in bytes of the large in-flight transactions after `zxid`.
     fn after(&self, zxid: Zxid) -> usize {
         let later = self.in_flight.iter().filter(|(of, _)| *of > zxid);
-        later.map(|(_, weight)| weight).sum()
+        later.map(|(_, weight)| *weight as usize).sum()
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -9,7 +9,7 @@
 
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::prepare::{self, Requester};
-use crate::{Env, PeerMsg, Service, ServingRole};
+use crate::{Env, PeerMsg, Service};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use znode::{CONFIG, ErrorCode, Perms, Tree};
@@ -37,7 +37,7 @@ pub(crate) struct Declining {
 }
 
 impl Declining {
-    fn since(epoch: Epoch) -> Self {
+    pub(crate) fn since(epoch: Epoch) -> Self {
         let ticks = MAX_DECLINE_TICKS;
         Self { epoch, ticks }
     }
@@ -61,9 +61,8 @@ pub(crate) fn validate(
     }
     let agreed = reconfig::agreed(tree);
     let members = agreed.as_ref().unwrap_or(configured).membership();
-    let others = members
-        .voters
-        .difference(&ServerSet::of(requester.config.sid));
+    let mut others = members.voters;
+    others.remove(requester.config.sid);
     let able = others.intersection(&ensemble.synchronized);
     match to {
         Some(to) if !others.contains(to) => Err(ErrorCode::BadArguments),
@@ -74,11 +73,6 @@ pub(crate) fn validate(
 }
 
 impl Service {
-    /// Returns whether this server declines leadership because of a transfer.
-    pub(crate) fn is_declining(&self) -> bool {
-        self.declining.is_some()
-    }
-
     /// If the transaction `proposed` is a leadership transfer, asks the other voters to decline
     /// leadership.
     pub(crate) fn announce_transfer(&self, env: &mut Env, proposed: Zxid) {
@@ -98,19 +92,8 @@ impl Service {
     }
 
     fn transfer_at(&self, zxid: Zxid) -> Option<Transfer> {
-        self.leader_state()?
-            .pending_transfer
-            .filter(|transfer| transfer.at == zxid)
-    }
-
-    /// Handles the current leader's request to decline leadership after `epoch`.
-    pub(crate) fn on_decline_leadership(&mut self, from: ServerId, epoch: Epoch) {
-        if let Some(ServingRole::Learner { leader, .. }) =
-            self.period.as_ref().map(|period| &period.role)
-            && *leader == from
-        {
-            self.declining = Some(Declining::since(epoch));
-        }
+        let pending = self.leader_state()?.pending_transfer;
+        pending.filter(|transfer| transfer.at == zxid)
     }
 
     /// Stops declining leadership if `epoch`, the epoch of the current leader, is newer than the

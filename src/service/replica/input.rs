@@ -12,6 +12,7 @@ use stateright::actor::{Actor, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
 use zab::Storage;
+use zab::Timer::{Establish, Finalize, Heartbeat, Peer};
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,21 +81,16 @@ impl Input {
                 format!("server {server} has no working links")
             }
             Self::Links(links) => {
-                let ids = links.iter().map(|sid| sid.to_string());
-                let ids = ids.collect::<Vec<_>>().join(", ");
-                format!("server {server} has working links to: {ids}")
+                let ids: Vec<_> = links.iter().map(|sid| sid.to_string()).collect();
+                format!("server {server} has working links to: {}", ids.join(", "))
             }
-            Self::Timeout(Timer::Session) => {
-                format!("server {server}: session tick")
-            }
-            Self::Timeout(Timer::Retransmit) => {
-                format!("server {server} retransmits forwarded writes")
-            }
-            Self::Timeout(Timer::Zab(timer)) => match timer {
-                zab::Timer::Heartbeat => format!("server {server} repeats its status"),
-                zab::Timer::Finalize => format!("server {server} has waited for better votes"),
-                zab::Timer::Establish => format!("server {server} is not established in time"),
-                zab::Timer::Peer(peer) => {
+            Self::Timeout(timer) => match timer {
+                Timer::Session => format!("server {server}: session tick"),
+                Timer::Retransmit => format!("server {server} retransmits forwarded writes"),
+                Timer::Zab(Heartbeat) => format!("server {server} repeats its status"),
+                Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
+                Timer::Zab(Establish) => format!("server {server} is not established in time"),
+                Timer::Zab(Peer(peer)) => {
                     format!("server {server} times out waiting for server {peer}")
                 }
             },

@@ -199,14 +199,15 @@ impl Replica {
     pub fn handle_timeout(&self, id: Id, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
         let mut step = ActorStep::new(self, id, state, o);
         match timer {
-            Timer::Zab(timer) => step.replication.on_timeout(timer),
+            Timer::Zab(timer) => {
+                step.replication
+                    .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
+            }
             Timer::Session => {
                 let tick = self.config.session_tick;
                 step.replication.out.set_timer(Timer::Session, tick..tick);
-                let limit = self.lag_limit();
-                step.replication
-                    .lag
-                    .on_tick(step.replication.state.committed(), limit);
+                let committed = step.replication.committed();
+                step.replication.lag.on_tick(committed, self.lag_limit());
                 step.service.on_session_timeout(&mut step.env);
             }
             Timer::Retransmit => step.service.on_retransmit_timeout(&mut step.env),
@@ -290,11 +291,7 @@ impl ZabLayer<'_> {
         self.step(|zab, id, state, out| zab.handle(id, state, src, msg, out))
     }
 
-    fn on_timeout(&mut self, timer: &zab::Timer) {
-        self.step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
-    }
-
-    fn stand_aside(&mut self, declines: bool) {
+    fn decline_leadership(&mut self, declines: bool) {
         let me = self.me;
         self.step(|zab, _, state, out| zab.decline_leadership(me, state, declines, out));
     }
@@ -368,34 +365,22 @@ impl<'a> ActorStep<'a> {
             Some(_) => replication.lag.on_progress(replication.state.committed()),
             None => *replication.lag = Lag::default(),
         }
-        let (env, replication) = (&mut self.env, &mut self.replication);
+        let (service, env, since_snapshot) = (self.service, &mut self.env, self.since_snapshot);
         if let Some(end) = self.end.take() {
-            *self.end = replication::skip_to_recovered(
-                self.service,
-                env,
-                replication,
-                self.since_snapshot,
-                end,
-            );
+            *self.end =
+                replication::skip_to_recovered(service, env, replication, since_snapshot, end);
         }
-        replication::settle(self.service, env, replication, self.since_snapshot);
-        self.replication.stand_aside(self.service.must_not_lead());
-        self.emit();
-    }
-
-    /// Passes the service's effects to the runtime. They follow Zab's commands from the same step,
-    /// so a response never precedes the replication messages for its transaction.
-    fn emit(&mut self) {
-        let out = &mut *self.replication.out;
-        for effect in std::mem::take(&mut self.env.out) {
+        replication::settle(service, env, replication, since_snapshot);
+        replication.decline_leadership(service.must_not_lead());
+        // The effects follow Zab's commands from the same step, so a response never precedes the
+        // replication messages for its transaction.
+        let (out, period) = (&mut *replication.out, env.config.retransmit);
+        for effect in self.env.out {
             match effect {
                 Effect::ToClient(id, output) => out.send(id, Msg::ToClient(output)),
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
-                Effect::Warn(warning) => out.send(self.replication.id, Msg::Warning(warning)),
-                Effect::SetRetransmitTimer => {
-                    let period = self.env.config.retransmit;
-                    out.set_timer(Timer::Retransmit, period..period);
-                }
+                Effect::Warn(warning) => out.send(replication.id, Msg::Warning(warning)),
+                Effect::SetRetransmitTimer => out.set_timer(Timer::Retransmit, period..period),
             }
         }
     }

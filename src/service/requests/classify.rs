@@ -6,11 +6,10 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D18 and D34 in `spec/deviations.toml`.
 
 use crate::keeper::result::KeeperResultKind;
-use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response, SetWatches};
+use jute::{CreateMode, KeeperRead, KeeperWrite, Reconfiguration, Request, Response};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 use types::ServerId;
-use watches::WatchKind;
 use znode::{Acl, Data, ErrorCode, Identities, SessionId};
 
 /// A write with the context that the leader needs to validate it.
@@ -65,19 +64,31 @@ impl Write {
     /// Estimates the size of the write in bytes.
     pub fn weight(&self) -> usize {
         match self {
-            Self::CreateSession { .. }
-            | Self::Resume { .. }
-            | Self::CloseSession
-            | Self::Sync
-            | Self::MoveLeader { .. } => 0,
             Self::Operation(operation) => operation.weight(),
             Self::Multi(operations) => operations.iter().map(Operation::weight).sum(),
-            Self::Reconfigure(_) => 0, // A list of members is small.
+            _ => 0, // The other writes are small.
+        }
+    }
+
+    /// Returns whether the write creates an ephemeral znode.
+    pub fn makes_ephemeral(&self) -> bool {
+        match self {
+            Self::Operation(operation) => operation.makes_ephemeral(),
+            Self::Multi(operations) => operations.iter().any(Operation::makes_ephemeral),
+            _ => false,
         }
     }
 }
 
 impl Operation {
+    fn makes_ephemeral(&self) -> bool {
+        use CreateMode::{Ephemeral, EphemeralSequential};
+        match self {
+            Self::Create { mode, .. } => matches!(mode, Ephemeral | EphemeralSequential),
+            Self::Keeper(KeeperWrite::CreateIfNotExists { mode, .. }) => *mode == Ephemeral,
+            _ => false,
+        }
+    }
     fn weight(&self) -> usize {
         match self {
             Self::Create { path, data, .. }
@@ -132,55 +143,15 @@ pub enum Operation {
 }
 
 /// A request that a server handles without the leader.
-///
-/// The fields have the same meaning as in [`Request`].
-#[expect(missing_docs, reason = "the fields are documented in `Request`")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Read {
-    /// Reads the stat of a znode.
-    Exists { path: String, watch: bool },
-    /// Reads the data and stat of a znode.
-    GetData { path: String, watch: bool },
-    /// Reads the ACL and stat of a znode.
-    GetAcl { path: String },
-    /// Lists the children of a znode.
-    GetChildren {
-        path: String,
-        watch: bool,
-        with_stat: bool,
-    },
-    /// Performs several reads, each with its own result.
-    Multi(Vec<Self>),
-    /// Lists the session's ephemerals whose paths start with `prefix`.
-    Ephemerals { prefix: String },
-    /// Counts the descendants of a znode.
-    Descendants { path: String },
-    /// Lists the client's identities.
-    WhoAmI,
-    /// Adds a persistent watch.
-    AddWatch { path: String, kind: WatchKind },
-    /// Checks that the connection has a watch of one of these kinds.
-    CheckWatches {
-        path: String,
-        kinds: &'static [WatchKind],
-    },
-    /// Removes the connection's watches of these kinds.
-    RemoveWatches {
-        path: String,
-        kinds: &'static [WatchKind],
-    },
-    /// Restores the client's watches after it reconnects.
-    SetWatches(SetWatches),
-    /// Keeps the session alive.
-    Ping,
+    /// A request that reads the tree or changes only the connection's watches.
+    Request(Request),
     /// Closes a local session, which needs no transaction.
     EndLocal,
-    /// Sends the response to an authentication request that arrived during the handshake.
-    Authenticated(Response),
-    /// One of ClickHouse Keeper's listings.
-    Keeper(KeeperRead),
-    /// A request that fails regardless of the tree. The error is still sent in request order.
-    Rejected(ErrorCode),
+    /// A request whose result does not depend on the tree: it is invalid, or it is an authentication
+    /// request that arrived during the handshake. The result is still sent in request order.
+    Decided(Result<Response, ErrorCode>),
 }
 
 /// Describes how to build the response to a write from the outcome of its transaction.
@@ -219,85 +190,32 @@ pub enum Disposition {
     Read(Read),
 }
 
-impl Read {
-    /// Returns whether the response depends on the tree.
-    fn reads_tree(&self) -> bool {
-        match self {
-            Self::Exists { .. }
-            | Self::GetData { .. }
-            | Self::GetAcl { .. }
-            | Self::GetChildren { .. }
-            | Self::Multi(_)
-            | Self::Ephemerals { .. }
-            | Self::Descendants { .. }
-            | Self::Keeper(_) => true,
-            Self::WhoAmI
-            | Self::AddWatch { .. }
-            | Self::CheckWatches { .. }
-            | Self::RemoveWatches { .. }
-            | Self::SetWatches(_)
-            | Self::Ping
-            | Self::EndLocal
-            | Self::Authenticated(_)
-            | Self::Rejected(_) => false,
-        }
-    }
-}
-
-impl Write {
-    /// Returns whether the write creates an ephemeral znode.
-    pub fn makes_ephemeral(&self) -> bool {
-        let is_ephemeral = |operation: &Operation| {
-            matches!(
-                operation,
-                Operation::Create {
-                    mode: CreateMode::Ephemeral | CreateMode::EphemeralSequential,
-                    ..
-                } | Operation::Keeper(KeeperWrite::CreateIfNotExists {
-                    mode: CreateMode::Ephemeral,
-                    ..
-                })
-            )
-        };
-        match self {
-            Self::Operation(operation) => is_ephemeral(operation),
-            Self::Multi(operations) => operations.iter().any(is_ephemeral),
-            _ => false,
-        }
-    }
-}
-
 impl Disposition {
     /// Inserts a sync before a read of the tree. The read then sees every write that any server
     /// acknowledged before the read was sent.
     pub fn through_quorum(self) -> Self {
         match self {
-            Self::Read(read) if read.reads_tree() => {
-                Self::Write(Write::Sync, ResponseKind::Read(read))
+            Self::Read(Read::Request(request)) if reads_tree(&request) => {
+                Self::Write(Write::Sync, ResponseKind::Read(Read::Request(request)))
             }
             disposition => disposition,
         }
     }
 
     /// Classifies a request as a read or a write.
-    pub fn of(request: Request) -> Self {
+    pub fn of(mut request: Request) -> Self {
+        let reject = |error| Self::Read(Read::Decided(Err(error)));
         match request {
             // The runtime verifies credentials and sends `ClientInput::Auth` instead of these.
-            Request::Auth { .. } | Request::Sasl { .. } => {
-                Self::Read(Read::Rejected(ErrorCode::AuthFailed))
-            }
+            Request::Auth { .. } | Request::Sasl { .. } => reject(ErrorCode::AuthFailed),
             Request::CloseSession => Self::Write(Write::CloseSession, ResponseKind::Closed),
             Request::Sync { path } => Self::Write(Write::Sync, ResponseKind::Synced(path)),
-            Request::Multi(requests) => {
-                let operations: Result<Vec<_>, _> = requests.into_iter().map(operation).collect();
-                match operations {
-                    Ok(operations) => {
-                        let (operations, forms) = operations.into_iter().unzip();
-                        Self::Write(Write::Multi(operations), ResponseKind::Multi(forms))
-                    }
-                    Err(error) => Self::Read(Read::Rejected(error)),
+            Request::Multi(requests) => match requests.into_iter().map(operation).collect() {
+                Some((operations, forms)) => {
+                    Self::Write(Write::Multi(operations), ResponseKind::Multi(forms))
                 }
-            }
+                None => reject(ErrorCode::Unimplemented),
+            },
             Request::Reconfig(requested) => {
                 Self::Write(Write::Reconfigure(requested), ResponseKind::Members)
             }
@@ -310,94 +228,59 @@ impl Disposition {
                 Self::Write(Write::Multi(vec![Operation::Keeper(requested)]), form)
             }
             // A check is valid only inside a multi.
-            Request::Check { .. } => Self::Read(Read::Rejected(ErrorCode::Unimplemented)),
+            Request::Check { .. } => reject(ErrorCode::Unimplemented),
             Request::Create { .. }
             | Request::Delete { .. }
             | Request::SetData { .. }
             | Request::SetAcl { .. } => match operation(request) {
-                Ok((operation, form)) => Self::Write(Write::Operation(operation), form),
-                Err(error) => Self::Read(Read::Rejected(error)),
+                Some((operation, form)) => Self::Write(Write::Operation(operation), form),
+                None => reject(ErrorCode::Unimplemented),
             },
-            Request::Exists { .. }
+            _ => {
+                replace_empty_paths(&mut request);
+                Self::Read(Read::Request(request))
+            }
+        }
+    }
+}
+
+/// Returns whether the response to a read depends on the tree.
+fn reads_tree(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Exists { .. }
             | Request::GetData { .. }
             | Request::GetAcl { .. }
             | Request::GetChildren { .. }
             | Request::MultiRead(_)
             | Request::GetEphemerals { .. }
             | Request::GetAllChildrenNumber { .. }
-            | Request::WhoAmI
-            | Request::AddWatch { .. }
-            | Request::CheckWatches { .. }
-            | Request::RemoveWatches { .. }
-            | Request::SetWatches(_)
-            | Request::Ping
             | Request::KeeperRead(_)
-            | Request::Unimplemented(_)
-            | Request::Malformed(_) => Self::Read(read(request)),
-        }
-    }
+    )
 }
 
 /// Maps the empty path to the root, as ZooKeeper does for reads.
-fn root_if_empty(path: String) -> String {
-    if path.is_empty() { "/".into() } else { path }
-}
-
-/// Converts a request to a read. A request of any other kind is rejected as unimplemented.
-fn read(request: Request) -> Read {
+fn replace_empty_paths(request: &mut Request) {
     match request {
-        Request::Exists { path, watch } => Read::Exists {
-            path: root_if_empty(path),
-            watch,
-        },
-        Request::GetData { path, watch } => Read::GetData {
-            path: root_if_empty(path),
-            watch,
-        },
-        Request::GetAcl { path } => Read::GetAcl {
-            path: root_if_empty(path),
-        },
-        Request::GetChildren {
-            path,
-            watch,
-            with_stat,
-        } => Read::GetChildren {
-            path: root_if_empty(path),
-            watch,
-            with_stat,
-        },
-        Request::MultiRead(requests) => Read::Multi(requests.into_iter().map(read).collect()),
-        Request::GetEphemerals { prefix } => Read::Ephemerals { prefix },
-        Request::GetAllChildrenNumber { path } => Read::Descendants {
-            path: root_if_empty(path),
-        },
-        Request::WhoAmI => Read::WhoAmI,
-        Request::AddWatch { path, mode } => match WatchKind::of_mode(mode) {
-            Some(kind) => Read::AddWatch { path, kind },
-            None => Read::Rejected(ErrorCode::MarshallingError),
-        },
-        Request::CheckWatches { path, kind } => match WatchKind::of_type(kind) {
-            Some(kinds) => Read::CheckWatches { path, kinds },
-            None => Read::Rejected(ErrorCode::MarshallingError),
-        },
-        Request::RemoveWatches { path, kind } => match WatchKind::of_type(kind) {
-            Some(kinds) => Read::RemoveWatches { path, kinds },
-            None => Read::Rejected(ErrorCode::MarshallingError),
-        },
-        Request::SetWatches(watches) => Read::SetWatches(watches),
-        Request::Ping => Read::Ping,
-        Request::KeeperRead(requested) => Read::Keeper(KeeperRead {
-            path: root_if_empty(requested.path),
-            ..requested
-        }),
-        Request::Malformed(_) => Read::Rejected(ErrorCode::MarshallingError),
-        _ => Read::Rejected(ErrorCode::Unimplemented),
+        Request::Exists { path, .. }
+        | Request::GetData { path, .. }
+        | Request::GetAcl { path }
+        | Request::GetChildren { path, .. }
+        | Request::GetAllChildrenNumber { path }
+        | Request::KeeperRead(KeeperRead { path, .. })
+            if path.is_empty() =>
+        {
+            path.push('/')
+        }
+        Request::MultiRead(parts) => parts.iter_mut().for_each(replace_empty_paths),
+        _ => {}
     }
 }
 
-/// Converts a request to an operation and the kind of its response.
-fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
-    Ok(match request {
+/// Converts a request to an operation and the kind of its response. Returns `None`
+/// if the request is not an operation on the tree.
+fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
+    Some(match request {
         Request::Create {
             path,
             data,
@@ -443,6 +326,6 @@ fn operation(request: Request) -> Result<(Operation, ResponseKind), ErrorCode> {
             let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
             (Operation::Keeper(requested), form)
         }
-        _ => return Err(ErrorCode::Unimplemented),
+        _ => return None,
     })
 }

@@ -5,12 +5,11 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::WatcherMayRead;
 use crate::requests::classify::ResponseKind;
+use crate::requests::{response, visible};
 use crate::sessions::connection::{Pending, Waiting};
-use crate::{
-    ClientOutput, Env, Service, ServingRole, ZooKeeper, requests::response, requests::visible,
-};
+use crate::{ClientOutput, Env, Service, ServingRole, ZooKeeper};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
@@ -38,10 +37,9 @@ impl Service {
 
     /// Performs the steps of [`Self::apply`] that follow the change to the tree.
     pub fn on_applied(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn, applied: Applied) {
-        let Applied { outcome, events } = applied;
-        self.share_with_proposed(&events);
+        self.share_with_proposed(&applied.events);
         self.applied = zxid;
-        self.clock.on_applied(txn, &self.tree);
+        self.clock.on_applied(&txn.body, &self.tree);
         if env.config.digests {
             let own = self.tree.digest();
             self.digests.log(zxid, own);
@@ -51,42 +49,36 @@ impl Service {
                 self.end(env);
             }
         }
-        mutant!(
-            env.config.hooks,
-            return before_events(self, env, zxid, txn, &outcome, &events)
-        );
-        self.fire_watches(env, zxid, &events);
-        self.complete(env, zxid, txn, outcome);
+        let hooks = env.config.hooks;
+        mutant!(hooks, return before_events(self, env, txn, &applied));
+        self.fire_watches(env, &applied.events);
+        self.complete(env, txn, applied.outcome);
     }
 
     /// Performs the last step of [`Self::apply`]: updates session tracking and sends the
     /// response.
-    pub fn complete(
-        &mut self,
-        env: &mut Env,
-        zxid: Zxid,
-        txn: &Txn,
-        outcome: Result<Outcome, ErrorCode>,
-    ) {
-        self.update_session_tracking(env, txn);
-        self.respond(env, zxid, txn, outcome);
-        self.step_down_if_transferred(zxid);
+    pub fn complete(&mut self, env: &mut Env, txn: &Txn, outcome: Result<Outcome, ErrorCode>) {
+        if let ServingRole::Leader(leading) = &mut self.role {
+            match txn.body {
+                TxnBody::CreateSession { timeout_ms } => {
+                    leading.track_session(env.config, txn.session, timeout_ms);
+                }
+                TxnBody::CloseSession { .. } => leading.forget(txn.session),
+                _ => {}
+            }
+        }
+        self.respond(env, txn, outcome);
+        self.step_down_if_transferred(self.applied);
     }
 
     /// Shares changed znodes with the leader's tree of proposals. The leader has already applied
     /// the transaction to that tree, and would otherwise store each znode twice.
     fn share_with_proposed(&mut self, events: &[TreeEvent]) {
-        if let Some(ServingRole::Leader(leading)) = self.period.as_ref().map(|period| &period.role)
-        {
+        if let ServingRole::Leader(leading) = &self.role {
             for event in events {
                 self.tree.share_with(&leading.tree, &event.path);
             }
         }
-    }
-
-    /// Returns whether the service has no connections and is not serving.
-    pub(crate) fn is_unused(&self) -> bool {
-        self.period.is_none() && self.connections.is_empty()
     }
 
     /// Jumps to the state `to`, which storage computed during recovery. While no clients are
@@ -95,18 +87,18 @@ impl Service {
     pub(crate) fn skip(&mut self, history: &History<ZooKeeper>, to: Snapshot<Tree>) {
         let entries = history.after(self.applied);
         for Entry { txn, .. } in entries.take_while(|entry| entry.zxid <= to.zxid) {
-            self.clock.on_applied(txn, &to.state);
+            self.clock.on_applied(&txn.body, &to.state);
         }
         self.tree = to.state;
         self.applied = to.zxid;
     }
 
-    /// Sends the watch events for the changes of the transaction `zxid`.
-    pub fn fire_watches(&mut self, env: &mut Env, zxid: Zxid, events: &[TreeEvent]) {
+    /// Sends the watch events for the changes of the last applied transaction.
+    pub fn fire_watches(&mut self, env: &mut Env, events: &[TreeEvent]) {
         for change in events {
-            self.send_events(env, zxid, change, None);
+            self.send_events(env, change, None);
             if let Some(event) = self.child_set(change) {
-                self.send_events(env, zxid, &event, Some(&change.acl));
+                self.send_events(env, &event, Some(&change.acl));
             }
         }
     }
@@ -127,13 +119,7 @@ impl Service {
 
     /// Sends an event to each watcher that may read the changed znode. If the event also reveals
     /// something about a second znode, `also` is that znode's ACL.
-    fn send_events(
-        &mut self,
-        env: &mut Env,
-        zxid: Zxid,
-        change: &TreeEvent,
-        also: Option<&AclList>,
-    ) {
+    fn send_events(&mut self, env: &mut Env, change: &TreeEvent, also: Option<&AclList>) {
         let hooks = env.config.hooks;
         let connections = &self.connections;
         let may_read = |id: Id| {
@@ -141,37 +127,16 @@ impl Service {
             let permits =
                 |acl: &AclList| connection.is_some_and(|c| acl::permits(acl, Perms::READ, &c.auth));
             let may_read = permits(&change.acl) && also.is_none_or(permits);
-            mutant!(hooks, may_read = condition(Condition::WatcherMayRead));
+            mutant!(hooks, may_read = condition(WatcherMayRead));
             may_read
         };
-        for (id, event) in self.watches.on_event(change, zxid, may_read) {
+        for (id, event) in self.watches.on_event(change, self.applied, may_read) {
             mutant!(hooks, watch_fired(&mut self.watches, &change.path, id));
             env.send_to_client(id, ClientOutput::Event(event));
         }
     }
 
-    /// On the leader, starts or stops tracking the timeout of a session that `txn` creates or
-    /// closes.
-    fn update_session_tracking(&mut self, env: &Env, txn: &Txn) {
-        let Some(leading) = self.leader_state_mut() else {
-            return;
-        };
-        match &txn.body {
-            TxnBody::CreateSession { timeout_ms } => {
-                leading.track_session(env.config, txn.session, *timeout_ms);
-            }
-            TxnBody::CloseSession { .. } => leading.forget(txn.session),
-            _ => {}
-        }
-    }
-
-    fn respond(
-        &mut self,
-        env: &mut Env,
-        zxid: Zxid,
-        txn: &Txn,
-        mut outcome: Result<Outcome, ErrorCode>,
-    ) {
+    fn respond(&mut self, env: &mut Env, txn: &Txn, mut outcome: Result<Outcome, ErrorCode>) {
         if let Some(opening) = self.handshake_of(txn) {
             return self.finish_handshake(env, opening, outcome.map(|_| ()));
         }
@@ -186,7 +151,7 @@ impl Service {
         if let Ok(outcome) = &mut outcome {
             visible::amend(&self.tree, &txn.body, outcome);
         }
-        if self.reply_to_write(env, id, zxid, txn.cxid, outcome) {
+        if self.reply_to_write(env, id, txn.cxid, outcome) {
             return;
         }
         if self.local.timeout_ms(txn.session).is_some() {
@@ -195,11 +160,9 @@ impl Service {
         // This connection did not request the transaction, so the session was closed or resumed
         // elsewhere. The leader accepts no more writes from this connection after that point, so
         // none of its pending requests has taken effect.
-        let ended = matches!(txn.body, TxnBody::CloseSession { .. });
-        let error = if ended {
-            ErrorCode::SessionExpired
-        } else {
-            ErrorCode::SessionMoved
+        let error = match txn.body {
+            TxnBody::CloseSession { .. } => ErrorCode::SessionExpired,
+            _ => ErrorCode::SessionMoved,
         };
         self.fail_connection(env, id, error);
     }
@@ -217,7 +180,6 @@ impl Service {
         &mut self,
         env: &mut Env,
         id: Id,
-        zxid: Zxid,
         cxid: i32,
         outcome: Result<Outcome, ErrorCode>,
     ) -> bool {
@@ -238,12 +200,8 @@ impl Service {
         if let ResponseKind::Read(read) = form {
             self.serve_read(env, id, cxid, &auth, read);
         } else {
-            let reply = Reply {
-                xid: cxid,
-                zxid,
-                result: response::written(form, outcome),
-            };
-            env.send_to_client(id, ClientOutput::Reply { session, reply });
+            let (xid, zxid, result) = (cxid, self.applied, response::written(form, outcome));
+            env.reply(id, session, Reply { xid, zxid, result });
         }
         if closed {
             self.close(env, id);

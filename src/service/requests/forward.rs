@@ -79,11 +79,6 @@ impl Outbox {
         }
     }
 
-    /// Returns the id of the stream.
-    pub fn stream(&self) -> StreamId {
-        self.stream
-    }
-
     /// Returns whether the leader has acknowledged every write.
     pub fn is_empty(&self) -> bool {
         self.unaccepted.is_empty()

@@ -6,13 +6,12 @@
 //!
 //! Spec: `spec/6-server.md`.
 
-use crate::requests::classify::Read;
 use crate::requests::response;
 use crate::{keeper::listing, requests::visible};
-use jute::{KeeperList, KeeperRead, Reply};
+use jute::{KeeperList, KeeperRead, Reply, Request};
 use serde::{Serialize, Serializer};
 use types::Zxid;
-use znode::{Identities, Node, Perms, SessionId, Stat, Tree, acl};
+use znode::{Identities, Node, SessionId, Stat, Tree};
 
 /// A listing is a long read if its estimated size exceeds this.
 const LONG_LISTING_BYTES: usize = 64 << 10;
@@ -57,26 +56,22 @@ pub enum Query {
 }
 
 impl Query {
-    /// Returns the kind and path of `read` if it is a long read.
-    pub(crate) fn of<'a>(read: &'a Read, tree: &Tree) -> Option<(Self, &'a str)> {
-        match read {
-            Read::GetChildren {
+    /// Returns the kind and path of `request` if it is a long read.
+    pub(crate) fn of<'a>(request: &'a Request, tree: &Tree) -> Option<(Self, &'a str)> {
+        match request {
+            Request::GetChildren {
                 path, with_stat, ..
             } => {
                 let with_stat = *with_stat;
                 let is_long = response::list_size(tree, path) > LONG_LISTING_BYTES;
                 is_long.then_some((Self::Names { with_stat }, path))
             }
-            Read::Descendants { path } => {
+            Request::GetAllChildrenNumber { path } => {
                 (tree.znode_count() > LONG_COUNT_ZNODES).then_some((Self::Count, path))
             }
             // A Keeper listing with a watch is always served immediately, because its result
             // decides whether the watch is set.
-            Read::Keeper(KeeperRead {
-                path,
-                watch: false,
-                list,
-            }) => {
+            Request::KeeperRead(KeeperRead { path, watch, list }) if !watch => {
                 let is_long = match list {
                     KeeperList::Recursive { limit } => {
                         tree.znode_count().min(*limit as usize) > LONG_COUNT_ZNODES
@@ -138,12 +133,8 @@ impl LongRead {
         let (node, with_stat) = self.listed()?;
         let stat = with_stat.then(|| visible::stat(&self.tree, &self.path, &node));
         let names = visible::names(&self.tree, &self.path);
-        Some(jute::encode_children(
-            (self.xid, self.zxid),
-            names,
-            stat,
-            self.size(),
-        ))
+        let header = (self.xid, self.zxid);
+        Some(jute::encode_children(header, names, stat, self.size()))
     }
 
     /// Returns the listed znode and whether its stat is requested, if the client may read it.
@@ -151,8 +142,8 @@ impl LongRead {
         let Query::Names { with_stat } = self.query else {
             return None;
         };
-        let node = visible::node(&self.tree, &self.path)?;
-        acl::permits(node.acl, Perms::READ, &self.auth).then_some((node, with_stat))
+        let node = visible::readable(&self.tree, &self.auth, &self.path).ok()?;
+        Some((node, with_stat))
     }
 
     /// Estimates the size of the response in bytes.
@@ -176,7 +167,7 @@ impl Serialize for LongRead {
 mod tests {
     use super::*;
     use jute::Kinds;
-    use znode::TreeBuilder;
+    use znode::{TreeBuilder, acl};
 
     /// Returns a tree whose root has the given number of children.
     fn tree(children: usize) -> Tree {
@@ -245,15 +236,15 @@ mod tests {
     #[test]
     fn large_listings_and_counts_are_long_reads() {
         let (path, watch, with_stat) = ("/".to_owned(), false, true);
-        let list = Read::GetChildren {
+        let list = Request::GetChildren {
             path: path.clone(),
             watch,
             with_stat,
         };
-        let count = Read::Descendants { path: path.clone() };
+        let count = Request::GetAllChildrenNumber { path: path.clone() };
         let keeper = |list| {
             let path = path.clone();
-            Read::Keeper(KeeperRead { path, watch, list })
+            Request::KeeperRead(KeeperRead { path, watch, list })
         };
         let of_one_kind = KeeperList::Filtered(Kinds::Persistent);
         let below = |limit| KeeperList::Recursive { limit };

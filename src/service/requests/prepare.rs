@@ -7,17 +7,18 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D36 and D65 in `spec/deviations.toml`.
 
 use crate::Config;
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::MayOwnEphemerals;
 use crate::keeper;
+use crate::payload::new_txn;
 use crate::requests::classify::Operation;
-use crate::requests::{response, visible};
+use crate::requests::visible;
 use jute::CreateMode;
 use types::Zxid;
 use zab::mutant;
 use znode::quota::Growth;
 use znode::{
-    Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, Txn,
-    TxnBody, acl, path,
+    Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, TxnBody,
+    acl, path,
 };
 
 /// The znodes that cannot be deleted.
@@ -60,11 +61,8 @@ pub fn operation(
             if path == CONFIG {
                 return Err(ErrorCode::BadArguments); // Only reconfig may change the membership.
             }
-            let growth = Growth {
-                count: 0,
-                bytes: data.len() as i64 - node.data.len() as i64,
-            };
-            stay_within_quota(tree, requester, &path, growth)?;
+            let bytes = data.len() as i64 - node.data.len() as i64;
+            stay_within_quota(tree, requester, &path, Growth { count: 0, bytes })?;
             Ok(TxnBody::SetData {
                 version: next_version(node.version, version)?,
                 path,
@@ -112,13 +110,7 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
     for (number, requested) in operations.into_iter().enumerate() {
         match operation(&scratch, requester, requested) {
             Ok(body) => {
-                let txn = Txn {
-                    session: requester.session,
-                    cxid: 0,
-                    time: 0,
-                    body,
-                    digest: None,
-                };
+                let txn = new_txn(requester.session, 0, 0, body);
                 // Later operations need the change, but not its outcome.
                 let _ = scratch.apply(zxid, &txn);
                 match txn.body {
@@ -146,19 +138,17 @@ pub(crate) fn create(
     acl: &[Acl],
     mode: CreateMode,
 ) -> Result<TxnBody, ErrorCode> {
-    let (lifetime, sequential) = lifetime(requester.config, mode)?;
+    let config = requester.config;
+    let (lifetime, sequential) = lifetime(config, mode)?;
     let may_own = !requester.is_local;
-    mutant!(
-        requester.config.hooks,
-        may_own = condition(Condition::MayOwnEphemerals)
-    );
+    mutant!(config.hooks, may_own = condition(MayOwnEphemerals));
     if lifetime == Lifetime::Ephemeral && !may_own {
         return Err(ErrorCode::EphemeralOnLocalSession);
     }
     if !path.contains('/') || path.contains('\0') {
         return Err(ErrorCode::BadArguments);
     }
-    let acl = acl::fixup(acl, requester.auth, requester.config.schemes)?;
+    let acl = acl::fixup(acl, requester.auth, config.schemes)?;
     // The root has no parent. Creating it fails below, because it always exists.
     let parent_path = path::parent(&path).unwrap_or("/");
     let parent = visible::node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
@@ -168,7 +158,7 @@ pub(crate) fn create(
         .zip(tree.next_parent_cversion(parent_path))
         .ok_or(ErrorCode::NoNode)?;
     if sequential {
-        mutant!(requester.config.hooks, sequence = sequence_number(&parent));
+        mutant!(config.hooks, sequence = sequence_number(&parent));
         path.push_str(&format!("{sequence:010}"));
     }
     validate(&path)?;
@@ -253,7 +243,7 @@ fn valid_node<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>, ErrorCode> {
 
 /// Fails with `NoAuth` unless the requester has `perms` on the znode.
 pub(crate) fn permit(node: &Node<'_>, perms: Perms, requester: Requester) -> Result<(), ErrorCode> {
-    response::permit(node.acl, perms, requester.auth)
+    visible::permit(node, perms, requester.auth)
 }
 
 /// Returns the version after `current`, or `BadVersion` if the client expects a different one.
@@ -271,7 +261,7 @@ mod tests {
     use std::sync::LazyLock;
     use std::time::Duration;
     use types::{Epoch, ServerId};
-    use znode::AuthId;
+    use znode::{AuthId, Txn};
 
     fn create_of(path: &str, mode: CreateMode) -> Operation {
         Operation::Create {

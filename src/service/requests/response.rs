@@ -9,16 +9,16 @@
 use crate::keeper::features::Features;
 use crate::keeper::listing;
 use crate::keeper::result::KeeperResultKind;
-use crate::requests::classify::{Read, ResponseKind};
+use crate::requests::classify::ResponseKind;
 use crate::requests::visible;
 use jute::{
-    ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Response, SetWatches, WatchEvent,
-    opcode,
+    ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Request, Response, SetWatches,
+    WatchEvent, opcode,
 };
 use stateright::actor::Id;
 use types::Zxid;
 use watches::{NO_ZXID, WatchKind, Watches};
-use znode::{Acl, AuthId, ErrorCode, Identities, Node, Outcome, Perms, SessionId, Tree, acl};
+use znode::{Acl, AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree, acl};
 
 /// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
@@ -26,12 +26,6 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Estimated size of one name in a listing. Names from ZooKeeper's recipes are longer, and most
 /// other names are shorter.
 const AVERAGE_NAME_BYTES: usize = 32;
-
-/// The result of a read, and the watch events to send before it.
-pub struct ReadResult {
-    pub result: Result<Response, ErrorCode>,
-    pub events: Vec<WatchEvent>,
-}
 
 /// Executes reads against a tree on behalf of one connection.
 pub struct Reader<'a> {
@@ -42,75 +36,74 @@ pub struct Reader<'a> {
     pub auth: &'a Identities,
     /// The ClickHouse Keeper features that this server advertises, if any.
     pub features: Option<Features>,
+    /// Collects the watch events that must be sent before the response.
+    pub events: Vec<WatchEvent>,
 }
 
 impl Reader<'_> {
-    /// Executes a read and sets the watch that it requests.
-    pub fn read(&mut self, request: Read) -> ReadResult {
-        let mut events = Vec::new();
-        let features = self.features.as_ref();
-        if let Some(result) = features.and_then(|features| features.respond(&request)) {
-            return ReadResult { result, events };
+    /// Executes a read and sets the watch that it requests. Any other request fails.
+    pub fn read(&mut self, request: Request) -> Result<Response, ErrorCode> {
+        let (tree, auth, connection) = (self.tree, self.auth, self.connection);
+        if let Some(response) = self
+            .features
+            .and_then(|features| features.respond(&request))
+        {
+            return Ok(response);
         }
-        let result = match request {
-            Read::Exists { path, watch } => self.exists(&path, watch),
-            Read::GetData { path, watch } => {
-                let result = get_data(self.tree, self.auth, &path);
-                self.watch_if(watch && result.is_ok(), WatchKind::Data, &path);
-                result
+        match request {
+            Request::Exists { path, watch } => self.exists(&path, watch),
+            Request::GetData { path, watch } => {
+                let node = visible::readable(tree, auth, &path)?;
+                self.watch_if(watch, WatchKind::Data, &path);
+                let stat = visible::stat(tree, &path, &node);
+                Ok(Response::Data(node.data.into(), stat))
             }
-            Read::GetChildren {
+            Request::GetChildren {
                 ref path,
                 with_stat,
                 ..
             } => {
                 self.watch_children(&request);
-                get_children(self.tree, self.auth, path, with_stat)
+                get_children(tree, auth, path, with_stat)
             }
-            Read::GetAcl { path } => get_acl(self.tree, self.auth, &path),
-            Read::Multi(reads) => Ok(Response::Multi(self.multi(reads))),
-            Read::Ephemerals { prefix } => Ok(Response::Ephemerals(self.ephemerals(&prefix))),
-            Read::Descendants { path } => descendants(self.tree, self.auth, &path),
-            Read::WhoAmI => Ok(Response::WhoAmI(
-                self.auth.iter().map(client_info).collect(),
-            )),
-            Read::AddWatch { path, kind } => {
-                self.watches.add(kind, &path, self.connection);
+            Request::GetAcl { path } => get_acl(tree, auth, &path),
+            Request::MultiRead(reads) => Ok(Response::Multi(self.multi(reads))),
+            Request::GetEphemerals { prefix } => Ok(Response::Ephemerals(self.ephemerals(&prefix))),
+            Request::GetAllChildrenNumber { path } => descendants(tree, auth, &path),
+            Request::WhoAmI => Ok(Response::WhoAmI(auth.iter().map(client_info).collect())),
+            Request::AddWatch { path, mode } => {
+                let kind = WatchKind::of_mode(mode).ok_or(ErrorCode::MarshallingError)?;
+                self.watches.add(kind, &path, connection);
                 Ok(Response::WatchAdded)
             }
-            Read::CheckWatches { path, kinds } => {
-                let (watches, connection) = (&self.watches, self.connection);
-                let mut kinds = kinds.iter();
-                watched(kinds.any(|kind| watches.has(*kind, &path, connection)))
+            Request::CheckWatches { path, kind } => {
+                for_kinds(kind, |kind| self.watches.has(kind, &path, connection))
             }
-            Read::RemoveWatches { path, kinds } => {
-                let remove =
-                    |kind: &&WatchKind| self.watches.remove(**kind, &path, self.connection);
-                watched(kinds.iter().filter(remove).count() > 0)
+            Request::RemoveWatches { path, kind } => {
+                for_kinds(kind, |kind| self.watches.remove(kind, &path, connection))
             }
-            Read::SetWatches(watches) => {
-                self.set_watches(watches, &mut events);
+            Request::SetWatches(watches) => {
+                self.set_watches(watches);
                 Ok(Response::Empty)
             }
-            Read::Ping | Read::EndLocal => Ok(Response::Empty),
-            Read::Keeper(requested) => self.keeper_list(requested),
-            Read::Authenticated(response) => Ok(response),
-            Read::Rejected(error) => Err(error),
-        };
-        ReadResult { result, events }
+            Request::Ping => Ok(Response::Empty),
+            Request::KeeperRead(requested) => self.keeper_list(requested),
+            Request::Malformed(_) => Err(ErrorCode::MarshallingError),
+            _ => Err(ErrorCode::Unimplemented),
+        }
     }
 
     /// Executes the reads of a multiRead. Once the response reaches its size limit, the remaining
     /// reads fail. Without the limit, a small request could fetch one large znode thousands of
     /// times.
-    fn multi(&mut self, reads: Vec<Read>) -> Vec<MultiResult> {
+    fn multi(&mut self, reads: Vec<Request>) -> Vec<MultiResult> {
         let mut remaining_bytes = MAX_RESPONSE_BYTES;
         let mut respond = |read| {
             if remaining_bytes == 0 {
                 return MultiResult::Error(Some(ErrorCode::MarshallingError));
             }
             let opcode = self.features.and_then(|_| opcode_of(&read));
-            let result = match (self.read(read).result, opcode) {
+            let result = match (self.read(read), opcode) {
                 (Err(error), Some(opcode)) => MultiResult::Failed(opcode, error),
                 (result, _) => part(result),
             };
@@ -133,11 +126,10 @@ impl Reader<'_> {
 
     /// Sets the watch of a getChildren request. A long read calls this before another thread builds
     /// its response.
-    pub fn watch_children(&mut self, request: &Read) {
-        if let Read::GetChildren { path, watch, .. } = request {
-            let node = visible::node(self.tree, path);
-            let may_read = node.is_some_and(|node| acl::permits(node.acl, Perms::READ, self.auth));
-            self.watch_if(*watch && may_read, WatchKind::Children, path);
+    pub fn watch_children(&mut self, request: &Request) {
+        if let Request::GetChildren { path, watch, .. } = request {
+            let is_set = *watch && visible::readable(self.tree, self.auth, path).is_ok();
+            self.watch_if(is_set, WatchKind::Children, path);
         }
     }
 
@@ -166,13 +158,10 @@ impl Reader<'_> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
-        let node = visible::node(self.tree, path);
-        if let Some(node) = node {
-            permit(node.acl, Perms::READ, self.auth)?;
-        }
-        self.watch_if(watch, WatchKind::Data, path);
-        let stat = node.map(|node| Response::Stat(visible::stat(self.tree, path, &node)));
-        stat.ok_or(ErrorCode::NoNode)
+        let node = visible::readable(self.tree, self.auth, path);
+        let is_denied = matches!(node, Err(ErrorCode::NoAuth));
+        self.watch_if(watch && !is_denied, WatchKind::Data, path);
+        Ok(Response::Stat(visible::stat(self.tree, path, &node?)))
     }
 
     fn ephemerals(&self, prefix: &str) -> Vec<String> {
@@ -186,55 +175,69 @@ impl Reader<'_> {
 
     /// Restores a client's watches after it reconnects. A watch whose znode changed in the meantime
     /// fires immediately. Persistent watches do not report missed changes.
-    fn set_watches(&mut self, requested: SetWatches, events: &mut Vec<WatchEvent>) {
-        let mut restorer = WatchRestorer {
-            tree: self.tree,
-            watches: self.watches,
-            connection: self.connection,
-            auth: self.auth,
-            seen: requested.relative_zxid,
-            events,
-        };
-        requested
-            .data
-            .into_iter()
-            .for_each(|path| restorer.data(path));
-        requested
-            .exists
-            .into_iter()
-            .for_each(|path| restorer.exists(path));
-        let children = requested.children.into_iter();
-        children.for_each(|path| restorer.children(path));
-        let (watches, id) = (&mut *self.watches, self.connection);
-        for path in &requested.persistent {
-            watches.add(WatchKind::Persistent, path, id);
+    ///
+    /// A client learns about a change only if it may read the znode. Deletions need no permission,
+    /// because `exists` reveals them too.
+    fn set_watches(&mut self, requested: SetWatches) {
+        let (tree, auth, seen) = (self.tree, self.auth, requested.relative_zxid);
+        // Zxids are compared as signed numbers, because a client that has seen nothing may send -1.
+        let is_unseen = |zxid: Zxid| zxid.0 as i64 > seen.0 as i64;
+        for path in requested.data {
+            match visible::readable(tree, auth, &path) {
+                Err(ErrorCode::NoNode) => self.fire(EventType::Deleted, path),
+                Ok(node) if is_unseen(node.mzxid) => self.fire(EventType::DataChanged, path),
+                _ => self.watches.add(WatchKind::Data, &path, self.connection),
+            }
         }
-        for path in &requested.recursive {
-            watches.add(WatchKind::Recursive, path, id);
+        for path in requested.exists {
+            match visible::readable(tree, auth, &path) {
+                Ok(_) => self.fire(EventType::Created, path),
+                Err(_) => self.watches.add(WatchKind::Data, &path, self.connection),
+            }
         }
+        let connection = self.connection;
+        for path in requested.children {
+            match visible::readable(tree, auth, &path) {
+                Err(ErrorCode::NoNode) => self.fire(EventType::Deleted, path),
+                Ok(node) if is_unseen(node.pzxid) => self.fire(EventType::ChildrenChanged, path),
+                _ => self.watches.add(WatchKind::Children, &path, connection),
+            }
+        }
+        for path in requested.persistent {
+            self.watches.add(WatchKind::Persistent, &path, connection);
+        }
+        for path in requested.recursive {
+            self.watches.add(WatchKind::Recursive, &path, connection);
+        }
+    }
+
+    fn fire(&mut self, kind: EventType, path: String) {
+        let zxid = NO_ZXID;
+        self.events.push(WatchEvent { kind, path, zxid });
     }
 }
 
-/// Returns the response to checkWatches or removeWatches.
-fn watched(exists: bool) -> Result<Response, ErrorCode> {
-    exists
-        .then_some(Response::Empty)
-        .ok_or(ErrorCode::NoWatcher)
+/// Executes checkWatches or removeWatches. Calls `visit` for every kind of watch that
+/// `watcher_type` includes, and succeeds if it finds a watch of at least one kind.
+fn for_kinds(
+    watcher_type: i32,
+    mut visit: impl FnMut(WatchKind) -> bool,
+) -> Result<Response, ErrorCode> {
+    let kinds = WatchKind::of_type(watcher_type).ok_or(ErrorCode::MarshallingError)?;
+    match kinds.iter().filter(|kind| visit(**kind)).count() {
+        0 => Err(ErrorCode::NoWatcher),
+        _ => Ok(Response::Empty),
+    }
 }
 
 /// Returns the opcode of a read, if the read is allowed in a multiRead.
-fn opcode_of(read: &Read) -> Option<i32> {
+fn opcode_of(read: &Request) -> Option<i32> {
     match read {
-        Read::Exists { .. } => Some(opcode::EXISTS),
-        Read::GetData { .. } => Some(opcode::GET_DATA),
-        Read::GetChildren { with_stat, .. } => {
-            if *with_stat {
-                Some(opcode::GET_CHILDREN2)
-            } else {
-                Some(opcode::GET_CHILDREN)
-            }
-        }
-        Read::Keeper(requested) => Some(requested.opcode()),
+        Request::Exists { .. } => Some(opcode::EXISTS),
+        Request::GetData { .. } => Some(opcode::GET_DATA),
+        Request::GetChildren { with_stat, .. } if *with_stat => Some(opcode::GET_CHILDREN2),
+        Request::GetChildren { .. } => Some(opcode::GET_CHILDREN),
+        Request::KeeperRead(requested) => Some(requested.opcode()),
         _ => None,
     }
 }
@@ -265,40 +268,25 @@ fn client_info(id: &AuthId) -> ClientInfo {
     }
 }
 
-pub(crate) fn descendants(
-    tree: &Tree,
-    auth: &Identities,
-    path: &str,
-) -> Result<Response, ErrorCode> {
-    let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
-    permit(node.acl, Perms::READ, auth)?;
+pub fn descendants(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
+    visible::readable(tree, auth, path)?;
     let count = visible::descendants(tree, path).ok_or(ErrorCode::NoNode)?;
     Ok(Response::Count(i32::try_from(count).unwrap_or(i32::MAX)))
 }
 
-fn get_data(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
-    let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
-    permit(node.acl, Perms::READ, auth)?;
-    Ok(Response::Data(
-        node.data.into(),
-        visible::stat(tree, path, &node),
-    ))
-}
-
 /// Estimates the size in bytes of the list of a znode's children.
-pub(crate) fn list_size(tree: &Tree, path: &str) -> usize {
+pub fn list_size(tree: &Tree, path: &str) -> usize {
     tree.node(path)
         .map_or(0, |node| node.num_children as usize * AVERAGE_NAME_BYTES)
 }
 
-pub(crate) fn get_children(
+pub fn get_children(
     tree: &Tree,
     auth: &Identities,
     path: &str,
     with_stat: bool,
 ) -> Result<Response, ErrorCode> {
-    let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
-    permit(node.acl, Perms::READ, auth)?;
+    let node = visible::readable(tree, auth, path)?;
     let children = visible::children(tree, path).ok_or(ErrorCode::NoNode)?;
     Ok(if with_stat {
         Response::ChildrenAndStat(children, visible::stat(tree, path, &node))
@@ -309,7 +297,7 @@ pub(crate) fn get_children(
 
 fn get_acl(tree: &Tree, auth: &Identities, path: &str) -> Result<Response, ErrorCode> {
     let node = visible::node(tree, path).ok_or(ErrorCode::NoNode)?;
-    permit(node.acl, Perms(Perms::READ.0 | Perms::ADMIN.0), auth)?;
+    visible::permit(&node, Perms(Perms::READ.0 | Perms::ADMIN.0), auth)?;
     let list = if acl::permits(node.acl, Perms::ADMIN, auth) {
         node.acl.to_vec()
     } else {
@@ -326,72 +314,6 @@ fn without_hash(entry: &Acl) -> Acl {
         entry.who.id = format!("{user}:x");
     }
     entry
-}
-
-pub(crate) fn permit(list: &[Acl], perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
-    if acl::permits(list, perms, auth) {
-        Ok(())
-    } else {
-        Err(ErrorCode::NoAuth)
-    }
-}
-
-/// Processes a setWatches request: each watch either fires immediately or is set again.
-struct WatchRestorer<'a> {
-    tree: &'a Tree,
-    watches: &'a mut Watches,
-    connection: Id,
-    auth: &'a Identities,
-    /// The last transaction that the client has seen.
-    seen: Zxid,
-    events: &'a mut Vec<WatchEvent>,
-}
-
-impl WatchRestorer<'_> {
-    /// Compares zxids as signed numbers, because a client that has seen nothing may send -1.
-    fn is_unseen(&self, zxid: Zxid) -> bool {
-        zxid.0 as i64 > self.seen.0 as i64
-    }
-
-    /// Returns whether the client may learn that this znode changed. Deletions need no permission,
-    /// because `exists` reveals them too.
-    fn may_read(&self, node: &Node<'_>) -> bool {
-        acl::permits(node.acl, Perms::READ, self.auth)
-    }
-
-    fn data(&mut self, path: String) {
-        match visible::node(self.tree, &path) {
-            None => self.event(EventType::Deleted, path),
-            Some(node) if self.is_unseen(node.mzxid) && self.may_read(&node) => {
-                self.event(EventType::DataChanged, path)
-            }
-            Some(_) => self.watches.add(WatchKind::Data, &path, self.connection),
-        }
-    }
-
-    fn exists(&mut self, path: String) {
-        match visible::node(self.tree, &path) {
-            Some(node) if self.may_read(&node) => self.event(EventType::Created, path),
-            Some(_) | None => self.watches.add(WatchKind::Data, &path, self.connection),
-        }
-    }
-
-    fn children(&mut self, path: String) {
-        match visible::node(self.tree, &path) {
-            None => self.event(EventType::Deleted, path),
-            Some(node) if self.is_unseen(node.pzxid) && self.may_read(&node) => {
-                self.event(EventType::ChildrenChanged, path)
-            }
-            Some(_) => self
-                .watches
-                .add(WatchKind::Children, &path, self.connection),
-        }
-    }
-
-    fn event(&mut self, kind: EventType, path: String) {
-        let zxid = NO_ZXID;
-        self.events.push(WatchEvent { kind, path, zxid });
-    }
 }
 
 /// Converts the outcome of a transaction to the kind of response that its request expects.
@@ -417,7 +339,7 @@ pub fn written(
             let mut outcomes = outcomes.into_iter();
             let result = |form| match form {
                 ResponseKind::Keeper(form) => form.result(&mut outcomes),
-                form => outcomes.next().map(|outcome| multi_result((form, outcome))),
+                form => outcomes.next().map(|outcome| multi_result(form, outcome)),
             };
             Response::Multi(forms.into_iter().map_while(result).collect())
         }
@@ -437,7 +359,7 @@ pub fn written(
     })
 }
 
-fn multi_result((form, outcome): (ResponseKind, Outcome)) -> MultiResult {
+fn multi_result(form: ResponseKind, outcome: Outcome) -> MultiResult {
     match (form, outcome) {
         (ResponseKind::PathAndStat, Outcome::Created(path, stat)) => {
             MultiResult::Create2(path, stat)

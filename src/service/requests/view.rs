@@ -10,7 +10,7 @@
 //! Spec: `spec/6-server.md`.
 
 use crate::keeper::features::Features;
-use crate::requests::classify::Disposition;
+use crate::requests::classify::{Disposition, Read};
 use crate::requests::response::Reader;
 use crate::sessions::connection::Connection;
 use crate::sessions::local::LocalSessions;
@@ -76,10 +76,10 @@ impl Service {
             applied: self.applied,
             connections: self.connections.clone(),
             local: self.local.clone(),
-            activity: match self.period.as_ref().map(|period| &period.role) {
-                Some(ServingRole::Leader(leading)) => Activity::Leader(leading.expiry.clone()),
-                Some(ServingRole::Learner { .. }) => Activity::Learner(self.touched.clone()),
-                None => Activity::Untracked,
+            activity: match &self.role {
+                ServingRole::Leader(leading) => Activity::Leader(leading.expiry.clone()),
+                ServingRole::Learner { .. } => Activity::Learner(self.touched.clone()),
+                ServingRole::NotServing => Activity::Untracked,
             },
             features: Features::of(config),
         })
@@ -101,7 +101,7 @@ impl View {
     /// Returns whether another request would leave the session's timeout unchanged.
     fn is_touched(&self, session: SessionId) -> bool {
         match &self.activity {
-            _ if self.local.contains(session) => self.local.expiry().is_fresh(session),
+            _ if self.local.contains(session) => self.local.expiry.is_fresh(session),
             Activity::Leader(expiry) => expiry.is_fresh(session),
             Activity::Learner(touched) => touched.contains(&session),
             Activity::Untracked => true,
@@ -116,7 +116,7 @@ impl SessionView<'_> {
         if !is_plain_read(request) || size::of_response(&view.tree, request) > MAX_RESPONSE_BYTES {
             return None;
         }
-        let Disposition::Read(read) = Disposition::of(request.clone()) else {
+        let Disposition::Read(Read::Request(read)) = Disposition::of(request.clone()) else {
             return None;
         };
         let mut reader = Reader {
@@ -126,8 +126,9 @@ impl SessionView<'_> {
             session,
             auth: &self.connection.auth,
             features: view.features,
+            events: Vec::new(),
         };
-        let (zxid, result) = (view.applied, reader.read(read).result);
+        let (zxid, result) = (view.applied, reader.read(read));
         let reply = Reply { xid, zxid, result };
         Some(ClientOutput::Reply { session, reply })
     }

@@ -6,7 +6,7 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::sessions::secret;
-use znode::{Node, Outcome, Stat, Tree, TxnBody, path};
+use znode::{ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path};
 
 /// The parent of the hidden znode.
 const PARENT: &str = "/zookeeper";
@@ -16,6 +16,17 @@ pub fn node<'a>(tree: &'a Tree, path: &str) -> Option<Node<'a>> {
     tree.node(path).filter(|_| path != secret::PATH)
 }
 
+/// Returns the visible znode at `path` if a client with the identities `auth` may read it.
+pub fn readable<'a>(tree: &'a Tree, auth: &Identities, path: &str) -> Result<Node<'a>, ErrorCode> {
+    let node = node(tree, path).ok_or(ErrorCode::NoNode)?;
+    permit(&node, Perms::READ, auth).map(|()| node)
+}
+
+/// Fails with `NoAuth` unless one of the identities `auth` has `perms` on the znode.
+pub fn permit(node: &Node<'_>, perms: Perms, auth: &Identities) -> Result<(), ErrorCode> {
+    let permits = acl::permits(node.acl, perms, auth);
+    permits.then_some(()).ok_or(ErrorCode::NoAuth)
+}
 /// Returns the stat that clients see for the znode at `path`.
 pub fn stat(tree: &Tree, path: &str, node: &Node<'_>) -> Stat {
     shown(tree, path, node.stat())

@@ -5,18 +5,17 @@
 //!
 //! Spec: `spec/5-service.md`.
 
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::{ConnectionIsIdle, ServerIsBehind};
 use crate::keeper::features::Features;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
-use crate::sessions::connection::{Connection, Pending, SessionStage, Waiting};
+use crate::sessions::connection::{Connection, Handshake, Pending, SessionStage, Waiting};
 use crate::sessions::secret::Secret;
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
-use jute::{ConnectRequest, ConnectResponse, Reply, Response};
+use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use stateright::actor::Id;
-use std::net::IpAddr;
 use types::Zxid;
 use zab::mutant;
 use znode::{AuthId, ErrorCode, Identities, SessionId};
@@ -33,15 +32,16 @@ impl Service {
                 request,
                 from,
                 auth_ids,
-            } => self.on_connect(env, id, request, from, auth_ids),
-            ClientInput::Request { xid, request } => {
-                let disposition = if env.config.reads_through_quorum {
-                    Disposition::of(request).through_quorum()
-                } else {
-                    Disposition::of(request)
-                };
-                self.on_request(env, id, xid, disposition);
-            }
+            } => self.on_connect(
+                env,
+                Handshake {
+                    id,
+                    request,
+                    from,
+                    auth_ids,
+                },
+            ),
+            ClientInput::Request { xid, request } => self.on_request(env, id, xid, request),
             ClientInput::Auth {
                 xid,
                 auth_ids,
@@ -57,32 +57,23 @@ impl Service {
         request.last_zxid_seen.0 as i64 > self.applied.0 as i64
     }
 
-    fn on_connect(
-        &mut self,
-        env: &mut Env,
-        id: Id,
-        request: ConnectRequest,
-        from: IpAddr,
-        auth_ids: Vec<AuthId>,
-    ) {
+    fn on_connect(&mut self, env: &mut Env, handshake: Handshake) {
+        let (config, id, request) = (env.config, handshake.id, &handshake.request);
         if self.connections.contains_key(&id) {
             return self.close(env, id); // A second handshake violates the protocol.
         }
-        let is_behind = self.is_behind(&request);
+        let is_behind = self.is_behind(request);
         if self.is_read_only() && !is_behind {
-            return self.connect_read_only(env, id, request, from, auth_ids);
+            return self.connect_read_only(env, handshake);
         }
-        mutant!(
-            env.config.hooks,
-            is_behind = condition(Condition::ServerIsBehind)
-        );
-        if self.rejects_clients(env.config) || is_behind {
+        mutant!(config.hooks, is_behind = condition(ServerIsBehind));
+        let only_leads = !config.leader_serves && self.leader_state().is_some();
+        if !self.is_serving() || only_leads || is_behind {
             return env.send_to_client(id, ClientOutput::Close);
         }
-        let config = env.config;
         let is_new = request.session == SessionId::default();
         if is_new && config.local_sessions {
-            return self.open_local(env, id, request, from, auth_ids);
+            return self.open_local(env, handshake);
         }
         let session = if is_new {
             self.next_session(config)
@@ -107,8 +98,8 @@ impl Service {
             send_read_only_flag,
         };
         self.pending_connects.insert(cxid, id);
-        self.connections
-            .insert(id, Connection::new(session, from, auth_ids, stage));
+        let connection = Connection::new(handshake, session, stage);
+        self.connections.insert(id, connection);
         let write = if is_new {
             Write::CreateSession { timeout_ms }
         } else {
@@ -150,28 +141,25 @@ impl Service {
         }
     }
 
-    fn on_request(&mut self, env: &mut Env, id: Id, xid: i32, disposition: Disposition) {
-        let Some(connection) = self.connections.get(&id) else {
-            return; // The connection was closed, so its remaining requests are dropped.
-        };
-        if connection.is_closing() {
+    fn on_request(&mut self, env: &mut Env, id: Id, xid: i32, request: Request) {
+        // The remaining requests of a closed or closing connection are dropped.
+        let Some(connection) = self.connections.get(&id).filter(|c| !c.is_closing()) else {
             return;
-        }
-        let session = connection.session;
-        let disposition = if self.local.contains(session) {
-            self.adjust_for_local(env, id, disposition)
-        } else {
-            disposition
         };
+        let session = connection.session;
+        let mut disposition = Disposition::of(request);
+        if env.config.reads_through_quorum {
+            disposition = disposition.through_quorum();
+        }
+        if self.local.contains(session) {
+            disposition = self.adjust_for_local(env, id, session, disposition);
+        }
         mutant!(env.config.hooks, disposition = classified());
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
         let is_idle = connection.is_idle();
-        mutant!(
-            env.config.hooks,
-            is_idle = condition(Condition::ConnectionIsIdle)
-        );
+        mutant!(env.config.hooks, is_idle = condition(ConnectionIsIdle));
         match disposition {
             Disposition::Read(read) if is_idle => {
                 let auth = connection.auth.clone();
@@ -179,8 +167,8 @@ impl Service {
             }
             Disposition::Read(read) => connection.wait(xid, Waiting::ForEarlierRequests(read)),
             // Outside a serving period, only read-only mode has connections.
-            Disposition::Write(write, _) if self.period.is_none() => {
-                self.reply_read_only(env, id, xid, &write);
+            Disposition::Write(write, _) if matches!(self.role, ServingRole::NotServing) => {
+                self.reply_read_only(env, id, session, xid, &write);
             }
             Disposition::Write(write, form) => {
                 connection.wait(xid, Waiting::ForTransaction(form));
@@ -192,15 +180,11 @@ impl Service {
 
     /// Records activity on a session, which restarts its timeout.
     fn touch(&mut self, session: SessionId) {
-        if self.touch_local(session) {
-            return;
-        }
-        match self.period.as_mut().map(|period| &mut period.role) {
-            Some(ServingRole::Leader(leading)) => leading.expiry.touch(session, 0),
-            Some(ServingRole::Learner { .. }) => {
-                self.touched.insert(session);
-            }
-            None => {}
+        match &mut self.role {
+            _ if self.local.contains(session) => self.local.expiry.touch(session, 0),
+            ServingRole::Leader(leading) => leading.expiry.touch(session, 0),
+            ServingRole::Learner { .. } => drop(self.touched.insert(session)),
+            ServingRole::NotServing => {}
         }
     }
 
@@ -213,27 +197,22 @@ impl Service {
         auth_ids: Vec<AuthId>,
         result: Result<Response, ErrorCode>,
     ) {
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return; // The connection was closed, so its remaining requests are dropped.
-        };
-        if connection.is_closing() {
+        let Some(connection) = self.connections.get_mut(&id).filter(|c| !c.is_closing()) else {
             return;
-        }
+        };
         let session = connection.session;
         connection.add_auth(auth_ids);
         if connection.stage == SessionStage::Open {
             let failed = result.is_err();
             let zxid = Zxid::ZERO;
-            let reply = Reply { xid, zxid, result };
-            env.send_to_client(id, ClientOutput::Reply { session, reply });
+            env.reply(id, session, Reply { xid, zxid, result });
             if failed {
                 self.close(env, id);
             }
         } else {
             // Clients authenticate without waiting for the handshake, but they expect the
             // handshake's response first.
-            let request = result.map_or_else(Read::Rejected, Read::Authenticated);
-            connection.wait(xid, Waiting::ForEarlierRequests(request));
+            connection.wait(xid, Waiting::ForEarlierRequests(Read::Decided(result)));
         }
         self.touch(session);
     }
@@ -267,36 +246,37 @@ impl Service {
         };
         mutant!(env.config.hooks, read = before_read(self));
         mutant!(env.config.hooks, auth = read_identities(&read));
+        let (session, zxid) = (connection.session, self.applied);
         let ends = read == Read::EndLocal;
         let mut reader = Reader {
             tree: &self.tree,
             watches: &mut self.watches,
             connection: id,
-            session: connection.session,
+            session,
             auth,
             features: Features::of(env.config),
+            events: Vec::new(),
         };
-        if let Some(requested) = Query::of(&read, &self.tree) {
-            reader.watch_children(&read);
-            let of = (connection.session, xid, self.applied);
-            let read = LongRead::new(of, &self.tree, auth, requested);
-            return env.send_to_client(id, ClientOutput::LongRead(Box::new(read)));
-        }
-        let response = reader.read(read);
-        for event in response.events {
+        let result = match read {
+            Read::Request(request) => {
+                if let Some(query) = Query::of(&request, &self.tree) {
+                    reader.watch_children(&request);
+                    let read = LongRead::new((session, xid, zxid), &self.tree, auth, query);
+                    return env.send_to_client(id, ClientOutput::LongRead(Box::new(read)));
+                }
+                reader.read(request)
+            }
+            Read::EndLocal => Ok(Response::Empty),
+            Read::Decided(result) => result,
+        };
+        for event in reader.events {
             env.send_to_client(id, ClientOutput::Event(event));
         }
-        let session = connection.session;
         let failed = matches!(
-            response.result,
+            result,
             Err(ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth)
         );
-        let reply = Reply {
-            xid,
-            zxid: self.applied,
-            result: response.result,
-        };
-        env.send_to_client(id, ClientOutput::Reply { session, reply });
+        env.reply(id, session, Reply { xid, zxid, result });
         if ends {
             self.end_local(env, id, session);
         } else if failed {
@@ -310,14 +290,9 @@ impl Service {
     /// requests has taken effect or will take effect.
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
         if let Some(connection) = self.connections.get(&id) {
-            let session = connection.session;
-            for pending in &connection.pending {
-                let reply = Reply {
-                    xid: pending.xid,
-                    zxid: self.applied,
-                    result: Err(error),
-                };
-                env.send_to_client(id, ClientOutput::Reply { session, reply });
+            for &Pending { xid, .. } in &connection.pending {
+                let (zxid, result) = (self.applied, Err(error));
+                env.reply(id, connection.session, Reply { xid, zxid, result });
             }
         }
         self.close(env, id);
@@ -350,7 +325,6 @@ impl Service {
         let SessionStage::Opening {
             cxid,
             send_read_only_flag,
-            ..
         } = connection.stage
         else {
             return;
@@ -361,12 +335,9 @@ impl Service {
         let timeout_ms = timeout_ms.or_else(|| self.local.timeout_ms(session));
         // The secret is created before the first session, so it exists here.
         let password = Secret::of(&self.tree).map(|secret| secret.password(session));
-        let (timeout_ms, password) = match (result, timeout_ms, password) {
-            (Ok(()), Some(timeout_ms), Some(password)) => (timeout_ms, password),
-            (Ok(()), _, _) | (Err(_), _, _) => {
-                reject_session(env, id, send_read_only_flag);
-                return self.forget_connection(env.config, id);
-            }
+        let (Ok(()), Some(timeout_ms), Some(password)) = (result, timeout_ms, password) else {
+            reject_session(env, id, send_read_only_flag);
+            return self.forget_connection(env.config, id);
         };
         connection.stage = SessionStage::Open;
         if let Some(before) = self.sessions.get(&session).copied() {

@@ -5,10 +5,21 @@
 //! Spec: `spec/5-service.md`.
 
 use crate::requests::classify::{Read, ResponseKind};
+use jute::ConnectRequest;
+use stateright::actor::Id;
 use std::net::IpAddr;
 use types::persistent::Vector;
 use znode::{AuthId, Identities, SessionId};
 
+/// The first message of the connection `id`, with what the runtime knows about the client.
+pub struct Handshake {
+    pub id: Id,
+    pub request: ConnectRequest,
+    /// The client's IP address.
+    pub from: IpAddr,
+    /// The identities from the client's TLS certificate.
+    pub auth_ids: Vec<AuthId>,
+}
 /// An open connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Connection {
@@ -57,21 +68,16 @@ pub enum Waiting {
 }
 
 impl Connection {
-    /// Creates a connection with the identity of its IP address and the given identities.
-    pub fn new(
-        session: SessionId,
-        address: IpAddr,
-        auth_ids: Vec<AuthId>,
-        stage: SessionStage,
-    ) -> Self {
+    /// Creates a connection with the identities of its IP address and its certificate.
+    pub fn new(handshake: Handshake, session: SessionId, stage: SessionStage) -> Self {
         let mut connection = Self {
             session,
             stage,
-            address,
-            auth: [AuthId::ip(address)].into(),
+            address: handshake.from,
+            auth: [AuthId::ip(handshake.from)].into(),
             pending: Vector::new(),
         };
-        connection.add_auth(auth_ids);
+        connection.add_auth(handshake.auth_ids);
         connection
     }
 

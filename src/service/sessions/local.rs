@@ -8,27 +8,26 @@
 //!
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D35 in `spec/deviations.toml`.
 
-use crate::hooks::condition::Condition;
+use crate::hooks::Condition::MayUpgradeSession;
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
-use crate::sessions::connection::{Connection, SessionStage};
+use crate::sessions::connection::{Connection, Handshake, SessionStage};
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::{ClientOutput, Env, Service};
-use jute::{ConnectRequest, ConnectResponse};
+use jute::ConnectResponse;
 use stateright::actor::Id;
-use std::net::IpAddr;
 use std::time::Duration;
-use types::persistent::{OrdMap, OrdSet};
+use types::persistent::OrdMap;
 use zab::mutant;
-use znode::{AuthId, SessionId};
+use znode::SessionId;
 
 /// The local sessions of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LocalSessions {
     sessions: OrdMap<SessionId, Local>,
     /// The time that each local session has left.
-    expiry: Expiry,
+    pub(crate) expiry: Expiry,
     /// The timeouts in milliseconds of sessions that are being upgraded to global sessions. An
     /// entry stays until the transaction that creates the session is applied.
     upgraded: OrdMap<SessionId, i32>,
@@ -58,19 +57,18 @@ impl LocalSessions {
         self.sessions.keys().copied()
     }
 
-    /// Returns the tracker of their timeouts.
-    pub(crate) fn expiry(&self) -> &Expiry {
-        &self.expiry
-    }
-
     /// Returns the number of local sessions.
     pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    fn open(&mut self, session: SessionId, tick: Duration, local: Local) {
-        let ticks = tracker::timeout_ticks(tick, local.timeout_ms);
+    fn open(&mut self, session: SessionId, tick: Duration, timeout_ms: i32, connection: Id) {
+        let ticks = tracker::timeout_ticks(tick, timeout_ms);
         self.expiry.insert(session, ticks);
+        let local = Local {
+            timeout_ms,
+            connection,
+        };
         self.sessions.insert(session, local);
     }
 
@@ -88,45 +86,33 @@ impl LocalSessions {
 
 impl Service {
     /// Creates a local session for a new client.
-    pub(crate) fn open_local(
-        &mut self,
-        env: &mut Env,
-        id: Id,
-        request: ConnectRequest,
-        from: IpAddr,
-        auth_ids: Vec<AuthId>,
-    ) {
+    pub(crate) fn open_local(&mut self, env: &mut Env, handshake: Handshake) {
+        let (id, tick) = (handshake.id, env.config.session_tick);
         let session = self.next_session(env.config);
         let Some(password) = Secret::of(&self.tree).map(|secret| secret.password(session)) else {
             // Passwords need the secret, and this server has not applied the first transaction yet.
             return env.send_to_client(id, ClientOutput::Close);
         };
-        let timeout_ms = tracker::negotiate_timeout(env.config, request.timeout_ms);
-        let local = Local {
-            timeout_ms,
-            connection: id,
-        };
-        self.local.open(session, env.config.session_tick, local);
+        let timeout_ms = tracker::negotiate_timeout(env.config, handshake.request.timeout_ms);
+        self.local.open(session, tick, timeout_ms, id);
         let response = ConnectResponse {
             timeout_ms,
             session,
             password,
-            read_only: request.read_only.map(|_| false),
+            read_only: handshake.request.read_only.map(|_| false),
         };
-        self.connect_without_txn(env, id, from, auth_ids, response);
+        self.accept(env, handshake, response);
     }
 
     /// Completes a handshake that needs no transaction.
-    pub(crate) fn connect_without_txn(
+    pub(crate) fn accept(
         &mut self,
         env: &mut Env,
-        id: Id,
-        from: IpAddr,
-        auth_ids: Vec<AuthId>,
+        handshake: Handshake,
         response: ConnectResponse,
     ) {
-        let session = response.session;
-        let connection = Connection::new(session, from, auth_ids, SessionStage::Open);
+        let (id, session) = (handshake.id, response.session);
+        let connection = Connection::new(handshake, session, SessionStage::Open);
         self.connections.insert(id, connection);
         self.sessions.insert(session, id);
         env.send_to_client(id, ClientOutput::Connected(response));
@@ -141,15 +127,11 @@ impl Service {
         session: SessionId,
         timeout_ms: i32,
     ) {
-        let connection = id;
         let Some(before) = self.local.sessions.get(&session).map(|l| l.connection) else {
             return;
         };
-        let local = Local {
-            timeout_ms,
-            connection,
-        };
-        self.local.open(session, env.config.session_tick, local);
+        let tick = env.config.session_tick;
+        self.local.open(session, tick, timeout_ms, id);
         if self.connections.contains_key(&before) {
             self.close(env, before);
         }
@@ -160,6 +142,7 @@ impl Service {
         &mut self,
         env: &mut Env,
         id: Id,
+        session: SessionId,
         disposition: Disposition,
     ) -> Disposition {
         match disposition {
@@ -167,12 +150,9 @@ impl Service {
             Disposition::Write(write, form) if write.makes_ephemeral() => {
                 // If upgrading is disabled, the leader rejects the write like any invalid write.
                 let may_upgrade = env.config.local_sessions_upgrading;
-                mutant!(
-                    env.config.hooks,
-                    may_upgrade = condition(Condition::MayUpgradeSession)
-                );
+                mutant!(env.config.hooks, may_upgrade = condition(MayUpgradeSession));
                 if may_upgrade {
-                    self.upgrade(env, id);
+                    self.upgrade(env, id, session);
                 }
                 Disposition::Write(write, form)
             }
@@ -182,23 +162,11 @@ impl Service {
 
     /// Upgrades the connection's local session to a global session. The transaction that creates it
     /// precedes the client's next write, and no request waits for it.
-    fn upgrade(&mut self, env: &mut Env, id: Id) {
-        let session = self.connections.get(&id).map(|c| c.session);
-        let Some((session, local)) = session.and_then(|s| Some((s, self.local.close(s)?))) else {
-            return;
-        };
-        let timeout_ms = local.timeout_ms;
-        self.local.upgraded.insert(session, timeout_ms);
-        self.submit(env, id, NO_CXID, Write::CreateSession { timeout_ms });
-    }
-
-    /// Restarts the timeout of a local session. Returns whether the session is local.
-    pub(crate) fn touch_local(&mut self, session: SessionId) -> bool {
-        let is_local = self.local.contains(session);
-        if is_local {
-            self.local.expiry.touch(session, 0);
+    fn upgrade(&mut self, env: &mut Env, id: Id, session: SessionId) {
+        if let Some(Local { timeout_ms, .. }) = self.local.close(session) {
+            self.local.upgraded.insert(session, timeout_ms);
+            self.submit(env, id, NO_CXID, Write::CreateSession { timeout_ms });
         }
-        is_local
     }
 
     /// Closes a local session at its client's request.
@@ -209,8 +177,7 @@ impl Service {
 
     /// Counts a session tick and expires local sessions that have timed out.
     pub(crate) fn on_local_tick(&mut self, env: &mut Env) {
-        let expired: OrdSet<SessionId> = self.local.expiry.tick();
-        for session in expired {
+        for session in self.local.expiry.tick() {
             self.expire_local(env, session);
         }
     }

@@ -6,12 +6,12 @@
 //! Spec: `spec/5-service.md`. Deviations from ZooKeeper: D42 in `spec/deviations.toml`.
 
 use crate::requests::classify::Write;
+use crate::sessions::connection::Handshake;
 use crate::sessions::secret::Secret;
 use crate::{ClientOutput, Config, Env, Service, sessions::tracker};
-use jute::{ConnectRequest, ConnectResponse, Reply, Response};
+use jute::{ConnectResponse, Reply, Response};
 use stateright::actor::Id;
-use std::net::IpAddr;
-use znode::{AuthId, ErrorCode, SessionId};
+use znode::{ErrorCode, SessionId};
 
 /// The number of session ticks without a leader before read-only mode starts. This equals two
 /// tickTimes, which is longer than a normal election.
@@ -27,20 +27,14 @@ impl Service {
     /// Counts a session tick outside a serving period. A server whose tree has diverged must not
     /// serve it, so it never reaches read-only mode.
     pub(crate) fn on_leaderless_tick(&mut self, config: &Config) {
-        if config.read_only_mode && self.periods > 0 && self.mismatch().is_none() {
+        if config.read_only_mode && self.stream.period > 0 && self.mismatch().is_none() {
             self.leaderless = (self.leaderless + 1).min(READ_ONLY_DELAY_TICKS);
         }
     }
 
     /// Handles a handshake in read-only mode.
-    pub(crate) fn connect_read_only(
-        &mut self,
-        env: &mut Env,
-        id: Id,
-        request: ConnectRequest,
-        from: IpAddr,
-        auth_ids: Vec<AuthId>,
-    ) {
+    pub(crate) fn connect_read_only(&mut self, env: &mut Env, handshake: Handshake) {
+        let (id, request) = (handshake.id, &handshake.request);
         let session = self.next_session(env.config);
         let password = Secret::of(&self.tree).map(|secret| secret.password(session));
         let resumes_known = self.tree.sessions().contains_key(&request.session);
@@ -57,21 +51,22 @@ impl Service {
             password,
             read_only: Some(true),
         };
-        self.connect_without_txn(env, id, from, auth_ids, response);
+        self.accept(env, handshake, response);
     }
 
     /// Responds to a write in read-only mode. Only closeSession succeeds.
-    pub(crate) fn reply_read_only(&mut self, env: &mut Env, id: Id, xid: i32, write: &Write) {
-        let Some(connection) = self.connections.get(&id) else {
-            return;
-        };
+    pub(crate) fn reply_read_only(
+        &mut self,
+        env: &mut Env,
+        id: Id,
+        session: SessionId,
+        xid: i32,
+        write: &Write,
+    ) {
         let closes = matches!(write, Write::CloseSession);
         let result = closes.then_some(Response::Empty);
-        let result = result.ok_or(ErrorCode::NotReadOnly);
-        let session = connection.session;
-        let zxid = self.applied;
-        let reply = Reply { xid, zxid, result };
-        env.send_to_client(id, ClientOutput::Reply { session, reply });
+        let (zxid, result) = (self.applied, result.ok_or(ErrorCode::NotReadOnly));
+        env.reply(id, session, Reply { xid, zxid, result });
         if closes {
             self.close(env, id);
         }

@@ -255,11 +255,9 @@ fn leader_rejects_a_duplicate_session_id() {
     // The server generates its next id before it has applied the creation of the old session.
     restart(&mut harness, 2, 7);
     let (config, service) = harness.servers.get_mut(&2).unwrap();
-    service.on_stream_rejected(
-        &mut Env::new(config),
-        ServerId(LEADER),
-        service.stream().unwrap(),
-    );
+    let stream = service.stream().unwrap();
+    let rejection = PeerMsg::StreamRejected { stream };
+    service.on_peer(&mut Env::new(config), ServerId(LEADER), rejection);
     service.begin_following(&mut Env::new(config), ServerId(LEADER), Epoch(1));
     let id = harness.handshake(2, 2, connect_request());
     harness.settle();

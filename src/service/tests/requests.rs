@@ -208,10 +208,7 @@ fn leaders_two_trees_share_their_znodes() {
         .unwrap();
     harness.call(&client, 2, set("/a", "data", -1)).unwrap();
     let service = harness.service(1);
-    let Some(ServingRole::Leader(leading)) = service.period.as_ref().map(|period| &period.role)
-    else {
-        panic!("server 1 is not the leader");
-    };
+    let leading = service.leader_state().expect("server 1 leads");
     let data_pointer = |tree: &Tree| tree.node("/a").unwrap().data.as_ptr();
     assert_eq!(data_pointer(service.tree()), data_pointer(&leading.tree));
 }

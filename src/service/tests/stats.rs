@@ -125,7 +125,7 @@ fn end_of_a_serving_period_clears_all_client_state() {
     let fresh = Service::new(ended.tree.clone(), ended.applied);
     let expected = Service {
         // Keep the counters that must not repeat, and the state that does not belong to clients.
-        periods: ended.periods,
+        stream: ended.stream,
         session_counter: ended.session_counter,
         handshakes: ended.handshakes,
         clock: ended.clock.clone(),
